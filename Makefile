@@ -10,7 +10,7 @@ SPREAD = -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 WITH_DOCKER = docker=$$(packaging/docker_cli.sh 26) && export PATH="$$(dirname "$$docker"):$$PATH";
 RUN_TESTS = $(WITH_DOCKER) timeout --foreground -s INT -k 60 5100 $(BIN)/pytest $(SPREAD) $(PYTEST_FLAGS) \
 	--strict-skips --file-durations=build/test-durations.txt --junit-xml=build/test-results.xml
-NPM_RUN = npm --prefix dashboard/web --no-update-notifier run
+NPM_RUN = npm --prefix skep/dashboard/web --no-update-notifier run
 export PYTHON
 
 help: ## list the targets
@@ -101,7 +101,7 @@ format: environment dashboard-tools ## format the code with ruff and biome
 	$(BIN)/ruff format .
 	$(NPM_RUN) format
 
-dashboard: environment dashboard-tools ## build dashboard/static from dashboard/web
+dashboard: environment dashboard-tools ## build skep/dashboard/static from skep/dashboard/web
 	$(BIN)/python packaging/dashboard_types.py
 	$(NPM_RUN) build
 
@@ -216,5 +216,5 @@ bench-install: environment ## measure the package, the daemon's start, a migrati
 
 clean: ## remove the files of builds and tests
 	rm -rf build dist .venv *.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis \
-		.import_linter_cache dashboard/web/node_modules
+		.import_linter_cache skep/dashboard/web/node_modules
 	find . -name __pycache__ -prune -exec rm -rf {} +

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 
-from client.main import main
+from skep.client.main import main
 
 if __name__ == "__main__":
     sys.exit(main())

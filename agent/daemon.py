@@ -28,27 +28,27 @@ from agent.startup.root_cgroup import leave_root_cgroup
 from agent.startup.system_stop import should_stop_containers
 from agent.swarm.address_follower import follow_addresses
 from agent.swarm.resume import resume
-from api.access.control import AccessControl
-from api.access.request import AccessRequest, ObjectState, OwnedObject
-from api.errors import SkepError
-from api.http.app import Api, build_default_headers
-from api.http.enforcer import PolicyEnforcer
-from api.http.listeners import Listener, listen, socket_paths
-from api.http.server import ApiServer
-from api.http.server_tls import ServerTls
-from api.plugins.authorization.gate import PluginGate
-from api.plugins.names import EXEC_ROOT_VARIABLE
-from api.types.access import AccessScope
 from engine.containers.restore import wait_for_boot_starts
 from engine.settings import LiveSettings, Settings
 from engine.system.env import SystemEnv
 from engine.system.reload import publish_reload
 from engine.wiring import Engine, start
-from process.logs import configure_logging
-from process.malloc import limit_malloc_arenas
-from process.tasks import cancel
-from process.version import installed_version
-from registry import config_file
+from skep.api.access.control import AccessControl
+from skep.api.access.request import AccessRequest, ObjectState, OwnedObject
+from skep.api.errors import SkepError
+from skep.api.http.app import Api, build_default_headers
+from skep.api.http.enforcer import PolicyEnforcer
+from skep.api.http.listeners import Listener, listen, socket_paths
+from skep.api.http.server import ApiServer
+from skep.api.http.server_tls import ServerTls
+from skep.api.plugins.authorization.gate import PluginGate
+from skep.api.plugins.names import EXEC_ROOT_VARIABLE
+from skep.api.types.access import AccessScope
+from skep.process.logs import configure_logging
+from skep.process.malloc import limit_malloc_arenas
+from skep.process.tasks import cancel
+from skep.process.version import installed_version
+from skep.registry import config_file
 
 log = structlog.get_logger(__name__)
 
@@ -200,7 +200,7 @@ def _add_dashboard(app: Api, swarm: swarm_wiring.SwarmWiring) -> ASGIApp:
     """Put the dashboard in front of the API, if it is on."""
     if not swarm.config.has_dashboard:
         return app
-    from dashboard.hosted.app import HostedDashboard  # noqa: PLC0415 - off by default
+    from skep.dashboard.hosted.app import HostedDashboard  # noqa: PLC0415 - off by default
 
     def is_manager() -> bool:
         status = swarm.membership.status  # it has no role until the node has read its certificate

@@ -61,10 +61,6 @@ from agent.tasks.worker import TaskWorker, WorkerEnv
 from agent.tunnel.rpc import serve_tunnel
 from agent.tunnel.server import TunnelServer
 from agent.volume_wiring import create_volumes, unmount_volumes
-from api.errors import NotFound, SkepError
-from api.types.host_networks import HostNetworks
-from api.types.networks import NetworkDisconnectRequest
-from api.types.nodes import NodeDescription
 from engine.containers.disconnect import disconnect
 from engine.containers.env import ContainersEnv
 from engine.containers.remove import remove
@@ -72,11 +68,15 @@ from engine.overlay.gateway import close_gateway
 from engine.paths.report import probe_paths
 from engine.ports.attachments import NoAttachments
 from engine.wiring import Engine
-from pki.channels import Credentials, open_session_channel, open_upload_channel
-from pki.manager_channel import open_local_session_channel
-from process.clock import Clock
-from process.lazy_imports import lazy_imports
-from transport.any_stub import AnyChannel
+from skep.api.errors import NotFound, SkepError
+from skep.api.types.host_networks import HostNetworks
+from skep.api.types.networks import NetworkDisconnectRequest
+from skep.api.types.nodes import NodeDescription
+from skep.pki.channels import Credentials, open_session_channel, open_upload_channel
+from skep.pki.manager_channel import open_local_session_channel
+from skep.process.clock import Clock
+from skep.process.lazy_imports import lazy_imports
+from skep.transport.any_stub import AnyChannel
 
 with lazy_imports():
     from agent.plugins import controller as plugin_controller

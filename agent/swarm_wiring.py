@@ -36,21 +36,21 @@ from agent.swarm.env import SwarmEnv, SwarmMembership
 from agent.swarm.info import SwarmView
 from agent.swarm.networks import NodeNetworksEnv
 from agent.swarm.role_change import wait_for_role_change
-from api.access.control import AccessControl
-from api.access.unrestricted import UNRESTRICTED
-from api.audit.recorder import DIRECTORY_NAME
-from api.http.app import Api, LazyRoutes
-from api.http.listeners import Listener, ListenerAccess, listen
-from api.http.server import ApiServer
-from api.types.host_networks import HostNetworks
-from api.types.nodes import NodeDescription
 from engine.ports.cluster import NoCluster
 from engine.settings import LiveSettings
 from engine.system.info import info
 from engine.wiring import Engine
-from process.clock import SystemClock
-from process.lazy_imports import lazy_imports, load
-from registry.credentials import parse_credentials
+from skep.api.access.control import AccessControl
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.audit.recorder import DIRECTORY_NAME
+from skep.api.http.app import Api, LazyRoutes
+from skep.api.http.listeners import Listener, ListenerAccess, listen
+from skep.api.http.server import ApiServer
+from skep.api.types.host_networks import HostNetworks
+from skep.api.types.nodes import NodeDescription
+from skep.process.clock import SystemClock
+from skep.process.lazy_imports import lazy_imports, load
+from skep.registry.credentials import parse_credentials
 
 if TYPE_CHECKING:  # only a member of a swarm loads it
     from agent.swarm.node import SwarmNode
@@ -65,8 +65,8 @@ with lazy_imports():
     from agent.routes import networks as network_routes
     from agent.routes import openapi as openapi_routes
     from agent.routes import swarm as swarm_routes
-    from api.http import auth_routes
     from engine.images import distribution
+    from skep.api.http import auth_routes
 
 LAZY_ROUTES: LazyRoutes = {
     audit_routes: ("/skep/audit",),

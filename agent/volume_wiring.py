@@ -9,12 +9,12 @@ from pathlib import Path
 import structlog
 
 from agent.tasks.cluster_volumes import LazyNodeVolumes
-from api.errors import SkepError
-from api.types.cluster_volumes import NODE_CAPABILITY
 from engine.containers.record import ContainerRecord
 from engine.wiring import Engine
-from process.clock import Clock
-from process.lazy_imports import lazy_imports, load
+from skep.api.errors import SkepError
+from skep.api.types.cluster_volumes import NODE_CAPABILITY
+from skep.process.clock import Clock
+from skep.process.lazy_imports import lazy_imports, load
 
 with lazy_imports():
     from agent.volumes import containers, node_volumes, plugins

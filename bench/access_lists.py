@@ -14,17 +14,17 @@ from functools import partial
 
 import msgspec
 
-from api.ids import new_object_id
-from api.types.access import AccessPolicy, AccessScope, Grant
-from api.types.configs import ConfigSpec
-from api.types.container_spec import ContainerSpec
-from api.types.services import ServiceSpec
-from api.types.stacks import NAMESPACE_LABEL
-from api.types.tasks import TaskSpec
 from bench.store import Report
 from manager.core.objects.config import Config
 from manager.core.objects.service import Service
 from manager.core.store.transaction import Transaction
+from skep.api.ids import new_object_id
+from skep.api.types.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.configs import ConfigSpec
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.tasks import TaskSpec
 from tests.fakes.scoped_app import ScopedApp
 from tests.fakes.small_cluster import SmallCluster, small_cluster
 from tests.unit.manager.core.store.builders import task

@@ -17,16 +17,6 @@ from pathlib import Path
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from agent.access.replica import AccessReplica
-from api.access.control import AccessControl
-from api.access.documents import AccessUpdate
-from api.access.principal import Principal, PrincipalKind
-from api.access.request import OwnedObject
-from api.audit.recorder import AuditEnv, AuditRecorder
-from api.http.access_middleware import AccessMiddleware
-from api.http.enforcer import PolicyEnforcer
-from api.http.principals import PRINCIPAL_KEY
-from api.types.access import AccessPolicy, AccessScope, Credential, CredentialKind, Grant, User
-from api.types.services import ServiceSpec
 from bench.store import Report
 from manager.access.core.documents import encode_all
 from manager.access.source import ManagerAccess
@@ -38,6 +28,16 @@ from manager.core.objects.access import (
 )
 from manager.core.objects.service import Service
 from manager.core.store.transaction import Transaction
+from skep.api.access.control import AccessControl
+from skep.api.access.documents import AccessUpdate
+from skep.api.access.principal import Principal, PrincipalKind
+from skep.api.access.request import OwnedObject
+from skep.api.audit.recorder import AuditEnv, AuditRecorder
+from skep.api.http.access_middleware import AccessMiddleware
+from skep.api.http.enforcer import PolicyEnforcer
+from skep.api.http.principals import PRINCIPAL_KEY
+from skep.api.types.access import AccessPolicy, AccessScope, Credential, CredentialKind, Grant, User
+from skep.api.types.services import ServiceSpec
 from tests.fakes.records import FakeRecords
 from tests.fakes.small_cluster import small_cluster
 

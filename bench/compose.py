@@ -13,7 +13,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from client.compose.load import load_stack
+from skep.client.compose.load import load_stack
 
 _SERVICES = 100
 _RUNS = 5
@@ -57,7 +57,7 @@ def _time_command_ms(*command: str | Path) -> float:
 
 def main() -> int:
     """Print the best times; return 1 if the reading misses its limit."""
-    commands = {"skep stack config -q": (sys.executable, "-m", "client", "stack", "config", "-q")}
+    commands = {"skep stack config -q": (sys.executable, "-m", "skep", "stack", "config", "-q")}
     if shutil.which("docker"):
         commands["docker stack config"] = ("docker", "stack", "config")
     with tempfile.TemporaryDirectory(prefix="stack") as directory:

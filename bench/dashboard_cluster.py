@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from api.types.stacks import NAMESPACE_LABEL
 from bench.scale.fleet import Fleet
 from bench.scale.managers import build_spec, get_pid, read_cpu_s, run_cluster
+from skep.api.types.stacks import NAMESPACE_LABEL
 from tests.certificates import make_certificates
 from tests.integration.managers.conftest import is_settled
 from tests.integration.managers.process import ManagerProcess, wait_until

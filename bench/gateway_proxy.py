@@ -24,14 +24,14 @@ from pathlib import Path
 
 import uvloop
 
-from api.types.gateway import LATENCY_BOUNDS_MS, HostRule, HttpRoute, Split
 from bench.store import Report
 from engine.adapters.runtime import pidfd
 from engine.gateway.core.route import ProxyRoute
 from engine.gateway.haproxy.process import find_binary, inspect_host
 from engine.gateway.haproxy.proxy import HaProxy
 from engine.gateway.haproxy.runtime_api import RuntimeApi
-from process.clock import SystemClock
+from skep.api.types.gateway import LATENCY_BOUNDS_MS, HostRule, HttpRoute, Split
+from skep.process.clock import SystemClock
 from tests.integration.cluster.proxies import TRAEFIK
 from tests.integration.node.gateway.harness import enter_new_namespace
 from tests.integration.node.node import wait_until

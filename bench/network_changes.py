@@ -21,19 +21,6 @@ from msgspec.structs import replace
 
 from agent.adapters.engine_overlay import EngineOverlay
 from agent.overlay.sync import OverlaySync
-from api.types.cluster_networks import (
-    ClusterIPAMConfig,
-    Endpoint,
-    EndpointVirtualIP,
-    IPAMOptions,
-    NetworkAttachmentConfig,
-    NetworkSpec,
-)
-from api.types.nodes import NodeDescription
-from api.types.objects import Driver
-from api.types.overlay import OverlayUpdate
-from api.types.services import ServiceSpec
-from api.types.tasks import TaskSpec, TaskState, TaskStatus
 from bench.store import Cluster, Report
 from engine.ports.overlay import NftTransaction
 from manager.core.dispatcher.node_status import Registration
@@ -44,9 +31,22 @@ from manager.core.objects.task import Task, TaskNetwork
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.overlays import OverlayLoop
 from manager.rpc.overlay_messages import split_update
-from process.clock import SystemClock
 from protos.overlay import from_wire
 from protos.skep.v1 import overlay_pb2 as wire
+from skep.api.types.cluster_networks import (
+    ClusterIPAMConfig,
+    Endpoint,
+    EndpointVirtualIP,
+    IPAMOptions,
+    NetworkAttachmentConfig,
+    NetworkSpec,
+)
+from skep.api.types.nodes import NodeDescription
+from skep.api.types.objects import Driver
+from skep.api.types.overlay import OverlayUpdate
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskSpec, TaskState, TaskStatus
+from skep.process.clock import SystemClock
 from tests.integration.node.overlay_harness import OverlayNode, overlay_nodes
 
 _TASKS_PER_SERVICE = 10

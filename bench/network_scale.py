@@ -15,17 +15,6 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from api.types.cluster_networks import (
-    ClusterIPAMConfig,
-    EndpointSpec,
-    IPAMOptions,
-    NetworkAttachmentConfig,
-    NetworkSpec,
-    PortConfig,
-)
-from api.types.nodes import NodeDescription
-from api.types.services import ServiceSpec
-from api.types.tasks import TaskSpec, TaskState, TaskStatus
 from bench.scale.managers import read_memory_bytes
 from manager.cluster.networks.create import add_network, new_ingress_network
 from manager.core.dispatcher.node_status import Registration, mark_ready
@@ -37,8 +26,19 @@ from manager.loops.allocate import AllocateLoop
 from manager.loops.overlays import OverlayLoop
 from manager.rpc.overlay_messages import split_update
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import SystemClock
-from process.tasks import cancel
+from skep.api.types.cluster_networks import (
+    ClusterIPAMConfig,
+    EndpointSpec,
+    IPAMOptions,
+    NetworkAttachmentConfig,
+    NetworkSpec,
+    PortConfig,
+)
+from skep.api.types.nodes import NodeDescription
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskSpec, TaskState, TaskStatus
+from skep.process.clock import SystemClock
+from skep.process.tasks import cancel
 from tests.fakes.small_cluster import small_cluster, worker_node
 
 _TASKS = 100

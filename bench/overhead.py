@@ -17,7 +17,7 @@ from pathlib import Path
 from bench.cases import seconds
 from bench.footprint import AFTER_RUN, AFTER_SERVICE, IDLE, START, measure_memory_mb
 from bench.swarm_measure import Metric
-from process.version import installed_version
+from skep.process.version import installed_version
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.releases import UpgradableHost, unpack_release
 from tests.integration.cluster.swarm import init_swarm

@@ -13,12 +13,12 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
-from api.types.overlay import Member, NetworkUpdate, OverlayService
 from bench.network_cluster import WEB, BenchCluster, bench_cluster
 from bench.store import Report
 from engine.core.networks.link_names import derive_endpoint_mac
 from engine.overlay.update import apply_update
 from engine.paths.report import probe_paths
+from skep.api.types.overlay import Member, NetworkUpdate, OverlayService
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.lan import Lan
 from tests.integration.node.dns_client import resolve_addresses

@@ -13,8 +13,8 @@ from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
-from api.types.access import AccessPolicy, AccessScope, Grant
 from bench.store import Report
+from skep.api.types.access import AccessPolicy, AccessScope, Grant
 from tests.integration.cluster.access import SKEP, add_tls_ports, apply_policy, log_in
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan

@@ -14,9 +14,13 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
-from api.types.nodes import NodeDescription, NodeRole, NodeSpec, NodeStatus
-from api.types.resources import ResourceObject, ResourceRequirements
-from api.types.tasks import (
+from manager.core.objects.node import Node
+from manager.core.objects.task import Task
+from manager.core.scheduler.place import Assignment
+from manager.core.scheduler.scheduler import Scheduler
+from skep.api.types.nodes import NodeDescription, NodeRole, NodeSpec, NodeStatus
+from skep.api.types.resources import ResourceObject, ResourceRequirements
+from skep.api.types.tasks import (
     Placement,
     PlacementPreference,
     SpreadOver,
@@ -24,10 +28,6 @@ from api.types.tasks import (
     TaskState,
     TaskStatus,
 )
-from manager.core.objects.node import Node
-from manager.core.objects.task import Task
-from manager.core.scheduler.place import Assignment
-from manager.core.scheduler.scheduler import Scheduler
 
 PLAIN = TaskSpec()
 CONSTRAINED = TaskSpec(

@@ -23,10 +23,10 @@ import msgspec
 from msgspec.structs import replace
 
 from agent.adapters.unix_http import send_request
-from api.types.signers import Signer
 from bench.swarm_measure import HEADER, Case, Metric, Result, measure
 from bench.swarms import Swarm, swarms
-from signatures.core.proof import SignatureFormat
+from skep.api.types.signers import Signer
+from skep.signatures.core.proof import SignatureFormat
 from tests.fakes.signatures import push_signatures
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.lan_registry import LanRegistry, run_lan_registry

@@ -13,12 +13,12 @@ import time
 from collections.abc import Callable
 from functools import partial
 
-from api.types.stacks import StackDeployRequest, StackPlan
 from bench.compose import build_compose_file
 from bench.store import Report
-from client.compose.load import load_stack
-from client.connection.api_client import ApiClient
-from client.core.endpoint import parse_endpoint
+from skep.api.types.stacks import StackDeployRequest, StackPlan
+from skep.client.compose.load import load_stack
+from skep.client.connection.api_client import ApiClient
+from skep.client.core.endpoint import parse_endpoint
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.swarm import create_swarm
 

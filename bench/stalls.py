@@ -18,11 +18,11 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from api.errors import SkepError
 from bench.store import Report
-from client.connection.api_client import ApiClient
-from client.core.endpoint import parse_endpoint
 from manager.stacks.core.admission import OBJECT_LIMIT
+from skep.api.errors import SkepError
+from skep.client.connection.api_client import ApiClient
+from skep.client.core.endpoint import parse_endpoint
 
 _LIMIT_MS = 100
 _ADDRESS = "127.0.0.1:2377"

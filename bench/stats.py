@@ -21,16 +21,16 @@ from concurrent.futures import ThreadPoolExecutor
 
 from agent.stats.core.rates import build_report
 from agent.stats.kernel_counters import KernelCounters, TaskProcess
-from api.ids import new_object_id
-from api.types.usage import Usage, UsageSample
 from bench.scale.fleet import Fleet
 from bench.scale.managers import build_spec, read_cpu_s, run_cluster
 from bench.servers import Skep
 from bench.store import Report
 from manager.stats.core.series import RETENTION_S, SeriesTable
 from manager.stats.core.store import STEP_S, TASK_STEP_S
-from process.clock import SystemClock
 from protos.usage import to_wire
+from skep.api.ids import new_object_id
+from skep.api.types.usage import Usage, UsageSample
+from skep.process.clock import SystemClock
 from tests.integration.managers.process import ManagerProcess
 from tests.integration.node.images import busybox_archive
 

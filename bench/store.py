@@ -24,11 +24,6 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from api.types.configs import ConfigSpec
-from api.types.nodes import NodeDescription
-from api.types.secrets import SecretSpec
-from api.types.services import ServiceSpec
-from api.types.tasks import ContainerStatus, TaskState, TaskStatus
 from manager.core.objects.config import Config
 from manager.core.objects.node import Node
 from manager.core.objects.secret import Secret
@@ -41,7 +36,12 @@ from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
 from manager.startup.gc_tuning import tuned_gc
 from manager.store.replicated_store import ReplicatedStore
-from process.times import to_api_time
+from skep.api.types.configs import ConfigSpec
+from skep.api.types.nodes import NodeDescription
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import ContainerStatus, TaskState, TaskStatus
+from skep.process.times import to_api_time
 from tests.fakes.proposer import FakeProposer
 
 OBJECTS = 50_000

@@ -119,7 +119,7 @@ def _time(action: Action) -> float:
 @contextmanager
 def _forward(host: Host, name: str, port: int) -> Iterator[int]:
     """Run `skep port-forward`, and yield its local port."""
-    command = [sys.executable, "-m", "client", "port-forward", "-H", host.url, name, f":{port}"]
+    command = [sys.executable, "-m", "skep", "port-forward", "-H", host.url, name, f":{port}"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         try:
             assert process.stdout is not None

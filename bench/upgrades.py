@@ -19,8 +19,8 @@ from functools import partial
 from pathlib import Path
 
 from agent.adapters.unix_http import send_request
-from api.errors import SkepError
 from bench.store import Report
+from skep.api.errors import SkepError
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.releases import FIRST_RELEASE, UpgradableHost, unpack_release

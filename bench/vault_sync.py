@@ -10,8 +10,8 @@ import time
 from pathlib import Path
 
 from agent.adapters.unix_http import send_request
-from api.types.stacks import NAMESPACE_LABEL
 from bench.store import Report
+from skep.api.types.stacks import NAMESPACE_LABEL
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.swarm import create_swarm

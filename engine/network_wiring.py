@@ -32,9 +32,9 @@ from engine.ports.gateway import NodeGateway
 from engine.ports.records import Records
 from engine.settings import LiveSettings
 from engine.standby.standby import Standby
-from process.clock import SystemClock
-from process.lazy_imports import InstallationChanged, lazy_imports, load
-from process.tasks import cancel
+from skep.process.clock import SystemClock
+from skep.process.lazy_imports import InstallationChanged, lazy_imports, load
+from skep.process.tasks import cancel
 
 with lazy_imports():
     from engine.gateway import gateway

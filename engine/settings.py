@@ -6,13 +6,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from api.compatibility import NEWEST_LEVEL, CompatibilityLevel
-from api.types.containers import Ulimit
-from api.types.resources import GenericResource
-from api.types.trust import TrustPolicy
 from engine.builder.cache.core.usage import PruneRule
 from engine.builder.executor.cgroup_limits import CgroupLimits
 from engine.core.runtime.id_maps import IdMaps
+from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
+from skep.api.types.containers import Ulimit
+from skep.api.types.resources import GenericResource
+from skep.api.types.trust import TrustPolicy
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 
-from api.types.system import BuildCache
 from engine.builder.cache.core.usage import CacheUsage
 from engine.builder.cache.usage import list_cache_usage as build_usage
 from engine.builder.env import BuildEnv
@@ -18,7 +17,8 @@ from engine.images.list import list_images
 from engine.system.env import DiskUsage, ObjectCounts, UsageKind, Version
 from engine.system.totals import sum_build_cache, sum_containers, sum_images, sum_volumes
 from engine.volumes.usage import usage as volume_usage
-from process.times import to_api_time
+from skep.api.types.system import BuildCache
+from skep.process.times import to_api_time
 
 _HEALTH_IN_LIST_SINCE = (1, 52)
 

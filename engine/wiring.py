@@ -8,9 +8,6 @@ from dataclasses import dataclass, replace
 
 import structlog
 
-from api.access.unrestricted import UNRESTRICTED
-from api.data_root import JSON_LOGS_DIRECTORY, JSON_LOGS_MARKER
-from api.http.app import Api, LazyRoutes
 from engine.adapters.database import open_records
 from engine.adapters.host import LinuxHost
 from engine.adapters.images.blobs import FileBlobStore
@@ -69,12 +66,15 @@ from engine.volumes.restore import adopt_directories
 from engine.volumes.restore import restore as restore_volumes
 from engine.volumes.restore import shut_down as shut_down_volumes
 from engine.volumes.store import VolumeStore
-from process import linux
-from process.clock import Clock, SystemClock
-from process.lazy_imports import lazy_imports
-from process.version import installed_version
-from registry.core.manifest import OciPlatform
-from registry.lazy import LazyRegistry
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.data_root import JSON_LOGS_DIRECTORY, JSON_LOGS_MARKER
+from skep.api.http.app import Api, LazyRoutes
+from skep.process import linux
+from skep.process.clock import Clock, SystemClock
+from skep.process.lazy_imports import lazy_imports
+from skep.process.version import installed_version
+from skep.registry.core.manifest import OciPlatform
+from skep.registry.lazy import LazyRegistry
 
 with lazy_imports():
     from engine.docker_files import setup as docker_files

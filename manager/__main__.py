@@ -19,14 +19,14 @@ import msgspec
 import structlog
 import uvloop
 
-from api.errors import SkepError
 from manager.overload.stop import exit_without_finalization, stop_on_signal
 from manager.startup.options import InitConfig, parse_init_config, parse_options
-from process.enum_lookup import remove_enum_lookup_hook
-from process.error_groups import unwrap_group
-from process.gc_tuning import freeze_imports
-from process.logs import configure_logging
-from process.manager_exit import EXIT_CODE_REMOVED
+from skep.api.errors import SkepError
+from skep.process.enum_lookup import remove_enum_lookup_hook
+from skep.process.error_groups import unwrap_group
+from skep.process.gc_tuning import freeze_imports
+from skep.process.logs import configure_logging
+from skep.process.manager_exit import EXIT_CODE_REMOVED
 
 if TYPE_CHECKING:
     from manager.lifecycle.process import ReadyNotice

@@ -11,11 +11,11 @@ from pathlib import Path
 
 import msgspec
 
-from api.errors import SkepError
 from manager.adapters.backup_file import AesGcmBackupCodec, BadBackup
 from manager.core.store.codec import FieldReader
 from manager.core.store.query import View
 from manager.core.store.snapshot import decode_snapshot
+from skep.api.errors import SkepError
 
 
 def main() -> int:

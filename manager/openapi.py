@@ -6,8 +6,8 @@ import sys
 
 import msgspec
 
-from api.http.openapi_document import build_document
 from manager.wiring import LAZY_ROUTES, ROUTES
+from skep.api.http.openapi_document import build_document
 
 if __name__ == "__main__":
     modules = (*ROUTES, *LAZY_ROUTES)

@@ -27,7 +27,7 @@ from manager.server.tls_identity import TlsState
 from manager.store.replicated_store import ReplicatedStore
 from manager.tunnel.rpc import TunnelService
 from manager.tunnel.tunnels import Tunnels
-from process.clock import Clock
+from skep.process.clock import Clock
 
 
 def create_grpc_services(

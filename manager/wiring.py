@@ -9,11 +9,6 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
-from api.access.control import AccessControl
-from api.access.unrestricted import UNRESTRICTED
-from api.addresses import local_address
-from api.audit.recorder import DIRECTORY_NAME
-from api.http.app import LazyRoutes
 from manager.access.source import ManagerAccess
 from manager.adapters.backup_file import AesGcmBackupCodec
 from manager.adapters.external_issuer import CfsslIssuer
@@ -57,19 +52,23 @@ from manager.store.replicated_store import ReplicatedStore
 from manager.tunnel.forwarder import TunnelForwarder
 from manager.tunnel.rpc import order_dial
 from manager.tunnel.tunnels import Tunnels
-from pki.channels import Credentials
-from process.bursts import BurstCoalescer
-from process.clock import Clock, SystemClock
-from process.lazy_imports import lazy_imports
-from process.malloc import limit_malloc_arenas
-from registry import config_file
-from transport.channel import Channel
+from skep.api.access.control import AccessControl
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.addresses import local_address
+from skep.api.audit.recorder import DIRECTORY_NAME
+from skep.api.http.app import LazyRoutes
+from skep.pki.channels import Credentials
+from skep.process.bursts import BurstCoalescer
+from skep.process.clock import Clock, SystemClock
+from skep.process.lazy_imports import lazy_imports
+from skep.process.malloc import limit_malloc_arenas
+from skep.registry import config_file
+from skep.transport.channel import Channel
 
 if TYPE_CHECKING:
     from manager.unlock.auto_unlock import AutoUnlock, UnlockKeyCipher
 
 with lazy_imports():
-    from api.http import auth_routes
     from manager.routes import access as access_routes
     from manager.routes import (
         audit,
@@ -96,6 +95,7 @@ with lazy_imports():
         trust,
         volumes,
     )
+    from skep.api.http import auth_routes
 
 # These routes are ready at once, so an upgrade that has replaced the files can still use them.
 ROUTES = (cluster, networks, nodes, services, swarm, tasks)

@@ -8,7 +8,8 @@ from typing import Any
 
 from msgspec import inspect
 
-from api.types import (
+from manager.cluster.status import ClusterStatus
+from skep.api.types import (
     access_status,
     audit,
     cluster_events,
@@ -25,9 +26,8 @@ from api.types import (
     stacks,
     summaries,
 )
-from manager.cluster.status import ClusterStatus
 
-TARGET = Path(__file__).parents[1] / "dashboard/web/src/api/types.ts"
+TARGET = Path(__file__).parents[1] / "skep/dashboard/web/src/api/types.ts"
 
 _RESPONSES = (
     access_status.ScopeStatus,

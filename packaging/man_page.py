@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from client.command_table import SECTIONS
+from skep.client.command_table import SECTIONS
 
 MAN_PAGE = Path(__file__).with_name("skep.1")
 

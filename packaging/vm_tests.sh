@@ -227,7 +227,7 @@ fetch_guest_packages
 version=$(basename "$cache"/kernel/lib/modules/*)
 make_initramfs
 # This takes seconds on the host, and minutes in the guest.
-.venv/bin/python -m compileall -q -x dashboard/web process api dashboard client protos transport pki registry signatures vault engine manager agent tests || true
+.venv/bin/python -m compileall -q -x skep/dashboard/web skep protos engine manager agent tests || true
 docker=$(packaging/docker_cli.sh || true)
 shared=$(mktemp -d "$cache/run-XXXXXX")
 trap 'rm -rf "$shared"' EXIT

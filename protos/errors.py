@@ -11,7 +11,7 @@ import sys
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 
-from api.errors import (
+from skep.api.errors import (
     Conflict,
     Expired,
     Forbidden,

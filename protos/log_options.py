@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from api.types.logs import LogOptions, LogPosition
 from protos.skep.v1.logs_pb2 import LogsOptions, LogsPosition
+from skep.api.types.logs import LogOptions, LogPosition
 
 
 def to_wire(options: LogOptions) -> LogsOptions:

@@ -10,10 +10,11 @@ from collections.abc import Iterable, Mapping
 
 import msgspec
 
-from api.errors import Unsupported
-from api.types.cluster_networks import ClusterNetwork, PortConfig
-from api.types.gateway import GatewayReport, HttpRoute
-from api.types.overlay import (
+from protos.skep.v1 import dispatcher_pb2, overlay_pb2
+from skep.api.errors import Unsupported
+from skep.api.types.cluster_networks import ClusterNetwork, PortConfig
+from skep.api.types.gateway import GatewayReport, HttpRoute
+from skep.api.types.overlay import (
     AttachmentAddresses,
     Member,
     NetworkUpdate,
@@ -22,8 +23,7 @@ from api.types.overlay import (
     OverlayUpdate,
     TargetsChange,
 )
-from api.wire_version import VERSION, required_version
-from protos.skep.v1 import dispatcher_pb2, overlay_pb2
+from skep.api.wire_version import VERSION, required_version
 
 
 def to_wire(update: OverlayUpdate) -> overlay_pb2.OverlayMessage:

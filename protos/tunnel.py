@@ -14,11 +14,11 @@ from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterable
 from contextlib import suppress
 from itertools import count
 
-from api.errors import InvalidArgument, Unavailable
-from process.notifier import Notifier
 from protos.skep.v1.control_pb2 import Header
 from protos.skep.v1.tunnel_pb2 import Frame, Packet, RequestHead, ResponseHead
 from protos.tunnel_pacing import Pacer
+from skep.api.errors import InvalidArgument, Unavailable
+from skep.process.notifier import Notifier
 
 WINDOW_BYTES = 2 << 20
 # gRPC costs much per message, so packets are large. A packet is full at this size, and no

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from api.types.usage import Usage, UsageReport, UsageSample
 from protos.skep.v1 import dispatcher_pb2 as wire
+from skep.api.types.usage import Usage, UsageReport, UsageSample
 
 
 def to_wire(report: UsageReport | None) -> wire.UsageReport | None:

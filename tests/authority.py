@@ -10,9 +10,9 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from pki.certificates import MANAGER_NAME, CertificateRole, Identity, to_pem
-from pki.channels import Credentials
-from pki.keys import key_to_pem, new_key
+from skep.pki.certificates import MANAGER_NAME, CertificateRole, Identity, to_pem
+from skep.pki.channels import Credentials
+from skep.pki.keys import key_to_pem, new_key
 
 _OIDS = {
     "O": NameOID.ORGANIZATION_NAME,

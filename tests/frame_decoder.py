@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from api.errors import InvalidArgument
-from api.frames import HEADER, Stream
+from skep.api.errors import InvalidArgument
+from skep.api.frames import HEADER, Stream
 
 
 class FrameDecoder:

@@ -17,8 +17,8 @@ from msgspec.structs import replace
 from securesystemslib.signer import CryptoSigner
 from tuf.api import metadata as tuf
 
-from api.types.signers import KeylessSigner, Signer, SigstoreInstance
-from signatures.core.proof import SignatureFormat
+from skep.api.types.signers import KeylessSigner, Signer, SigstoreInstance
+from skep.signatures.core.proof import SignatureFormat
 from tests.fakes.signatures import IMAGE, b64, new_key, sign, sign_bundle, sign_for_tag, to_json
 from tests.integration.cluster.lan import descendants, read_cmdline
 from tests.signing import SigningCertificate

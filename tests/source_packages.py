@@ -6,18 +6,10 @@ from pathlib import Path
 _ROOT = Path(__file__).parents[1]
 PACKAGES = (
     "agent",
-    "api",
-    "client",
-    "dashboard",
     "engine",
     "manager",
-    "pki",
-    "process",
     "protos",
-    "registry",
-    "signatures",
-    "transport",
-    "vault",
+    "skep",
 )
 
 
@@ -34,5 +26,5 @@ def check_installed_dashboard(folder: Path) -> None:
         return {file.relative_to(static) for file in static.rglob("*")}
 
     assert (folder / "static/index.html").is_file()
-    assert list_files(folder / "static") == list_files(_ROOT / "dashboard/static")
+    assert list_files(folder / "static") == list_files(_ROOT / "skep/dashboard/static")
     assert not (folder / "web").exists()

@@ -4,8 +4,8 @@ from functools import cache
 
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from api.types.signers import CosignSigner, Signer
-from api.types.trust import TrustMode, TrustPolicy, TrustRule
+from skep.api.types.signers import CosignSigner, Signer
+from skep.api.types.trust import TrustMode, TrustPolicy, TrustRule
 from tests.signing import public_pem
 
 

@@ -5,20 +5,20 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from api.audit.recorder import DAEMON, DIRECTORY_NAME, MANAGER, AuditEnv, AuditRecorder
-from api.types.containers import LogConfig
-from process.tasks import cancel
+from skep.api.audit.recorder import DAEMON, DIRECTORY_NAME, MANAGER, AuditEnv, AuditRecorder
+from skep.api.types.containers import LogConfig
+from skep.process.tasks import cancel
 
 if TYPE_CHECKING:
     from agent.access.audit_shipper import AuditShipper
-    from api.access.authorize import FindOwner
-    from api.access.identity import AccessSource
-    from api.audit.recorder import DescribeObject
-    from api.http.query import Arguments
-    from api.types.audit import AuditPage
     from engine.ports.log_delivery import LogDelivery
     from engine.settings import Settings
-    from process.clock import Clock
+    from skep.api.access.authorize import FindOwner
+    from skep.api.access.identity import AccessSource
+    from skep.api.audit.recorder import DescribeObject
+    from skep.api.http.query import Arguments
+    from skep.api.types.audit import AuditPage
+    from skep.process.clock import Clock
 
 
 class NodeAudit:

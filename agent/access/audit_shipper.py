@@ -18,18 +18,18 @@ from typing import Final
 import msgspec
 import structlog
 
-from api.audit.core.record import format_time
-from api.audit.files import Position, Series, list_series, read_lines_after
-from api.audit.recorder import DAEMON, MANAGER
-from api.errors import SkepError
-from api.types.containers import LogConfig
 from engine.core.logs.line_reader import LogLine
 from engine.core.logs.log_drivers import REMOTE_DRIVERS, LineEncoder
 from engine.core.logs.log_source import LogSource
 from engine.core.logs.log_tag import TagContext, expand_tag
 from engine.ports.log_delivery import LogConnection, LogDelivery
-from process.backoff import Backoff
-from process.clock import Clock
+from skep.api.audit.core.record import format_time
+from skep.api.audit.files import Position, Series, list_series, read_lines_after
+from skep.api.audit.recorder import DAEMON, MANAGER
+from skep.api.errors import SkepError
+from skep.api.types.containers import LogConfig
+from skep.process.backoff import Backoff
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

@@ -2,11 +2,6 @@
 
 from __future__ import annotations
 
-from api.access.fields.mounts import is_bind_volume, list_volume_requirements
-from api.access.fields.networks import list_driver_requirements
-from api.access.request import ObjectState, OwnedObject
-from api.audit.core.change import name_entitlements, name_references
-from api.types.access import AccessScope, Entitlement
 from engine.access.core.fields import list_binding_requirements
 from engine.access.holdings import list_holdings, list_joined_ids
 from engine.containers.env import ContainersEnv
@@ -15,6 +10,11 @@ from engine.networks.record import NetworkRecord
 from engine.plugins.core.record import PluginRecord
 from engine.volumes.record import VolumeRecord
 from engine.wiring import Engine
+from skep.api.access.fields.mounts import is_bind_volume, list_volume_requirements
+from skep.api.access.fields.networks import list_driver_requirements
+from skep.api.access.request import ObjectState, OwnedObject
+from skep.api.audit.core.change import name_entitlements, name_references
+from skep.api.types.access import AccessScope, Entitlement
 
 
 def describe_object(

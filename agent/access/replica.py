@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, TypeVar
 import msgspec
 import structlog
 
-from api.access.documents import (
+from engine.ports.records import RecordChange, Records
+from skep.api.access.documents import (
     AUTHORITY_KEY,
     CREDENTIAL_PREFIX,
     EXCLUDED_SCOPES_KEY,
@@ -21,11 +22,10 @@ from api.access.documents import (
     USER_PREFIX,
     AccessUpdate,
 )
-from api.errors import SkepError
-from engine.ports.records import RecordChange, Records
+from skep.api.errors import SkepError
 
 if TYPE_CHECKING:
-    from api.types.access import AccessPolicy, Credential, User
+    from skep.api.types.access import AccessPolicy, Credential, User
 
 log = structlog.get_logger(__name__)
 
@@ -62,7 +62,7 @@ class AccessReplica:
 
     def find_credential(self, credential_id: str) -> tuple[Credential, User] | None:
         """Return a credential and its user, or None."""
-        from api.types.access import Credential, User  # noqa: PLC0415 - off in most clusters
+        from skep.api.types.access import Credential, User  # noqa: PLC0415 - off in most clusters
 
         credential = self._decode(CREDENTIAL_PREFIX + credential_id, Credential)
         user = None if credential is None else self._decode(USER_PREFIX + credential.UserID, User)
@@ -70,7 +70,7 @@ class AccessReplica:
 
     def find_user(self, name: str) -> User | None:
         """Return the user with a name, or None."""
-        from api.types.access import User  # noqa: PLC0415 - off in most clusters
+        from skep.api.types.access import User  # noqa: PLC0415 - off in most clusters
 
         users = (self._decode(key, User) for key in self._documents if key.startswith(USER_PREFIX))
         return next((user for user in users if user is not None and user.Name == name), None)
@@ -102,7 +102,7 @@ class AccessReplica:
             await self._save()
 
     def _set_documents(self, changed: dict[str, bytes]) -> None:
-        from api.types.access import AccessPolicy  # noqa: PLC0415 - off in most clusters
+        from skep.api.types.access import AccessPolicy  # noqa: PLC0415 - off in most clusters
 
         for key, document in changed.items():
             if document:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from agent.access.replica import AccessReplica
 from agent.ports.dispatcher import DispatcherClient, SessionClosed
-from process.notifier import Notifier
-from process.tasks import wait_first
+from skep.process.notifier import Notifier
+from skep.process.tasks import wait_first
 
 
 class AccessSync:

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from api.access.request import AccessRequest, OwnedObject
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import NotFound
 from engine.containers.exec_instance import get_instance
 from engine.wiring import Engine
+from skep.api.access.request import AccessRequest, OwnedObject
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import NotFound
 
 _SHAREABLE_KINDS = ("image", "network", "volume")
 

@@ -7,11 +7,11 @@ from typing import Any
 import msgspec
 
 from agent.core.assignments import Assignment, AssignmentKey, AssignmentsMessage
-from api.errors import Unsupported
-from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
-from api.types.cluster_networks import ClusterNetwork
-from api.wire_version import VERSION
 from protos.skep.v1 import dispatcher_pb2 as wire
+from skep.api.errors import Unsupported
+from skep.api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
+from skep.api.types.cluster_networks import ClusterNetwork
+from skep.api.wire_version import VERSION
 
 _KINDS: dict[int, type[Assignment]] = {
     wire.ASSIGNMENT_KIND_TASK: AssignedTask,

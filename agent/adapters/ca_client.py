@@ -6,13 +6,13 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from agent.ports.ca import CertificateResponse, SourceAddress
-from api.errors import Unavailable
-from pki.channels import Credentials, open_channel
-from pki.join_channel import open_join_channel
-from pki.tokens import JoinToken, parse_join_token
 from protos.errors import translate_rpc_errors
 from protos.skep.v1.ca_pb2 import GetSourceAddressRequest, IssueNodeCertificateRequest
-from transport.any_stub import AnyStub
+from skep.api.errors import Unavailable
+from skep.pki.channels import Credentials, open_channel
+from skep.pki.join_channel import open_join_channel
+from skep.pki.tokens import JoinToken, parse_join_token
+from skep.transport.any_stub import AnyStub
 
 if TYPE_CHECKING:
     import grpc.aio

@@ -6,12 +6,12 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TypeVar
 
-from api.errors import Internal
-from pki.certificate_files import CertificateFiles
-from pki.channels import Credentials
-from pki.join_csr import delete_join_csr, load_or_create_join_csr
-from pki.keyring import KEY_FILE, KeyFile, read_key_file
-from process.tasks import finish_in_thread
+from skep.api.errors import Internal
+from skep.pki.certificate_files import CertificateFiles
+from skep.pki.channels import Credentials
+from skep.pki.join_csr import delete_join_csr, load_or_create_join_csr
+from skep.pki.keyring import KEY_FILE, KeyFile, read_key_file
+from skep.process.tasks import finish_in_thread
 
 T = TypeVar("T")
 

@@ -16,7 +16,7 @@ from typing import Final, TypeVar
 from agent.adapters.task_tmpfs import run_in_thread
 from engine.adapters.mounts import mount_private_tmpfs
 from engine.adapters.volume_mount import is_mounted, unmount_all
-from process.atomic_files import replace_file
+from skep.process.atomic_files import replace_file
 
 T = TypeVar("T")
 

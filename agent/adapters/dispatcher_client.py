@@ -35,22 +35,6 @@ from agent.ports.dispatcher import (
     SessionMessage,
     SessionRequest,
 )
-from api.access.documents import AccessUpdate
-from api.errors import Forbidden, Overloaded, SkepError, Unavailable, Unsupported
-from api.swarm_errors import NoLeader
-from api.types.cluster_volumes import AssignedVolume, VolumeReport
-from api.types.connections import ConnectionCounts
-from api.types.gateway import GatewayReport
-from api.types.host_networks import HostNetworks
-from api.types.node_health import HealthReport
-from api.types.node_volumes import InventoryReply, InventoryReport
-from api.types.nodes import NodeAvailability, NodeRole
-from api.types.overlay import AttachmentAddresses, OverlayUpdate, PropagationStatus
-from api.types.tasks import TaskStatus
-from api.types.usage import UsageReport
-from api.wire_version import VERSION
-from pki.channels import CONNECT_TIMEOUT_S, Credentials, open_session_channel, open_upload_channel
-from pki.handshake_errors import diagnose_handshake
 from protos.connections import to_wire as connections_to_wire
 from protos.errors import translate_rpc_errors
 from protos.log_options import from_wire, positions_from_wire, positions_to_wire
@@ -62,9 +46,30 @@ from protos.skep.v1.access_pb2 import AccessConfirmRequest, AccessWatchRequest
 from protos.skep.v1.identity_pb2 import IssueTokenRequest
 from protos.skep.v1.logs_pb2 import LogsListenRequest, LogsOrder, LogsPosition, LogsPublishRequest
 from protos.usage import to_wire as usage_to_wire
-from transport.any_stub import AnyChannel, AnyStub
-from transport.connection import describe_os_error
-from transport.dial import open_tcp_socket
+from skep.api.access.documents import AccessUpdate
+from skep.api.errors import Forbidden, Overloaded, SkepError, Unavailable, Unsupported
+from skep.api.swarm_errors import NoLeader
+from skep.api.types.cluster_volumes import AssignedVolume, VolumeReport
+from skep.api.types.connections import ConnectionCounts
+from skep.api.types.gateway import GatewayReport
+from skep.api.types.host_networks import HostNetworks
+from skep.api.types.node_health import HealthReport
+from skep.api.types.node_volumes import InventoryReply, InventoryReport
+from skep.api.types.nodes import NodeAvailability, NodeRole
+from skep.api.types.overlay import AttachmentAddresses, OverlayUpdate, PropagationStatus
+from skep.api.types.tasks import TaskStatus
+from skep.api.types.usage import UsageReport
+from skep.api.wire_version import VERSION
+from skep.pki.channels import (
+    CONNECT_TIMEOUT_S,
+    Credentials,
+    open_session_channel,
+    open_upload_channel,
+)
+from skep.pki.handshake_errors import diagnose_handshake
+from skep.transport.any_stub import AnyChannel, AnyStub
+from skep.transport.connection import describe_os_error
+from skep.transport.dial import open_tcp_socket
 
 _UPDATE_TIMEOUT_S = 10.0
 # For calls whose failure ends the session. A new session would only add to a busy leader's work.

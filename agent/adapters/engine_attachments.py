@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from agent.overlay.sync import OverlaySync
-from api.errors import NotFound, Unsupported
 from engine.ports.attachments import AssignedAddresses
+from skep.api.errors import NotFound, Unsupported
 
 
 class StaticAddressUnsupported(Unsupported):

@@ -19,13 +19,6 @@ from agent.core.task_files import TaskFileMount
 from agent.core.task_to_container import TaskContainer
 from agent.health.pulls import PullWatch
 from agent.ports.executor import ExitStatus, RunningContainer
-from api.access.unrestricted import UNRESTRICTED, Unrestricted
-from api.errors import Internal, NoSuchContainer, NotFound, NotModified, SkepError
-from api.references import parse_normalized
-from api.signals import parse_signal
-from api.types.assignments import Confinement
-from api.types.cluster_networks import PortConfig, PublishMode
-from api.types.containers import ContainerCreateRequest, HostConfig
 from engine.containers.api_socket import remount_limited_socket
 from engine.containers.create import Admission, create
 from engine.containers.env import ContainersEnv
@@ -43,11 +36,18 @@ from engine.overlay.state import OverlayState
 from engine.volumes.add_labels import add_labels
 from engine.volumes.inspect import has_volume
 from engine.volumes.unmount import has_plugin_mounts
-from process.clock import SystemClock
-from process.lazy_imports import lazy_imports
-from process.tasks import wait_first
-from registry.activity import RegistryActivity
-from registry.credentials import parse_credentials
+from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
+from skep.api.errors import Internal, NoSuchContainer, NotFound, NotModified, SkepError
+from skep.api.references import parse_normalized
+from skep.api.signals import parse_signal
+from skep.api.types.assignments import Confinement
+from skep.api.types.cluster_networks import PortConfig, PublishMode
+from skep.api.types.containers import ContainerCreateRequest, HostConfig
+from skep.process.clock import SystemClock
+from skep.process.lazy_imports import lazy_imports
+from skep.process.tasks import wait_first
+from skep.registry.activity import RegistryActivity
+from skep.registry.credentials import parse_credentials
 
 with lazy_imports():
     from engine.rootless import task_ports

@@ -6,11 +6,11 @@ from collections.abc import AsyncIterator
 from contextlib import aclosing
 
 from agent.ports.task_logs import END_OF_BACKLOG, ContainerLogChunk
-from api.types.logs import LogOptions
 from engine.containers.env import ContainersEnv
 from engine.containers.logs import build_details_prefix, check_readable, open_log
 from engine.core.logs.log_renderer import LogQuery, LogRenderer
 from engine.core.logs.partial_lines import MAX_LINE_BYTES
+from skep.api.types.logs import LogOptions
 
 # The leader holds about one chunk of each task while it merges the logs.
 _BLOCK_BYTES = 16 << 10

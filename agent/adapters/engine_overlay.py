@@ -12,12 +12,6 @@ import structlog
 
 from agent.core.addresses import Interface
 from agent.overlay.mtu import diagnose_mtu
-from api.addresses import overlaps
-from api.node_networks import is_node_local
-from api.types.cluster_networks import ClusterNetwork
-from api.types.connections import ConnectionCounts
-from api.types.gateway import GatewayReport, HostCertificate
-from api.types.overlay import NetworkUpdate, OverlayKey, OverlayUpdate
 from engine.networks.record import SWARM, NetworkRecord
 from engine.networks.sandbox import INGRESS_SANDBOX
 from engine.overlay.connections import CountingState, count_connections, stop_counting_host
@@ -31,7 +25,13 @@ from engine.overlay.networks import put_overlay, remove_overlay
 from engine.overlay.record import build_overlay_record
 from engine.overlay.update import apply_update
 from engine.overlay.zero_weight import reset_zero_weight_connections
-from process.lazy_imports import lazy_imports
+from skep.api.addresses import overlaps
+from skep.api.node_networks import is_node_local
+from skep.api.types.cluster_networks import ClusterNetwork
+from skep.api.types.connections import ConnectionCounts
+from skep.api.types.gateway import GatewayReport, HostCertificate
+from skep.api.types.overlay import NetworkUpdate, OverlayKey, OverlayUpdate
+from skep.process.lazy_imports import lazy_imports
 
 with lazy_imports():
     from engine.networks import swarm_scope

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from api.types.claims import CLAIM_LABEL
-from api.types.node_volumes import MAX_TEXT_LENGTH, ReportedVolume, classify_storage
 from engine.core.volume import ANONYMOUS_LABEL
 from engine.volumes.record import VolumeRecord
 from engine.volumes.store import VolumeStore
+from skep.api.types.claims import CLAIM_LABEL
+from skep.api.types.node_volumes import MAX_TEXT_LENGTH, ReportedVolume, classify_storage
 
 
 def list_named_volumes(store: VolumeStore) -> list[ReportedVolume]:

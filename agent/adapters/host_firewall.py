@@ -8,12 +8,12 @@ from contextlib import closing, suppress
 from typing import Final
 
 from agent.core.port_drops import PortFlow, find_dropped_flows, select_foreign_chains
-from api.addresses import get_ip_version
-from api.types.gateway import HTTP_PORT, HTTPS_PORT
-from api.types.node_health import NodeProblem
 from engine.adapters.network.nft_context import FirewallFailed, NftContext
 from engine.core.overlay.mesh import Port
 from engine.overlay.state import OverlayState
+from skep.api.addresses import get_ip_version
+from skep.api.types.gateway import HTTP_PORT, HTTPS_PORT
+from skep.api.types.node_health import NodeProblem
 
 _MAX_NAMED_PORTS: Final = 5
 

@@ -11,10 +11,10 @@ from typing import TypeVar
 
 from agent.core.addresses import DEFAULT_PORT, Address, Interface, split_host_port
 from agent.core.host_networks import build_host_networks
-from api.errors import Internal
-from api.types.host_networks import HostNetworks
 from engine.adapters.network import netlink
 from engine.adapters.network.netlink_socket import NetlinkSocket
+from skep.api.errors import Internal
+from skep.api.types.host_networks import HostNetworks
 
 T = TypeVar("T")
 

@@ -14,13 +14,13 @@ from typing import Final
 
 from starlette.types import ASGIApp
 
-from api.access.principal import Principal
-from api.errors import Internal
-from api.http.app import build_default_headers
-from api.http.limited_server import LimitedServer
 from engine.core.runtime.docker_socket import LIMITED_SOCKET_SUFFIX
-from process.tasks import finish_in_thread
-from process.version import installed_version
+from skep.api.access.principal import Principal
+from skep.api.errors import Internal
+from skep.api.http.app import build_default_headers
+from skep.api.http.limited_server import LimitedServer
+from skep.process.tasks import finish_in_thread
+from skep.process.version import installed_version
 
 _SOCKET_MODE: Final = 0o666
 

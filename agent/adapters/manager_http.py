@@ -12,10 +12,10 @@ from typing import Any, cast
 import httptools
 
 from agent.ports.manager_api import Header, ManagerConnectionLost, ManagerRequest, ResponseStream
-from api.http.raw_stream import RawStream
-from api.http.send_buffer import enlarge_send_buffer
-from api.swarm_errors import ManagerNotReady
-from process.tasks import cancel
+from skep.api.http.raw_stream import RawStream
+from skep.api.http.send_buffer import enlarge_send_buffer
+from skep.api.swarm_errors import ManagerNotReady
+from skep.process.tasks import cancel
 
 _CONNECT_TIMEOUT_S = 5.0
 _MAX_IDLE_CONNECTIONS = 32

@@ -18,9 +18,9 @@ from agent.ports.manager_process import (
     ManagerProcess,
     ManagerReady,
 )
-from api.auto_unlock import AutoUnlockSettings
-from process.commands import kill_child, start_child
-from process.streams import send
+from skep.api.auto_unlock import AutoUnlockSettings
+from skep.process.commands import kill_child, start_child
+from skep.process.streams import send
 
 _STOP_GRACE_S = 10.0
 # Timeout for the last status line of an exited manager: another process may keep its pipe open.

@@ -18,9 +18,9 @@ import httptools
 
 from agent.adapters.manager_http import ManagerConnection, ManagerHttp
 from agent.ports.manager_api import ManagerConnectionLost
-from api.access.operation import Transfer
-from api.access.table import find_operation
-from api.http.shortcut import Downstream, Relay
+from skep.api.access.operation import Transfer
+from skep.api.access.table import find_operation
+from skep.api.http.shortcut import Downstream, Relay
 
 _BODY_LIMIT_BYTES = 256 << 10
 _REQUEST_LINE = re.compile(

@@ -13,9 +13,9 @@ import msgspec
 import structlog
 
 from agent.core.node_state import VERSION, SavedNodeState
-from api.errors import Conflict, Internal
-from process.atomic_files import fsync_paths, replace_file
-from process.tasks import finish_in_thread
+from skep.api.errors import Conflict, Internal
+from skep.process.atomic_files import fsync_paths, replace_file
+from skep.process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
 

@@ -19,9 +19,9 @@ import structlog
 from msgspec import Struct
 
 from agent.core.overlay_state import AppliedUpdates, remove_secrets
-from api.types.overlay import OverlayUpdate
-from process.atomic_files import TEMPORARY_SUFFIX
-from process.tasks import finish_in_thread
+from skep.api.types.overlay import OverlayUpdate
+from skep.process.atomic_files import TEMPORARY_SUFFIX
+from skep.process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
 

@@ -19,12 +19,12 @@ from typing import Any, Final, Self
 import structlog
 
 from agent.ports.relay import RelayRoute
-from api.errors import SkepError, Unavailable
-from pki.channels import CONNECT_TIMEOUT_S, RELAYED_SCHEME, Credentials, open_channel
-from process.tasks import cancel, wait_first
 from protos.errors import translate_rpc_errors
 from protos.skep.v1.relay_pb2 import RelayRequest, RelayResponse
-from transport.any_stub import AnyStub
+from skep.api.errors import SkepError, Unavailable
+from skep.pki.channels import CONNECT_TIMEOUT_S, RELAYED_SCHEME, Credentials, open_channel
+from skep.process.tasks import cancel, wait_first
+from skep.transport.any_stub import AnyStub
 
 log = structlog.get_logger(__name__)
 

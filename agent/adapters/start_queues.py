@@ -10,10 +10,10 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 from weakref import WeakValueDictionary
 
-from api.types.containers import HostConfig, Mount
 from engine.containers.env import ContainersEnv
 from engine.core.logs.log_options import is_plugin_driver
 from engine.core.volume import DRIVER
+from skep.api.types.containers import HostConfig, Mount
 
 MAX_CONCURRENT_STARTS: Final = 8
 """The limit of each queue. More simultaneous starts would only compete for the CPUs."""

@@ -22,8 +22,8 @@ from collections.abc import Sequence
 from pathlib import Path, PurePosixPath
 
 from agent.core.task_files import TaskFile, TaskFileMount
-from api.change_mode import RESERVED_PREFIX, SECRETS_DIR, split_target
 from engine.core.runtime.id_maps import IdMaps
+from skep.api.change_mode import RESERVED_PREFIX, SECRETS_DIR, split_target
 
 _CURRENT = f"{RESERVED_PREFIX}data"
 _OUTSIDE = f"{RESERVED_PREFIX}root"

@@ -10,12 +10,12 @@ from pathlib import Path
 import msgspec
 
 from agent.ports.task_records import StoredRecords, TaskRecord
-from api.errors import Internal
-from api.types.assignments import AssignedTask
-from api.types.cluster_networks import ClusterNetwork
-from api.types.tasks import TaskStatus
 from engine.adapters.database import DatabaseRecords, open_records
 from engine.ports.records import RecordChange
+from skep.api.errors import Internal
+from skep.api.types.assignments import AssignedTask
+from skep.api.types.cluster_networks import ClusterNetwork
+from skep.api.types.tasks import TaskStatus
 
 _PROBE_BYTES = 1 << 20
 

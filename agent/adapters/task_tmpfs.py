@@ -8,11 +8,11 @@ from typing import TypeVar
 
 from agent.adapters.switched_directory import SwitchedDirectory, write_file
 from agent.core.task_files import TaskFile, TaskFileMount
-from api.errors import Internal
 from engine.adapters.mounts import mount_private_tmpfs
 from engine.adapters.volume_mount import unmount_all
 from engine.core.runtime.id_maps import IdMaps
-from process.tasks import finish_in_thread
+from skep.api.errors import Internal
+from skep.process.tasks import finish_in_thread
 
 T = TypeVar("T")
 

@@ -10,8 +10,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from types import MappingProxyType
 
-from api.errors import Unavailable
-from client.connection.api_client import check_status
+from skep.api.errors import Unavailable
+from skep.client.connection.api_client import check_status
 
 _TIMEOUT_S = 60.0
 

@@ -1,5 +1,5 @@
 """The names that the Helm chart's backup job imports, whose image may be of another release."""
 
-from client.core.backup_folder import format_backup_name, select_backups_to_prune
+from skep.client.core.backup_folder import format_backup_name, select_backups_to_prune
 
 __all__ = ["format_backup_name", "select_backups_to_prune"]

@@ -19,31 +19,17 @@ from agent.core.requirements import (
     format_install_command,
 )
 from agent.startup.python_features import find_missing_python_features
-from api.errors import Unsupported
-from client.command import Command
-from process.lazy_imports import lazy_imports
-from process.version import DISTRIBUTION
+from skep.api.errors import Unsupported
+from skep.client.command import Command
+from skep.process.lazy_imports import lazy_imports
+from skep.process.version import DISTRIBUTION
 
 with lazy_imports():  # they need parts of Python that this command checks first
     from agent.startup import programs
     from engine.gateway.haproxy import process as haproxy
 
 _PACKAGE_MANAGERS = ("apt-get", "dnf", "zypper", "apk", "pacman")
-_SKEP_PACKAGES = (
-    "process",
-    "api",
-    "client",
-    "dashboard",
-    "agent",
-    "engine",
-    "manager",
-    "protos",
-    "pki",
-    "registry",
-    "signatures",
-    "transport",
-    "vault",
-)
+_SKEP_PACKAGES = ("skep", "protos", "engine", "manager", "agent")
 
 
 def run(parsed: argparse.Namespace) -> int:

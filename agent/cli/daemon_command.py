@@ -11,11 +11,11 @@ from pathlib import Path
 
 from agent.cli.daemon_flags import add_flags, flags_to_config
 from agent.startup.config import DEFAULT_FILE, DaemonConfig, read_config
-from api.errors import SkepError
-from api.http.listeners import check_access
-from client.command import Command
-from client.commands.version import add_version_flag
-from process.gc_tuning import freeze_imports
+from skep.api.errors import SkepError
+from skep.api.http.listeners import check_access
+from skep.client.command import Command
+from skep.client.commands.version import add_version_flag
+from skep.process.gc_tuning import freeze_imports
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

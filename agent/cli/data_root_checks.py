@@ -6,8 +6,8 @@ import os
 from datetime import UTC, datetime
 from pathlib import Path
 
-from api.errors import SkepError
-from client.core.diagnosis import diagnose_certificate, diagnose_disk
+from skep.api.errors import SkepError
+from skep.client.core.diagnosis import diagnose_certificate, diagnose_disk
 
 
 def diagnose_data_root(data_root: str) -> list[str]:
@@ -26,7 +26,7 @@ def _diagnose_certificate_file(file: Path) -> list[str]:
         return []
     except OSError as error:
         return [f"certificate: cannot read {file}: {error.strerror}"]
-    from pki.certificates import load_certificate  # noqa: PLC0415 - slow to import
+    from skep.pki.certificates import load_certificate  # noqa: PLC0415 - slow to import
 
     try:
         leaf = load_certificate(pem)

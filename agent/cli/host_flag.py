@@ -7,7 +7,7 @@ import os
 from pathlib import Path
 
 from agent.startup.config import DEFAULT_HOST
-from api.errors import InvalidArgument
+from skep.api.errors import InvalidArgument
 
 
 def add_host_flag(parser: argparse.ArgumentParser) -> None:

@@ -34,9 +34,9 @@ from agent.core.installation import (
     render_unit,
 )
 from agent.startup.config import read_config
-from api.data_root import JSON_LOGS_MARKER
-from api.errors import InvalidArgument
-from client.command import Command
+from skep.api.data_root import JSON_LOGS_MARKER
+from skep.api.errors import InvalidArgument
+from skep.client.command import Command
 
 _SOURCE_TREE_UNIT = Path(__file__).parents[2] / "packaging/skep.service"
 _INSTALLED_UNIT = Path(sys.prefix) / "share/skep/skep.service"

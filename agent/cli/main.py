@@ -1,5 +1,5 @@
 """The entry point in the `skep` scripts that releases 0.1 and 0.2 installed."""
 
-from client.main import main
+from skep.client.main import main
 
 __all__ = ["main"]

@@ -6,7 +6,7 @@ import argparse
 import os
 
 from agent.own_program import build_command
-from client.command import Command
+from skep.client.command import Command
 
 
 def _exec_manager(args: argparse.Namespace) -> int:

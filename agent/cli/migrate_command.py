@@ -22,8 +22,8 @@ from agent.migration.stack import write_stack
 from agent.migration.swarm import load_swarm, save_swarm
 from agent.migration.switch import finish_switchover
 from agent.startup.config import DEFAULT_HOST
-from api.errors import InvalidArgument, SkepError
-from client.command import Command
+from skep.api.errors import InvalidArgument, SkepError
+from skep.client.command import Command
 
 
 def _add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -16,8 +16,8 @@ from agent.rootless.config import ConfigSource, locate_config, read_rootless_con
 from agent.rootless.core.unit import HEADER, UNIT_NAME, render_user_unit
 from agent.rootless.host import ROOTLESSKIT, check_host, reject_root, try_command
 from agent.rootless.supervisor import lock_instance
-from api.errors import Conflict, Internal, InvalidArgument, SkepError, Unsupported
-from client.command import Command
+from skep.api.errors import Conflict, Internal, InvalidArgument, SkepError, Unsupported
+from skep.client.command import Command
 
 
 def _install(_: argparse.Namespace) -> int:

@@ -17,12 +17,12 @@ from agent.adapters.unix_http import send_request
 from agent.cli import take_over
 from agent.startup.config import read_file
 from agent.startup.system_stop import STOP_MARKER
-from api.errors import SkepError
 from engine.adapters.network.links import KernelLinks
 from engine.adapters.network.nftables import Nftables
 from engine.core.networks.firewall import NetworkRules
 from engine.core.networks.link_names import mac_from_bytes
 from engine.ports.network import BridgeSpec
+from skep.api.errors import SkepError
 
 _SOCKET = Path("/run/skep.sock")
 _CONFIG_FILE = Path("/etc/skep/daemon.json")

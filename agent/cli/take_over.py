@@ -15,7 +15,7 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
-from process import linux
+from skep.process import linux
 
 _SOCKET = Path("/run/skep.sock")
 _TIMEOUT_S = 60.0

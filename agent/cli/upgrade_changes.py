@@ -7,13 +7,19 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from msgspec import Struct
 
 from agent.core.upgrade import UpgradeFinding
-from api import compatibility as changes
-from api.compatibility import CHANGES, CORRECTIONS, NEWEST_LEVEL, BehaviorChange, CompatibilityLevel
-from api.labels import LabelScope, check_labels
-from api.types.services import Service, ServiceSpec
 from manager.core.features import WriteRequest, find_missing_feature
 from manager.drain.core.order import explain_stop_first
 from manager.gateway.core.stop_delay import get_stop_delay_ns
+from skep.api import compatibility as changes
+from skep.api.compatibility import (
+    CHANGES,
+    CORRECTIONS,
+    NEWEST_LEVEL,
+    BehaviorChange,
+    CompatibilityLevel,
+)
+from skep.api.labels import LabelScope, check_labels
+from skep.api.types.services import Service, ServiceSpec
 
 _MAX_NAMES = 10
 _SCHEMA_OF_0_2 = 2

@@ -42,14 +42,14 @@ from agent.core.upgrade import (
     max_schema_of_release,
 )
 from agent.startup.origin import read_origin
-from api.compatibility import Compatibility, CompatibilityLevel, get_level_of_release
-from api.errors import InvalidArgument, SkepError
-from api.formats import CLUSTER_SCHEMA, FILES, MIN_RELEASE_BY_SCHEMA
-from api.types.services import Service
-from api.versions import SKEP_COMPONENT
-from client.command import Command
 from engine.settings import Settings
-from process.version import installed_version
+from skep.api.compatibility import Compatibility, CompatibilityLevel, get_level_of_release
+from skep.api.errors import InvalidArgument, SkepError
+from skep.api.formats import CLUSTER_SCHEMA, FILES, MIN_RELEASE_BY_SCHEMA
+from skep.api.types.services import Service
+from skep.api.versions import SKEP_COMPONENT
+from skep.client.command import Command
+from skep.process.version import installed_version
 
 _INITIAL_FORMAT_VERSION = 1
 
@@ -121,7 +121,7 @@ def _read_release(directory: Path | None) -> _Release:
         version = tomllib.loads((directory / "pyproject.toml").read_text())["project"]["version"]
     except (OSError, ValueError, KeyError) as error:
         raise InvalidArgument(f"--release: {directory} has no source of Skep") from error
-    path = directory / "api/formats.py"
+    path = directory / "skep/api/formats.py"
     if not path.exists():  # release 0.1.0
         return _Release(
             directory,

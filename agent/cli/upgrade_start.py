@@ -17,8 +17,8 @@ from agent.cli.take_over import get_listener_pid
 from agent.core.claim import LOCK_FILE
 from agent.core.upgrade import UpgradeFinding, check_tls
 from agent.startup.config import DEFAULT_FILE, read_config, read_file
-from api.errors import SkepError
-from api.http.listeners import UnixAddress
+from skep.api.errors import SkepError
+from skep.api.http.listeners import UnixAddress
 
 INSTALLED_SOURCE_DIR = Path(__file__).parents[2]
 _TIMEOUT_S = 120.0
@@ -60,8 +60,8 @@ def check_daemon_startup(release_dir: Path, command_line: CommandLine) -> Iterat
     # Releases up to 0.2.0 have the manager's wiring in manager/manager.py.
     wiring = "wiring" if (release_dir / "manager/wiring.py").exists() else "manager"
     imports = f"import agent.daemon, manager.{wiring}"
-    if (release_dir / "process/lazy_imports.py").exists():
-        imports += ", process.lazy_imports; process.lazy_imports.load_all()"
+    if (release_dir / "skep/process/lazy_imports.py").exists():
+        imports += ", skep.process.lazy_imports; skep.process.lazy_imports.load_all()"
     result = (
         validation
         if validation.returncode

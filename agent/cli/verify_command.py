@@ -10,11 +10,11 @@ from typing import Any
 import msgspec
 
 from agent.own_program import build_command
-from api.errors import InvalidArgument
-from client.command import Command
-from client.commands.backup_key import add_key_file_flag, read_or_prompt_key
-from client.exit_codes import ExitCode
-from client.output.terminal import print_lines
+from skep.api.errors import InvalidArgument
+from skep.client.command import Command
+from skep.client.commands.backup_key import add_key_file_flag, read_or_prompt_key
+from skep.client.exit_codes import ExitCode
+from skep.client.output.terminal import print_lines
 
 
 def verify_backup(file: Path, key: str) -> None:

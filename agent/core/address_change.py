@@ -22,7 +22,7 @@ from agent.core.addresses import (
     split_host_port,
 )
 from agent.core.node_state import AddressSources, KnownManager, SavedNodeState
-from api.types.node_health import NodeProblem
+from skep.api.types.node_health import NodeProblem
 
 _HELP = '"When an address changes" in docs/cluster-setup.md'
 

@@ -13,8 +13,8 @@ from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 
 from msgspec import Struct
 
-from api.addresses import has_valid_zone
-from api.errors import InvalidArgument
+from skep.api.addresses import has_valid_zone
+from skep.api.errors import InvalidArgument
 
 DEFAULT_PORT = 2377
 _MAX_PORT = 65535

@@ -12,8 +12,8 @@ from typing import TypeAlias
 
 from msgspec import Struct
 
-from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
-from api.types.cluster_networks import ClusterNetwork
+from skep.api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
+from skep.api.types.cluster_networks import ClusterNetwork
 
 Assignment: TypeAlias = AssignedTask | AssignedSecret | AssignedConfig | ClusterNetwork
 AssignmentKey: TypeAlias = tuple[type[Assignment], str]

@@ -12,7 +12,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable
 
-from api.errors import SkepError
+from skep.api.errors import SkepError
 
 DATA_ROOT_MARKER = "engine.db"
 EXEC_ROOT_MARKER = "data-root"

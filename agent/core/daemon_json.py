@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 
-from api.errors import InvalidArgument
+from skep.api.errors import InvalidArgument
 
 _BYTE_ORDER_MARKS = (
     (codecs.BOM_UTF8, "utf-8"),

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from api import host_labels
-from api.data_root import DOCKER_PATHS_PLUGIN
-from api.types.nodes import EngineDescription, NodeDescription, Platform, PluginDescription
-from api.types.resources import ResourceObject
-from api.types.system import SystemInfo
-from api.wire_version import version_plugins
+from skep.api import host_labels
+from skep.api.data_root import DOCKER_PATHS_PLUGIN
+from skep.api.types.nodes import EngineDescription, NodeDescription, Platform, PluginDescription
+from skep.api.types.resources import ResourceObject
+from skep.api.types.system import SystemInfo
+from skep.api.wire_version import version_plugins
 
 _NANO_CPUS_PER_CPU = 1_000_000_000
 

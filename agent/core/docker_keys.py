@@ -14,7 +14,7 @@ from typing import Any
 
 import msgspec
 
-from api.errors import InvalidArgument
+from skep.api.errors import InvalidArgument
 
 
 class UnsupportedKey(msgspec.Struct, frozen=True):

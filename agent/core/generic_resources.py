@@ -7,12 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from api.errors import InvalidArgument
-from api.types.resources import (
-    DiscreteGenericResource,
-    GenericResource,
-    NamedGenericResource,
-)
+from skep.api.errors import InvalidArgument
+from skep.api.types.resources import DiscreteGenericResource, GenericResource, NamedGenericResource
 
 
 def parse_generic_resources(entries: Iterable[str]) -> tuple[GenericResource, ...]:

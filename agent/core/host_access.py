@@ -6,13 +6,13 @@ from collections.abc import Collection, Iterator, Sequence
 
 from msgspec.structs import replace
 
-from api import host_labels
-from api.errors import Forbidden
-from api.host_labels import HostAccess
-from api.label_values import label_error
-from api.types.assignments import AssignedTask
-from api.types.containers import DeviceMapping, DeviceRequest, HostConfig
-from api.types.resources import GenericResource
+from skep.api import host_labels
+from skep.api.errors import Forbidden
+from skep.api.host_labels import HostAccess
+from skep.api.label_values import label_error
+from skep.api.types.assignments import AssignedTask
+from skep.api.types.containers import DeviceMapping, DeviceRequest, HostConfig
+from skep.api.types.resources import GenericResource
 
 
 class PrivilegeNotAllowed(Forbidden):

@@ -8,11 +8,11 @@ from ipaddress import ip_network
 from msgspec.structs import replace
 
 from agent.core.addresses import Address
-from api.errors import InvalidArgument
-from api.publish_address import LABEL, Subnet, get_subnets
-from api.types.assignments import AssignedTask
-from api.types.cluster_networks import PublishMode
-from api.types.networks import PortBinding
+from skep.api.errors import InvalidArgument
+from skep.api.publish_address import LABEL, Subnet, get_subnets
+from skep.api.types.assignments import AssignedTask
+from skep.api.types.cluster_networks import PublishMode
+from skep.api.types.networks import PortBinding
 
 Bindings = dict[str, list[PortBinding] | None]
 

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from api.data_root import DOCKER_PATHS_VARIABLE
+from skep.api.data_root import DOCKER_PATHS_VARIABLE
 
 UNIT_PATH = "etc/systemd/system/skep.service"
 PACKAGED_UNIT_PATHS = ("lib/systemd/system/skep.service", "usr/lib/systemd/system/skep.service")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from api.types.node_health import NodeProblem
+from skep.api.types.node_health import NodeProblem
 
 
 class UpdateFailures:

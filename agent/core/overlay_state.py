@@ -7,9 +7,15 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
-from api.types.cluster_networks import ClusterNetwork
-from api.types.gateway import HostCertificate
-from api.types.overlay import Member, NetworkUpdate, OverlayService, OverlayUpdate, TargetsChange
+from skep.api.types.cluster_networks import ClusterNetwork
+from skep.api.types.gateway import HostCertificate
+from skep.api.types.overlay import (
+    Member,
+    NetworkUpdate,
+    OverlayService,
+    OverlayUpdate,
+    TargetsChange,
+)
 
 
 @dataclass(slots=True)

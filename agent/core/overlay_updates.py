@@ -7,7 +7,7 @@ from typing import Generic, TypeVar
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.types.overlay import (
+from skep.api.types.overlay import (
     Member,
     NetworkUpdate,
     OverlayService,

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from api.errors import InvalidArgument, Unsupported
-from api.types.container_spec import Privileges, SeccompOptions, SELinuxContext
+from skep.api.errors import InvalidArgument, Unsupported
+from skep.api.types.container_spec import Privileges, SeccompOptions, SELinuxContext
 
 
 def build_security_options(privileges: Privileges | None) -> list[str]:

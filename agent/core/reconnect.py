@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from enum import Enum, auto
 
-from process.backoff import Backoff
+from skep.process.backoff import Backoff
 
 _PING_INTERVAL_S = 1.5
 # With this factor, the leader gets about as many pings as it would send itself.

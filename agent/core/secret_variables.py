@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from agent.core.task_files import TaskFile
-from api.env_files import parse_env_secret
-from api.errors import InvalidArgument
-from api.secret_variables import find_env_files, parse_variables
-from api.types.assignments import AssignedTask
+from skep.api.env_files import parse_env_secret
+from skep.api.errors import InvalidArgument
+from skep.api.secret_variables import find_env_files, parse_variables
+from skep.api.types.assignments import AssignedTask
 
 
 def find_env_file_targets(task: AssignedTask, files: Sequence[TaskFile]) -> dict[str, str]:

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from api import socket_labels
-from api.access.principal import STACK_SCOPE_PREFIX, Principal, PrincipalKind
-from api.label_values import label_error
-from api.socket_labels import LimitedSocket
-from api.types.assignments import AssignedTask
+from skep.api import socket_labels
+from skep.api.access.principal import STACK_SCOPE_PREFIX, Principal, PrincipalKind
+from skep.api.label_values import label_error
+from skep.api.socket_labels import LimitedSocket
+from skep.api.types.assignments import AssignedTask
 
 
 def build_principal(task: AssignedTask, socket: LimitedSocket) -> Principal:

@@ -22,7 +22,7 @@ from enum import Enum, auto
 
 from msgspec import Struct
 
-from api.types.tasks import TaskState
+from skep.api.types.tasks import TaskState
 
 
 class Intent(Enum):

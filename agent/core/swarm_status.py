@@ -6,16 +6,16 @@ from enum import Enum, auto
 
 from msgspec import Struct
 
-from api.errors import SkepError
-from api.swarm_errors import (
+from skep.api.errors import SkepError
+from skep.api.swarm_errors import (
     CertificatesExpired,
     ManagerNotReady,
     ManagerRequired,
     NotManager,
     SwarmLocked,
 )
-from api.types.nodes import NodeRole
-from api.types.swarm import LocalNodeState
+from skep.api.types.nodes import NodeRole
+from skep.api.types.swarm import LocalNodeState
 
 
 class ManagerPhase(Enum):

@@ -14,17 +14,17 @@ from agent.core.task_to_container import (
     build_template_context,
     expand_container_spec,
 )
-from api.compatibility import FILE_MODE_ZERO, NEWEST_LEVEL, CompatibilityLevel
-from api.container_templates import TEMPLATE_NAME
-from api.errors import InvalidArgument, NotFound
-from api.secret_variables import to_config_path, to_secret_path
-from api.templates.errors import CallError, TemplateError, excerpt
-from api.templates.execute import render
-from api.templates.limits import Budget
-from api.templates.swarm_functions import Lookup, build_payload_functions
-from api.templates.values import OPTIONAL, Record
-from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
-from api.types.secrets import FileTarget
+from skep.api.compatibility import FILE_MODE_ZERO, NEWEST_LEVEL, CompatibilityLevel
+from skep.api.container_templates import TEMPLATE_NAME
+from skep.api.errors import InvalidArgument, NotFound
+from skep.api.secret_variables import to_config_path, to_secret_path
+from skep.api.templates.errors import CallError, TemplateError, excerpt
+from skep.api.templates.execute import render
+from skep.api.templates.limits import Budget
+from skep.api.templates.swarm_functions import Lookup, build_payload_functions
+from skep.api.templates.values import OPTIONAL, Record
+from skep.api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
+from skep.api.types.secrets import FileTarget
 
 _MODE_MASK = 0o7777
 

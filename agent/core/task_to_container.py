@@ -15,20 +15,20 @@ from agent.core.host_access import with_host_access
 from agent.core.host_bindings import build_port_bindings
 from agent.core.privileges import build_security_options
 from agent.core.socket_grant import build_socket_labels
-from api.compose_labels import EARLY_NAMES, is_on
-from api.container_templates import TemplateContext, expand_container
-from api.errors import InvalidArgument, NoSuchNetwork, Unsupported
-from api.templates.limits import Budget
-from api.types.assignments import AssignedTask, Confinement
-from api.types.cluster_networks import ClusterNetwork, PortConfig
-from api.types.container_spec import ContainerSpec
-from api.types.containers import ContainerCreateRequest, HostConfig, LogConfig, Mount
-from api.types.gateway import PORT_LABEL
-from api.types.networks import EndpointIPAMConfig, EndpointSettings, NetworkingConfig
-from api.types.resources import GenericResource, ResourceRequirements
-from api.types.runs import ONE_OFF_LABEL
-from api.types.stacks import NAMESPACE_LABEL
-from api.types.tasks import READY_PORT_LABEL
+from skep.api.compose_labels import EARLY_NAMES, is_on
+from skep.api.container_templates import TemplateContext, expand_container
+from skep.api.errors import InvalidArgument, NoSuchNetwork, Unsupported
+from skep.api.templates.limits import Budget
+from skep.api.types.assignments import AssignedTask, Confinement
+from skep.api.types.cluster_networks import ClusterNetwork, PortConfig
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.containers import ContainerCreateRequest, HostConfig, LogConfig, Mount
+from skep.api.types.gateway import PORT_LABEL
+from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings, NetworkingConfig
+from skep.api.types.resources import GenericResource, ResourceRequirements
+from skep.api.types.runs import ONE_OFF_LABEL
+from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.tasks import READY_PORT_LABEL
 
 LABEL_PREFIX = "com.docker.swarm."
 # Marks swarm networks that represent a node's predefined network: host, none or bridge.

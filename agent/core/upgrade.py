@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from msgspec import Struct
 
-from api.formats import MIN_RELEASE_BY_SCHEMA
+from skep.api.formats import MIN_RELEASE_BY_SCHEMA
 
 
 class StoredFile(Struct, frozen=True):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.types.node_health import NodeProblem
+from skep.api.types.node_health import NodeProblem
 
 _MAX_OFFSET_S: Final = 10.0
 _MIN_CHANGE: Final = 0.1

@@ -10,11 +10,11 @@ from typing import Final
 from agent.core.addresses import split_host_port
 from agent.core.swarm_status import ManagerPhase, SwarmStatus
 from agent.health.monitor import HealthMonitor
-from api.errors import SkepError, Unavailable
-from api.path_remedies import PATH_REASONS, describe_remedy
-from api.types.node_health import BrokenPath, HealthReport, NodeProblem
-from process.clock import Clock
-from process.tasks import wait_first
+from skep.api.errors import SkepError, Unavailable
+from skep.api.path_remedies import PATH_REASONS, describe_remedy
+from skep.api.types.node_health import BrokenPath, HealthReport, NodeProblem
+from skep.process.clock import Clock
+from skep.process.tasks import wait_first
 
 _TIMEOUT_S: Final = 3.0
 _STEP_S: Final = 0.5

@@ -10,9 +10,9 @@ from collections.abc import Callable, Iterable
 
 from agent.core.assignments import RunningTask
 from agent.core.task_to_container import is_predefined
-from api.types.assignments import AssignedNetwork
-from api.types.node_health import NodeProblem
 from engine.containers.record import ContainerRecord
+from skep.api.types.assignments import AssignedNetwork
+from skep.api.types.node_health import NodeProblem
 
 
 async def check_disconnected_tasks(

@@ -22,8 +22,8 @@ from agent.core.disk_space import (
     find_largest,
     judge_space,
 )
-from api.types.node_health import NodeProblem
-from process.clock import Clock
+from skep.api.types.node_health import NodeProblem
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

@@ -12,10 +12,10 @@ from msgspec.structs import replace
 from agent.health.clock_offset import ClockOffset
 from agent.ports.dispatcher import DispatcherClient
 from agent.ports.random_source import RandomSource
-from api.errors import SkepError
-from api.types.node_health import BrokenPath, HealthReport, NodeProblem, limit_report
-from process.backoff import Backoff
-from process.clock import Clock
+from skep.api.errors import SkepError
+from skep.api.types.node_health import BrokenPath, HealthReport, NodeProblem, limit_report
+from skep.process.backoff import Backoff
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.types.node_health import NodeProblem
 from engine.containers.env import ContainersEnv
 from engine.core.containers.container_state import Status
+from skep.api.types.node_health import NodeProblem
 
 _BRIEF_COMMIT_S: Final = 5.0
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, Never
 
-from api.types.node_health import NodeProblem
-from api.types.tasks import WAITS_FOR_REGISTRY
-from process.clock import Clock
-from registry.activity import RegistryActivity
+from skep.api.types.node_health import NodeProblem
+from skep.api.types.tasks import WAITS_FOR_REGISTRY
+from skep.process.clock import Clock
+from skep.registry.activity import RegistryActivity
 
 # Checks are counted instead of seconds, so that a stall of this node is not the registry's.
 _CHECK_INTERVAL_S: Final = 1.0

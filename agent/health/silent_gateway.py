@@ -6,9 +6,9 @@ from collections.abc import Awaitable, Callable
 from typing import Final
 
 from agent.health.diagnosis import NoAnswer, expire
-from api.types.node_health import NodeProblem
-from process.clock import Clock
-from process.tasks import wait_first
+from skep.api.types.node_health import NodeProblem
+from skep.process.clock import Clock
+from skep.process.tasks import wait_first
 
 _TIMEOUT_S: Final = 5.0
 _SILENT: Final = NodeProblem(

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final
 
-from api.types.node_health import NodeProblem
+from skep.api.types.node_health import NodeProblem
 
 _STOPPED: Final = b"T"
 

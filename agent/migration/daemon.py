@@ -14,8 +14,8 @@ from urllib.parse import quote, urlencode
 
 from agent.adapters.unix_http import send_request
 from agent.core.migration.inventory import Inventory, Json, get_userns_mapping
-from api.errors import SkepError, Unavailable
-from client.connection.api_client import ErrorResponse
+from skep.api.errors import SkepError, Unavailable
+from skep.client.connection.api_client import ErrorResponse
 
 _TIMEOUT_S = 600.0
 _CHUNK_BYTES = 1 << 20

@@ -12,8 +12,8 @@ import msgspec
 from msgspec.structs import replace
 
 from agent.core.migration.journal import MigrationJournal, Switchover
-from api.errors import Conflict, InvalidArgument
-from process.atomic_files import replace_file
+from skep.api.errors import Conflict, InvalidArgument
+from skep.process.atomic_files import replace_file
 
 
 class JournalFile:

@@ -12,7 +12,7 @@ from agent.migration.env import MigrationEnv
 from agent.migration.images import copy_images, group_by_base_layer
 from agent.migration.switch import finish_switchover, switch_over
 from agent.migration.volumes import copy_volume
-from api.errors import SkepError
+from skep.api.errors import SkepError
 
 
 def execute_plan(env: MigrationEnv, docker_inventory: Inventory, plan: MigrationPlan) -> int:

@@ -8,7 +8,7 @@ from agent.core.migration.stack_file import build_stack, render_stack
 from agent.core.migration.stack_losses import list_unexported_settings
 from agent.migration.daemon import DaemonClient
 from agent.migration.swarm import describe_unsaved_objects, read_swarm
-from process.atomic_files import replace_file
+from skep.process.atomic_files import replace_file
 
 
 def write_stack(docker_api: DaemonClient, file: Path) -> list[str]:

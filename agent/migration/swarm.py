@@ -25,8 +25,8 @@ from agent.core.migration.swarm import (
     list_completed_jobs,
 )
 from agent.migration.daemon import DaemonClient, DaemonError, with_query
-from api.errors import InvalidArgument
-from process.atomic_files import replace_file
+from skep.api.errors import InvalidArgument
+from skep.process.atomic_files import replace_file
 
 _Step = Callable[[], str]
 """Creates one object, and describes the outcome. Errors: MissingObject, DaemonError."""

@@ -22,7 +22,7 @@ from agent.migration.daemon import DaemonClient, DaemonError
 from agent.migration.env import MigrationEnv
 from agent.migration.recreate import create_replacement
 from agent.migration.volumes import copy_volume
-from api.errors import Conflict
+from skep.api.errors import Conflict
 
 _HEALTH_TIMEOUT_S = 120.0
 _MIN_UPTIME_S = 1.0  # a container that exits within this time has failed to start

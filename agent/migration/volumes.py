@@ -10,7 +10,7 @@ from agent.core.migration.inventory import Inventory, Json, get_name, is_managed
 from agent.core.migration.journal import get_last_start_time
 from agent.core.migration.requests import build_volume_request
 from agent.migration.env import MigrationEnv
-from api.errors import Conflict, Internal
+from skep.api.errors import Conflict, Internal
 
 _POLL_S = 0.2
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from api.addresses import overlaps
-from api.subnet_choice import contains
-from api.types.node_health import NodeProblem
 from engine.networks.dns_names import GWBRIDGE
 from engine.networks.env import NetworksEnv
 from engine.networks.record import NetworkRecord
+from skep.api.addresses import overlaps
+from skep.api.subnet_choice import contains
+from skep.api.types.node_health import NodeProblem
 
 
 class BridgeSubnets:

@@ -6,9 +6,9 @@ import asyncio
 
 from agent.ports.dispatcher import DispatcherClient, HeartbeatReply
 from agent.ports.overlay import OverlayDataPlane
-from api.types.connections import ConnectionCounts
-from api.types.usage import UsageReport
-from process.clock import Clock
+from skep.api.types.connections import ConnectionCounts
+from skep.api.types.usage import UsageReport
+from skep.process.clock import Clock
 
 _POLL_S = 2.0
 

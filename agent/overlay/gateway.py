@@ -12,9 +12,9 @@ import structlog
 
 from agent.ports.dispatcher import DispatcherClient
 from agent.ports.overlay import OverlayDataPlane
-from api.errors import SkepError, Unsupported
-from api.types.gateway import GatewayReport
-from process.clock import Clock
+from skep.api.errors import SkepError, Unsupported
+from skep.api.types.gateway import GatewayReport
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 
 from agent.core.overlay_updates import merge_updates
-from api.types.overlay import OverlayUpdate
-from process.notifier import Notifier
+from skep.api.types.overlay import OverlayUpdate
+from skep.process.notifier import Notifier
 
 
 class UpdateInbox:

@@ -17,8 +17,6 @@ import structlog
 from msgspec.structs import replace
 
 from agent.core.addresses import Interface
-from api.errors import SkepError
-from api.types.node_health import MIN_LINK_MTU, BrokenPath, NodeProblem, PathFault
 from engine.core.overlay.path_mtu import compute_inner_mtu, fit_to_family
 from engine.networks.record import NetworkRecord
 from engine.overlay.encryption import is_encrypted
@@ -26,9 +24,11 @@ from engine.overlay.env import OverlayEnv
 from engine.overlay.path_mtu import get_route_mtu, set_link_mtu
 from engine.overlay.record import has_explicit_mtu
 from engine.paths.report import list_broken_paths
-from process.clock import Clock
-from process.notifier import Notifier
-from process.tasks import wait_first
+from skep.api.errors import SkepError
+from skep.api.types.node_health import MIN_LINK_MTU, BrokenPath, NodeProblem, PathFault
+from skep.process.clock import Clock
+from skep.process.notifier import Notifier
+from skep.process.tasks import wait_first
 
 log = structlog.get_logger(__name__)
 

@@ -25,21 +25,21 @@ from agent.overlay.gateway import GatewayMonitor, UpdateAcknowledger
 from agent.overlay.inbox import UpdateInbox
 from agent.ports.dispatcher import DispatcherClient, SessionClosed
 from agent.ports.overlay import OverlayDataPlane, SavedOverlays
-from api.errors import SkepError, Unavailable, Unsupported
-from api.node_networks import is_node_local
-from api.types.cluster_networks import ClusterNetwork
-from api.types.node_health import NodeProblem
-from api.types.overlay import (
+from skep.api.errors import SkepError, Unavailable, Unsupported
+from skep.api.node_networks import is_node_local
+from skep.api.types.cluster_networks import ClusterNetwork
+from skep.api.types.node_health import NodeProblem
+from skep.api.types.overlay import (
     AttachmentAddresses,
     NetworkUpdate,
     OverlayKey,
     OverlayUpdate,
     PropagationStatus,
 )
-from process.backoff import Backoff
-from process.clock import Clock
-from process.notifier import Notifier
-from process.tasks import wait_first
+from skep.process.backoff import Backoff
+from skep.process.clock import Clock
+from skep.process.notifier import Notifier
+from skep.process.tasks import wait_first
 
 log = structlog.get_logger(__name__)
 

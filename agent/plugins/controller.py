@@ -16,16 +16,16 @@ from msgspec.structs import replace
 
 from agent.plugins.reconcile import list_granted_privileges, reconcile
 from agent.tasks.controller import TaskFailed
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import Conflict
-from api.types.assignments import AssignedTask
 from engine.plugins.core.record import PluginRecord
 from engine.plugins.enable import check_unused
 from engine.plugins.env import PluginsEnv
 from engine.plugins.install import choose_name, install
 from engine.plugins.remove import remove
-from process.tasks import run_to_completion
-from registry.credentials import parse_credentials
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import Conflict
+from skep.api.types.assignments import AssignedTask
+from skep.process.tasks import run_to_completion
+from skep.registry.credentials import parse_credentials
 
 log = structlog.get_logger(__name__)
 

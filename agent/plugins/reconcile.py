@@ -6,11 +6,6 @@ from contextlib import suppress
 
 import structlog
 
-from api.errors import SkepError
-from api.references import parse_normalized
-from api.types.plugins import PluginPrivilege
-from api.types.registry import AuthConfig
-from api.types.tasks import PluginSpec
 from engine.plugins.configure import configure
 from engine.plugins.core.config import check_privileges
 from engine.plugins.core.record import PluginRecord
@@ -18,8 +13,13 @@ from engine.plugins.enable import disable, enable
 from engine.plugins.env import PluginsEnv
 from engine.plugins.install import upgrade
 from engine.plugins.pull import resolve_plugin
-from process.tasks import run_to_completion
-from registry.core.digest import digest_of
+from skep.api.errors import SkepError
+from skep.api.references import parse_normalized
+from skep.api.types.plugins import PluginPrivilege
+from skep.api.types.registry import AuthConfig
+from skep.api.types.tasks import PluginSpec
+from skep.process.tasks import run_to_completion
+from skep.registry.core.digest import digest_of
 
 log = structlog.get_logger(__name__)
 

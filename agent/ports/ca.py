@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:  # avoid importing gRPC, which is large, in a daemon outside a swarm
-    from pki.channels import Credentials
-    from pki.tokens import JoinToken
+    from skep.pki.channels import Credentials
+    from skep.pki.tokens import JoinToken
 
 
 @dataclass(frozen=True, slots=True)

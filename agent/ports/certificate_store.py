@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from pki.channels import Credentials
-from pki.keyring import KeyFile
+from skep.pki.channels import Credentials
+from skep.pki.keyring import KeyFile
 
 
 class NodeCertificateStore(Protocol):

@@ -9,22 +9,22 @@ from typing import TYPE_CHECKING, Protocol
 from msgspec import Struct
 
 from agent.core.assignments import AssignmentsMessage
-from api.access.documents import AccessUpdate
-from api.errors import Unavailable
-from api.types.cluster_volumes import AssignedVolume, VolumeReport
-from api.types.connections import ConnectionCounts
-from api.types.gateway import GatewayReport
-from api.types.host_networks import HostNetworks
-from api.types.logs import LogOptions, LogPosition
-from api.types.node_health import HealthReport
-from api.types.node_volumes import InventoryReply, InventoryReport
-from api.types.nodes import NodeAvailability, NodeDescription, NodeRole
-from api.types.overlay import AttachmentAddresses, OverlayUpdate, PropagationStatus
-from api.types.tasks import TaskStatus
-from api.types.usage import UsageReport
+from skep.api.access.documents import AccessUpdate
+from skep.api.errors import Unavailable
+from skep.api.types.cluster_volumes import AssignedVolume, VolumeReport
+from skep.api.types.connections import ConnectionCounts
+from skep.api.types.gateway import GatewayReport
+from skep.api.types.host_networks import HostNetworks
+from skep.api.types.logs import LogOptions, LogPosition
+from skep.api.types.node_health import HealthReport
+from skep.api.types.node_volumes import InventoryReply, InventoryReport
+from skep.api.types.nodes import NodeAvailability, NodeDescription, NodeRole
+from skep.api.types.overlay import AttachmentAddresses, OverlayUpdate, PropagationStatus
+from skep.api.types.tasks import TaskStatus
+from skep.api.types.usage import UsageReport
 
 if TYPE_CHECKING:  # avoid importing gRPC, which is large, in a daemon outside a swarm
-    from pki.channels import Credentials
+    from skep.pki.channels import Credentials
 
 
 class SessionRequest(Struct, frozen=True, kw_only=True):

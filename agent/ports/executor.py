@@ -9,8 +9,8 @@ from msgspec import Struct
 
 from agent.core.task_files import TaskFileMount
 from agent.core.task_to_container import TaskContainer
-from api.types.assignments import Confinement
-from api.types.cluster_networks import PortConfig
+from skep.api.types.assignments import Confinement
+from skep.api.types.cluster_networks import PortConfig
 
 
 class ExitStatus(Struct, frozen=True):

@@ -7,8 +7,8 @@ from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from api.errors import Unavailable
-from api.http.hijack import Duplex
+from skep.api.errors import Unavailable
+from skep.api.http.hijack import Duplex
 
 Header = tuple[bytes, bytes]
 

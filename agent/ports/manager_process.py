@@ -9,7 +9,7 @@ from typing import Protocol
 
 from msgspec import Struct
 
-from api.errors import SkepError
+from skep.api.errors import SkepError
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import Protocol
 
-from api.types.cluster_networks import ClusterNetwork
-from api.types.connections import ConnectionCounts
-from api.types.gateway import GatewayReport, HostCertificate
-from api.types.overlay import NetworkUpdate, OverlayKey, OverlayUpdate
+from skep.api.types.cluster_networks import ClusterNetwork
+from skep.api.types.connections import ConnectionCounts
+from skep.api.types.gateway import GatewayReport, HostCertificate
+from skep.api.types.overlay import NetworkUpdate, OverlayKey, OverlayUpdate
 
 
 class SavedOverlays(Protocol):

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Protocol
 from msgspec import Struct
 
 if TYPE_CHECKING:  # avoid importing gRPC, which is large, in a daemon outside a swarm
-    from pki.channels import Credentials
+    from skep.pki.channels import Credentials
 
 
 class RelayRoute(Struct, frozen=True, kw_only=True):

@@ -7,7 +7,7 @@ from typing import Final, Protocol
 
 from msgspec import Struct
 
-from api.types.logs import LogOptions, LogPosition
+from skep.api.types.logs import LogOptions, LogPosition
 
 
 class ContainerLogChunk(Struct, frozen=True):

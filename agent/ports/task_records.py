@@ -8,9 +8,9 @@ from typing import Protocol
 
 from msgspec import Struct
 
-from api.types.assignments import AssignedTask
-from api.types.cluster_networks import ClusterNetwork
-from api.types.tasks import TaskStatus
+from skep.api.types.assignments import AssignedTask
+from skep.api.types.cluster_networks import ClusterNetwork
+from skep.api.types.tasks import TaskStatus
 
 
 class TaskRecord(Struct, frozen=True):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from api.access.principal import Principal
+from skep.api.access.principal import Principal
 
 
 class TaskSockets(Protocol):

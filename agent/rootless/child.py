@@ -13,9 +13,9 @@ from pathlib import Path
 import msgspec
 
 from agent.rootless.config import SOURCE_VARIABLE, ConfigSource, read_rootless_config
-from api.errors import SkepError
-from process import linux
-from process.gc_tuning import freeze_imports
+from skep.api.errors import SkepError
+from skep.process import linux
+from skep.process.gc_tuning import freeze_imports
 
 # RootlessKit replaces /etc and /run by tmpfs, with a symlink for each entry of the host.
 # These entries belong to the system's daemons.

@@ -11,7 +11,7 @@ from msgspec import Struct
 from agent.rootless.core.options import apply_rootless_defaults
 from agent.startup.config import DaemonConfig, build_config, build_with_flags, read_file
 from agent.startup.origin import read_origin
-from client.connection.rootless import SOCKET_NAME, find_runtime_dir, get_xdg_dir
+from skep.client.connection.rootless import SOCKET_NAME, find_runtime_dir, get_xdg_dir
 
 SOURCE_VARIABLE = "_SKEP_ROOTLESS_CONFIG"
 

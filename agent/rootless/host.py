@@ -24,8 +24,8 @@ from agent.rootless.core.prerequisites import (
 )
 from agent.startup.programs import detect_programs
 from agent.startup.remapping import find_free_range, parse_subordinate_ids
-from api.errors import Unsupported
 from engine.adapters.network.sysctl import read_sysctl
+from skep.api.errors import Unsupported
 
 ROOTLESSKIT = ("rootlesskit", "--subid-source=static")
 _TIMEOUT_S = 60

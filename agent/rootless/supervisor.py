@@ -29,11 +29,11 @@ from agent.own_program import build_command
 from agent.rootless.cgroup import acquire_cgroup
 from agent.rootless.config import SOURCE_VARIABLE, ConfigSource, locate_config, read_rootless_config
 from agent.rootless.host import ROOTLESSKIT, check_file_system, check_host, reject_root
-from api.errors import Conflict, Internal
 from engine.builder.executor.cgroup_limits import CgroupLimits
 from engine.rootless.core.limits import NoCgroups
 from engine.rootless.host_sockets import serve_request
-from process import linux
+from skep.api.errors import Conflict, Internal
+from skep.process import linux
 
 _NAMESPACE_FLAGS = (
     "--net=slirp4netns",

@@ -5,12 +5,12 @@ from __future__ import annotations
 from starlette.requests import Request
 
 from agent.access.audit import NodeAudit
-from api.audit.recorder import SEARCH_PARAMETERS
-from api.http.bodies import JsonResponse
-from api.http.openapi import describe
-from api.http.query import Query
-from api.http.routing import Router
-from api.types.audit import AuditPage
+from skep.api.audit.recorder import SEARCH_PARAMETERS
+from skep.api.http.bodies import JsonResponse
+from skep.api.http.openapi import describe
+from skep.api.http.query import Query
+from skep.api.http.routing import Router
+from skep.api.types.audit import AuditPage
 
 router = Router()
 

@@ -15,12 +15,17 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import Unavailable
-from api.filters import Filters, passes_label_filters
-from api.http.principals import build_principal_headers, delegate_record, get_principal, get_rights
-from api.types.volumes import Volume, VolumeListResponse
 from engine.core.volume_filters import matches_name
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import Unavailable
+from skep.api.filters import Filters, passes_label_filters
+from skep.api.http.principals import (
+    build_principal_headers,
+    delegate_record,
+    get_principal,
+    get_rights,
+)
+from skep.api.types.volumes import Volume, VolumeListResponse
 
 T = TypeVar("T")
 

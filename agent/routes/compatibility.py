@@ -8,11 +8,11 @@ from starlette.requests import Request
 
 from agent.startup.origin import set_node_level
 from agent.swarm.networks import NodeNetworksEnv
-from api.compatibility import Compatibility
-from api.errors import Conflict
-from api.http.bodies import JsonResponse, body
-from api.http.openapi import describe
-from api.http.routing import Router
+from skep.api.compatibility import Compatibility
+from skep.api.errors import Conflict
+from skep.api.http.bodies import JsonResponse, body
+from skep.api.http.openapi import describe
+from skep.api.http.routing import Router
 
 router = Router()
 

@@ -11,15 +11,15 @@ from agent.core.swarm_status import ManagerPhase
 from agent.health.diagnosis import describe_stopped_manager, expire
 from agent.ports.manager_api import ManagerRequest, fetch
 from agent.swarm.env import SwarmEnv
-from api.errors import SkepError
-from api.http.bodies import JsonResponse
-from api.http.openapi import describe
-from api.http.query import Query
-from api.http.routing import Router
-from api.types.node_health import NodeProblem
-from api.types.overview import MANAGER_SILENT, Finding, FindingLevel, NodeDiagnosis
-from process.printable import sanitize_line
-from process.tasks import wait_first
+from skep.api.errors import SkepError
+from skep.api.http.bodies import JsonResponse
+from skep.api.http.openapi import describe
+from skep.api.http.query import Query
+from skep.api.http.routing import Router
+from skep.api.types.node_health import NodeProblem
+from skep.api.types.overview import MANAGER_SILENT, Finding, FindingLevel, NodeDiagnosis
+from skep.process.printable import sanitize_line
+from skep.process.tasks import wait_first
 
 router = Router()
 

@@ -9,10 +9,10 @@ import msgspec
 import structlog
 from msgspec.structs import replace
 
-from api.errors import SkepError
-from api.http.bodies import build_json_decoder
-from api.references import parse_normalized
-from api.types.services import ServiceSpec
+from skep.api.errors import SkepError
+from skep.api.http.bodies import build_json_decoder
+from skep.api.references import parse_normalized
+from skep.api.types.services import ServiceSpec
 
 log = structlog.get_logger(__name__)
 

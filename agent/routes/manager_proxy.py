@@ -20,15 +20,15 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from agent.core.swarm_status import SwarmStatus, get_manager_unavailable_error
 from agent.ports.manager_api import Header, LocalManagerClient, ManagerRequest, ResponseStream
 from agent.routes.image_pinning import DigestResolver, needs_pinning, pin_image, with_warnings
-from api.access.route_index import get_prefix
-from api.access.table import OPERATIONS, find_operation
-from api.http.bodies import BufferedResponse, StreamResponse, read_body, while_connected
-from api.http.header_case import canonical_name
-from api.http.hijack import Duplex, UpgradeResponse
-from api.http.principals import build_principal_headers, get_principal
-from api.http.splice import splice
-from api.types.nodes import ROLE_CHANGE_HEADER
-from api.versions import format_version, get_api_version
+from skep.api.access.route_index import get_prefix
+from skep.api.access.table import OPERATIONS, find_operation
+from skep.api.http.bodies import BufferedResponse, StreamResponse, read_body, while_connected
+from skep.api.http.header_case import canonical_name
+from skep.api.http.hijack import Duplex, UpgradeResponse
+from skep.api.http.principals import build_principal_headers, get_principal
+from skep.api.http.splice import splice
+from skep.api.types.nodes import ROLE_CHANGE_HEADER
+from skep.api.versions import format_version, get_api_version
 
 _PREFIXES = frozenset(get_prefix(row.path) for row in OPERATIONS if row.is_forwarded)
 _METHODS = frozenset({"GET", "POST", "PUT", "DELETE"})

@@ -14,12 +14,12 @@ from starlette.types import Receive, Scope, Send
 from agent.core.swarm_status import is_control_available
 from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
 from agent.swarm.env import SwarmMembership
-from api.access.control import AccessControl
-from api.access.operation import Server
-from api.access.table import OPERATIONS
-from api.errors import SkepError
-from api.http.principals import get_principal
 from engine.system.env import ObjectCounts
+from skep.api.access.control import AccessControl
+from skep.api.access.operation import Server
+from skep.api.access.table import OPERATIONS
+from skep.api.errors import SkepError
+from skep.api.http.principals import get_principal
 
 log = structlog.get_logger(__name__)
 

@@ -22,27 +22,27 @@ from agent.swarm.networks import (
     prune_node_networks,
     remove_node_network,
 )
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import NotFound
-from api.filters import to_prune_filters
-from api.http.bodies import EmptyResponse, JsonResponse, body
-from api.http.lists import PageResponse, describe_list, parse_page
-from api.http.openapi import describe
-from api.http.principals import (
+from engine.containers.in_use import networks_in_use
+from engine.overlay.doctor import diagnose
+from engine.routes.envs import Containers, get_compatibility_level
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import NotFound
+from skep.api.filters import to_prune_filters
+from skep.api.http.bodies import EmptyResponse, JsonResponse, body
+from skep.api.http.lists import PageResponse, describe_list, parse_page
+from skep.api.http.openapi import describe
+from skep.api.http.principals import (
     delegate_record,
     get_annotations,
     get_operation,
     get_principal,
     get_rights,
 )
-from api.http.query import Form, Query
-from api.http.routing import Depends, Router
-from api.paging import Page, select_page
-from api.types.networks import Network, NetworkCreateRequest
-from api.versions import get_api_version
-from engine.containers.in_use import networks_in_use
-from engine.overlay.doctor import diagnose
-from engine.routes.envs import Containers, get_compatibility_level
+from skep.api.http.query import Form, Query
+from skep.api.http.routing import Depends, Router
+from skep.api.paging import Page, select_page
+from skep.api.types.networks import Network, NetworkCreateRequest
+from skep.api.versions import get_api_version
 
 router = Router()
 

@@ -8,10 +8,10 @@ import msgspec
 from starlette.requests import Request
 
 from agent.own_program import build_command
-from api.errors import Internal
-from api.http.bodies import EncodedJsonResponse
-from api.http.openapi import Document, describe, serve_document
-from api.http.routing import Router
+from skep.api.errors import Internal
+from skep.api.http.bodies import EncodedJsonResponse
+from skep.api.http.openapi import Document, describe, serve_document
+from skep.api.http.routing import Router
 
 _TIMEOUT_S = 60.0
 

@@ -13,8 +13,8 @@ from prometheus_client import generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from api.types.node_health import HealthReport, PathFault
 from engine.system.env import ObjectCounts
+from skep.api.types.node_health import HealthReport, PathFault
 
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 

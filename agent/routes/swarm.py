@@ -13,13 +13,13 @@ from agent.swarm.join import join
 from agent.swarm.leave import leave
 from agent.swarm.restore import RestoreRequest, restore
 from agent.swarm.unlock import unlock
-from api.http.bodies import EmptyResponse, JsonResponse, body
-from api.http.openapi import describe
-from api.http.query import Query
-from api.http.routing import Depends, Router
-from api.newer_fields import without_newer_fields
-from api.types.swarm import SwarmInitRequest, SwarmJoinRequest, SwarmUnlockRequest
-from api.versions import get_api_version
+from skep.api.http.bodies import EmptyResponse, JsonResponse, body
+from skep.api.http.openapi import describe
+from skep.api.http.query import Query
+from skep.api.http.routing import Depends, Router
+from skep.api.newer_fields import without_newer_fields
+from skep.api.types.swarm import SwarmInitRequest, SwarmJoinRequest, SwarmUnlockRequest
+from skep.api.versions import get_api_version
 
 log = structlog.get_logger(__name__)
 

@@ -12,11 +12,11 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from agent.core.swarm_status import is_control_available
 from agent.routes.manager_proxy import ManagerProxyEnv, relay_to_manager
-from api.access.operation import Operation, Transfer
-from api.access.table import find_operation
-from api.errors import AmbiguousPrefix, NoSuchContainer
-from api.http.principals import TUNNELLED_KEY
 from engine.containers.env import ContainersEnv
+from skep.api.access.operation import Operation, Transfer
+from skep.api.access.table import find_operation
+from skep.api.errors import AmbiguousPrefix, NoSuchContainer
+from skep.api.http.principals import TUNNELLED_KEY
 
 _PREFIXES = ("/containers/", "/exec/")
 

@@ -22,12 +22,12 @@ from agent.secrets.env import IDENTITY_SUFFIX, LEASES_SUFFIX, CredentialsEnv
 from agent.secrets.identity.issuer import TokenIssuer
 from agent.secrets.identity.token_file import TokenFile
 from agent.secrets.notices import TaskNotices
-from api.cluster_errors import InvalidSpec
-from api.errors import Internal, SkepError
-from api.identity_labels import AUDIENCE, parse_token_settings
-from api.types.assignments import AssignedSecret, AssignedTask
-from api.types.tasks import TaskState, TaskStatus
-from process.clock import Clock
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.errors import Internal, SkepError
+from skep.api.identity_labels import AUDIENCE, parse_token_settings
+from skep.api.types.assignments import AssignedSecret, AssignedTask
+from skep.api.types.tasks import TaskState, TaskStatus
+from skep.process.clock import Clock
 
 if TYPE_CHECKING:
     from agent.secrets.leases.task_leases import TaskLeases

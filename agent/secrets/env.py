@@ -10,8 +10,8 @@ from typing import Any, Final
 from agent.ports.credential_files import CredentialFiles
 from agent.ports.dispatcher import IdentityToken
 from agent.ports.random_source import RandomSource
-from api.errors import SkepError
-from process.clock import Clock
+from skep.api.errors import SkepError
+from skep.process.clock import Clock
 
 # A task's entries in `CredentialFiles` are its id with these suffixes.
 LEASES_SUFFIX: Final = ".leases"

@@ -9,9 +9,9 @@ from agent.core.assignments import Assignments
 from agent.core.task_files import TaskFile, build_task_files
 from agent.core.task_to_container import TemplateNodeInfo
 from agent.secrets.credentials import TaskCredentials
-from api.compatibility import CompatibilityLevel
-from api.types.assignments import AssignedTask
-from process.notifier import Notifier
+from skep.api.compatibility import CompatibilityLevel
+from skep.api.types.assignments import AssignedTask
+from skep.process.notifier import Notifier
 
 
 class TaskFileBuilder:

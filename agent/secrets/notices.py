@@ -10,10 +10,10 @@ import structlog
 from msgspec.structs import replace
 
 from agent.ports.random_source import RandomSource
-from api.errors import Expired, SkepError, Unavailable
-from api.types.tasks import LEASE_ENDING, TaskState, TaskStatus
-from process.backoff import Backoff
-from process.clock import Clock
+from skep.api.errors import Expired, SkepError, Unavailable
+from skep.api.types.tasks import LEASE_ENDING, TaskState, TaskStatus
+from skep.process.backoff import Backoff
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

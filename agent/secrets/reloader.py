@@ -17,13 +17,13 @@ from agent.core.task_files import TaskFile
 from agent.core.task_to_container import task_name
 from agent.ports.executor import Executor
 from agent.ports.task_files import TaskFiles
-from api.change_mode import get_change_signal
-from api.errors import NoSuchContainer, SkepError
-from api.types.assignments import AssignedTask
-from api.types.tasks import ReloadStatus
-from process.clock import Clock
-from process.notifier import Notifier
-from process.tasks import wait_first
+from skep.api.change_mode import get_change_signal
+from skep.api.errors import NoSuchContainer, SkepError
+from skep.api.types.assignments import AssignedTask
+from skep.api.types.tasks import ReloadStatus
+from skep.process.clock import Clock
+from skep.process.notifier import Notifier
+from skep.process.tasks import wait_first
 
 log = structlog.get_logger(__name__)
 

@@ -22,12 +22,12 @@ from agent.startup.engine_settings import (
 from agent.startup.options import KEYS, DaemonOptions, ProxyOptions
 from agent.startup.origin import NEW_ORIGIN, Origin, read_origin
 from agent.startup.tls import choose_tls
-from api.auto_unlock import AutoUnlockSettings
-from api.errors import InvalidArgument
-from api.http.listeners import Address, ListenerAccess, TcpAddress, UnixAddress, parse_address
 from engine.core.runtime.seccomp import parse_profile
 from engine.settings import Settings
-from registry.core.settings import registry_warnings
+from skep.api.auto_unlock import AutoUnlockSettings
+from skep.api.errors import InvalidArgument
+from skep.api.http.listeners import Address, ListenerAccess, TcpAddress, UnixAddress, parse_address
+from skep.registry.core.settings import registry_warnings
 
 DEFAULT_FILE = Path("/etc/skep/daemon.json")
 DEFAULT_HOST = "unix:///run/skep.sock"

@@ -15,16 +15,16 @@ from msgspec import UNSET
 from agent.core.generic_resources import parse_generic_resources
 from agent.startup.builder_options import to_builder_settings
 from agent.startup.options import DaemonOptions
-from api.data_root import DOCKER_PATHS_VARIABLE
-from api.errors import InvalidArgument, SkepError
-from api.host_labels import Privilege
-from api.plugins.names import is_plugin_name
-from api.types.containers import LogConfig
-from api.types.trust import TrustPolicy
 from engine.core.logs.log_drivers import REMOTE_DRIVERS
 from engine.core.logs.log_options import check_log_config
 from engine.settings import AddressPool, RuntimeBinary, Settings
-from registry.core.settings import parse_insecure_registries, parse_mirrors
+from skep.api.data_root import DOCKER_PATHS_VARIABLE
+from skep.api.errors import InvalidArgument, SkepError
+from skep.api.host_labels import Privilege
+from skep.api.plugins.names import is_plugin_name
+from skep.api.types.containers import LogConfig
+from skep.api.types.trust import TrustPolicy
+from skep.registry.core.settings import parse_insecure_registries, parse_mirrors
 
 _INTERFACE_NAME = re.compile(r"[A-Za-z0-9_.-]{1,15}")
 _NFTABLES_TABLE_NAME = re.compile(r"[A-Za-z][A-Za-z0-9_-]{0,31}")
@@ -122,8 +122,8 @@ def _parse_shm_size(value: str | int) -> int:
 
 def _read_trust_policy(path: str) -> TrustPolicy:
     """Read a policy file, with modules that a daemon without one does not import."""
-    from client.policy_file import read_policy_file  # noqa: PLC0415
-    from signatures.validate import validate_installed_policy  # noqa: PLC0415
+    from skep.client.policy_file import read_policy_file  # noqa: PLC0415
+    from skep.signatures.validate import validate_installed_policy  # noqa: PLC0415
 
     if not Path(path).is_absolute():
         raise InvalidConfiguration(f"trust-policy: not an absolute path: {path}")

@@ -6,8 +6,8 @@ import msgspec
 from msgspec import UNSET, UnsetType
 
 from agent.startup.builder_options import BuilderOption
-from api.auto_unlock import AutoUnlockSettings
-from api.types.containers import Ulimit
+from skep.api.auto_unlock import AutoUnlockSettings
+from skep.api.types.containers import Ulimit
 
 
 class PoolOption(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

@@ -15,10 +15,10 @@ import msgspec
 import structlog
 
 from agent.core.claim import REMAPPED_ROOT_NAME
-from api.compatibility import NEWEST_LEVEL, CompatibilityLevel
-from api.errors import Internal
 from engine.settings import LiveSettings, Settings
-from process.atomic_files import replace_file
+from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
+from skep.api.errors import Internal
+from skep.process.atomic_files import replace_file
 
 log = structlog.get_logger(__name__)
 

@@ -20,7 +20,7 @@ from agent.core.claim import (
     find_foreign_entries,
     is_own_plugins_directory,
 )
-from api.errors import SkepError
+from skep.api.errors import SkepError
 
 _DATA_ROOT_MODE = 0o710
 _EXEC_ROOT_MODE = 0o711

@@ -11,9 +11,9 @@ from pathlib import Path
 import structlog
 from msgspec import Struct
 
-from api.errors import SkepError
 from engine.core.runtime.id_maps import IdMap, IdMaps
 from engine.settings import Settings
+from skep.api.errors import SkepError
 
 log = structlog.get_logger(__name__)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from process.commands import run_command
+from skep.process.commands import run_command
 
 # If this file exists in the exec root, the containers stop with the daemon.
 STOP_MARKER = "stop-containers"

@@ -10,7 +10,7 @@ from msgspec import UNSET
 
 from agent.startup.options import DaemonOptions
 from agent.startup.origin import Origin
-from api.http.server_tls import TlsFiles
+from skep.api.http.server_tls import TlsFiles
 
 DEFAULT_CERT_DIR = Path("/etc/skep")
 

@@ -14,7 +14,7 @@ from agent.stats.core import parse
 from agent.stats.core.rates import CounterReading, TaskCounters, UsageCounters
 from engine.adapters.runtime.stats_files import parse_counter_paths
 from engine.containers.record import ContainerRecord
-from process.clock import Clock
+from skep.process.clock import Clock
 
 _TASK_ID_LABEL = f"{LABEL_PREFIX}task.id"
 _READ_BYTES = 1 << 16

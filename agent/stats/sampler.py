@@ -8,9 +8,9 @@ from collections.abc import Awaitable, Callable
 import structlog
 
 from agent.stats.core.rates import CounterReading, build_report
-from api.errors import SkepError
-from api.types.usage import UsageReport
-from process.clock import Clock
+from skep.api.errors import SkepError
+from skep.api.types.usage import UsageReport
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

@@ -19,9 +19,9 @@ from agent.core.swarm_status import ManagerPhase
 from agent.swarm.bootstrap import ResumeSwarm
 from agent.swarm.env import SwarmEnv
 from agent.swarm.unlock_key import fetch_unlock_key
-from api.errors import SkepError
-from api.types.node_health import NodeProblem
-from process.tasks import wait_first
+from skep.api.errors import SkepError
+from skep.api.types.node_health import NodeProblem
+from skep.process.tasks import wait_first
 
 if TYPE_CHECKING:  # only a member of a swarm loads it
     from agent.swarm.node import SwarmNode

@@ -21,9 +21,9 @@ from agent.ports.ca import CaClient, CertificateResponse
 from agent.ports.certificate_store import NodeCertificateStore
 from agent.ports.certificates import ManagerAddresses
 from agent.ports.random_source import RandomSource
-from api.errors import Internal, SkepError, Unavailable
-from api.types.nodes import NodeRole, TLSInfo
-from pki.certificates import (
+from skep.api.errors import Internal, SkepError, Unavailable
+from skep.api.types.nodes import NodeRole, TLSInfo
+from skep.pki.certificates import (
     CertificateRole,
     Identity,
     find_issuer,
@@ -33,17 +33,17 @@ from pki.certificates import (
     parse_identity,
     to_pem,
 )
-from pki.channels import Credentials
-from pki.errors import BadCertificate, UnusableKey
-from pki.keyring import KEY_FILE, unwrap
-from pki.keys import key_from_pem, key_to_pem, new_key
-from pki.renewal import compute_renewal_time
-from pki.tls_info import tls_info
-from pki.tokens import parse_join_token, parse_unlock_key
-from process.backoff import Backoff
-from process.clock import Clock
-from process.notifier import Notifier
-from process.tasks import wait_first
+from skep.pki.channels import Credentials
+from skep.pki.errors import BadCertificate, UnusableKey
+from skep.pki.keyring import KEY_FILE, unwrap
+from skep.pki.keys import key_from_pem, key_to_pem, new_key
+from skep.pki.renewal import compute_renewal_time
+from skep.pki.tls_info import tls_info
+from skep.pki.tokens import parse_join_token, parse_unlock_key
+from skep.process.backoff import Backoff
+from skep.process.clock import Clock
+from skep.process.notifier import Notifier
+from skep.process.tasks import wait_first
 
 log = structlog.get_logger(__name__)
 

@@ -10,12 +10,12 @@ import structlog
 
 from agent.core.addresses import split_host_port
 from agent.ports.relay import RelayRoute, Relays
-from api.errors import SkepError, Unavailable, Unsupported
-from api.types.node_health import NodeProblem
-from process.clock import Clock
+from skep.api.errors import SkepError, Unavailable, Unsupported
+from skep.api.types.node_health import NodeProblem
+from skep.process.clock import Clock
 
 if TYPE_CHECKING:
-    from pki.channels import Credentials
+    from skep.pki.channels import Credentials
 
 log = structlog.get_logger(__name__)
 

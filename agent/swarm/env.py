@@ -16,12 +16,12 @@ from agent.ports.ca import SourceAddress
 from agent.ports.manager_api import LocalManagerClient
 from agent.ports.manager_process import ManagerArguments
 from agent.ports.node_file import NodeFile
-from api.types.host_networks import HostNetworks
-from api.types.node_health import NodeProblem
-from api.types.nodes import NodeDescription
-from process.clock import Clock
-from process.notifier import Notifier
-from process.tasks import wait_first
+from skep.api.types.host_networks import HostNetworks
+from skep.api.types.node_health import NodeProblem
+from skep.api.types.nodes import NodeDescription
+from skep.process.clock import Clock
+from skep.process.notifier import Notifier
+from skep.process.tasks import wait_first
 
 if TYPE_CHECKING:  # only a member of a swarm loads it
     from agent.swarm.node import SwarmNode

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Callable, Mapping
 import msgspec
 
 from agent.ports.manager_api import LocalManagerClient, ManagerRequest, ResponseStream
-from api.errors import Internal
+from skep.api.errors import Internal
 
 # Called with type, action, id, attributes and owner.
 Publish = Callable[[str, str, str, Mapping[str, str], str], None]

@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from agent.core.reconnect import get_ping_interval_s
 from agent.ports.dispatcher import LeaderRedirect
 from agent.ports.random_source import RandomSource
-from process.clock import Clock
-from process.tasks import wait_first
+from skep.process.clock import Clock
+from skep.process.tasks import wait_first
 
 # The fraction of the interval by which heartbeats may be early, so that nodes do not synchronize.
 _JITTER = 0.2

@@ -11,8 +11,8 @@ from agent.core.swarm_status import format_ping_header, get_local_node_state, is
 from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
 from agent.swarm.env import SwarmMembership
 from agent.swarm.shared_call import SharedCall
-from api.errors import SkepError
-from api.types.swarm import MANAGER_TIMEOUT_MESSAGE, PeerNode, SwarmInfo
+from skep.api.errors import SkepError
+from skep.api.types.swarm import MANAGER_TIMEOUT_MESSAGE, PeerNode, SwarmInfo
 
 _MANAGER_TIMEOUT_S = 3.0
 _LEADER_TIMEOUT_S = 1.5

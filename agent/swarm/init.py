@@ -15,12 +15,12 @@ from agent.ports.manager_process import ManagerArguments
 from agent.swarm.bootstrap import CreateSwarm, ResumeSwarm
 from agent.swarm.env import SwarmEnv
 from agent.swarm.leave import discard_node
-from api.errors import SkepError, Unavailable
-from api.swarm_errors import AlreadyInSwarm, NotManager
-from api.types.host_networks import HostNetworks
-from api.types.nodes import NodeDescription
-from api.types.swarm import SwarmInitRequest
-from process.tasks import wait_first
+from skep.api.errors import SkepError, Unavailable
+from skep.api.swarm_errors import AlreadyInSwarm, NotManager
+from skep.api.types.host_networks import HostNetworks
+from skep.api.types.nodes import NodeDescription
+from skep.api.types.swarm import SwarmInitRequest
+from skep.process.tasks import wait_first
 
 if TYPE_CHECKING:  # `new_node` loads it, while the manager starts
     from agent.swarm.node import SwarmNode

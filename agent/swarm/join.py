@@ -12,11 +12,11 @@ from agent.swarm.bootstrap import JoinSwarm
 from agent.swarm.env import SwarmEnv
 from agent.swarm.leave import discard_node
 from agent.swarm.nat_check import check_not_behind_nat
-from api.errors import InvalidArgument
-from api.swarm_errors import AlreadyInSwarm, JoinTimedOut
-from api.types.nodes import NodeAvailability
-from api.types.swarm import SwarmJoinRequest
-from process import linux
+from skep.api.errors import InvalidArgument
+from skep.api.swarm_errors import AlreadyInSwarm, JoinTimedOut
+from skep.api.types.nodes import NodeAvailability
+from skep.api.types.swarm import SwarmJoinRequest
+from skep.process import linux
 
 
 async def join(env: SwarmEnv, request: SwarmJoinRequest) -> None:

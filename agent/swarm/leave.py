@@ -11,8 +11,8 @@ import structlog
 from agent.core.swarm_status import ManagerPhase
 from agent.ports.manager_api import ManagerRequest, fetch
 from agent.swarm.env import SwarmEnv
-from api.errors import Internal, SkepError
-from api.swarm_errors import CannotLeaveWhileLocked, CutOffManagerLeaves, NotInSwarm
+from skep.api.errors import Internal, SkepError
+from skep.api.swarm_errors import CannotLeaveWhileLocked, CutOffManagerLeaves, NotInSwarm
 
 if TYPE_CHECKING:  # only a member of a swarm loads it
     from agent.swarm.node import SwarmNode

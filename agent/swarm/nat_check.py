@@ -7,7 +7,7 @@ from collections.abc import Collection, Sequence
 import structlog
 
 from agent.swarm.env import SwarmEnv
-from api.errors import InvalidArgument, SkepError
+from skep.api.errors import InvalidArgument, SkepError
 
 log = structlog.get_logger(__name__)
 

@@ -18,22 +18,6 @@ from msgspec.structs import replace
 from agent.core.addresses import Interface
 from agent.core.swarm_status import SwarmStatus, get_manager_unavailable_error, is_control_available
 from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
-from api.access.principal import Principal
-from api.access.unrestricted import UNRESTRICTED, Unrestricted
-from api.compatibility import NEWEST_LEVEL, CompatibilityLevel
-from api.errors import Forbidden, NoSuchNetwork, Overloaded, SkepError
-from api.filters import Filters, passes_label_filters
-from api.http.principals import build_principal_headers
-from api.ids import new_id, short_id
-from api.labels import check_network_labels
-from api.node_networks import PREDEFINED_NETWORK_IDS
-from api.types.networks import (
-    Network,
-    NetworkCreateRequest,
-    NetworkCreateResponse,
-    NetworkPruneResponse,
-)
-from api.versions import CURRENT, format_version
 from engine.core.networks.network_filters import matches
 from engine.core.networks.network_options import DRIVERS, find_unknown_options, parse_options
 from engine.networks.create import NetworkExists, create, names_plugin
@@ -45,7 +29,23 @@ from engine.networks.record import LOCAL, SWARM, NetworkRecord
 from engine.networks.remove import remove
 from engine.overlay.env import OverlayEnv
 from engine.overlay.inspect import describe_services
-from process.lazy_imports import lazy_imports
+from skep.api.access.principal import Principal
+from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
+from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
+from skep.api.errors import Forbidden, NoSuchNetwork, Overloaded, SkepError
+from skep.api.filters import Filters, passes_label_filters
+from skep.api.http.principals import build_principal_headers
+from skep.api.ids import new_id, short_id
+from skep.api.labels import check_network_labels
+from skep.api.node_networks import PREDEFINED_NETWORK_IDS
+from skep.api.types.networks import (
+    Network,
+    NetworkCreateRequest,
+    NetworkCreateResponse,
+    NetworkPruneResponse,
+)
+from skep.api.versions import CURRENT, format_version
+from skep.process.lazy_imports import lazy_imports
 
 if TYPE_CHECKING:
     from engine.access.networks import NetworkGuard

@@ -42,18 +42,18 @@ from agent.swarm.session import ManagerSession, RemovedFromSwarm, SessionEnv
 from agent.swarm.supervisor import Supervisor
 from agent.tasks.worker import TaskWorker
 from agent.tunnel.dialer import TunnelDialer
-from api.addresses import local_address
-from api.errors import SkepError, Unavailable
-from api.types.host_networks import HostNetworks
-from api.types.node_health import NodeProblem
-from api.types.nodes import NodeDescription, NodeRole
-from process.backoff import Backoff
-from process.clock import Clock
-from process.error_groups import first_error
-from process.notifier import Notifier
+from skep.api.addresses import local_address
+from skep.api.errors import SkepError, Unavailable
+from skep.api.types.host_networks import HostNetworks
+from skep.api.types.node_health import NodeProblem
+from skep.api.types.nodes import NodeDescription, NodeRole
+from skep.process.backoff import Backoff
+from skep.process.clock import Clock
+from skep.process.error_groups import first_error
+from skep.process.notifier import Notifier
 
 if TYPE_CHECKING:  # avoid importing gRPC, which is large, in a daemon outside a swarm
-    from pki.channels import Credentials
+    from skep.pki.channels import Credentials
 
 log = structlog.get_logger(__name__)
 

@@ -9,9 +9,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 
-from api.errors import Unavailable
-from process.clock import Clock
-from process.tasks import cancel
+from skep.api.errors import Unavailable
+from skep.process.clock import Clock
+from skep.process.tasks import cancel
 
 _ROUNDS = 4
 _ROUND_S = 0.5

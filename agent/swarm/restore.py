@@ -6,8 +6,8 @@ from msgspec import Struct
 
 from agent.swarm.env import SwarmEnv
 from agent.swarm.init import init
-from api.errors import InvalidArgument
-from api.types.swarm import SwarmInitRequest
+from skep.api.errors import InvalidArgument
+from skep.api.types.swarm import SwarmInitRequest
 
 
 class RestoreRequest(Struct, frozen=True, kw_only=True):

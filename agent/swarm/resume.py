@@ -7,7 +7,7 @@ import structlog
 from agent.swarm.address_follower import update_saved_addresses
 from agent.swarm.bootstrap import ResumeSwarm
 from agent.swarm.env import SwarmEnv
-from api.errors import SkepError
+from skep.api.errors import SkepError
 
 log = structlog.get_logger(__name__)
 

@@ -12,8 +12,8 @@ from agent.ports.certificates import Certificates
 from agent.ports.manager_process import ManagerArguments, ManagerReady
 from agent.ports.node_file import NodeFile
 from agent.swarm.supervisor import Supervisor
-from api.types.nodes import NodeRole
-from process.tasks import race
+from skep.api.types.nodes import NodeRole
+from skep.process.tasks import race
 
 log = structlog.get_logger(__name__)
 

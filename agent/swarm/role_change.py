@@ -13,10 +13,10 @@ import structlog
 
 from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
 from agent.swarm.env import SwarmMembership
-from api.errors import NotFound, SkepError, Unavailable
-from api.types.nodes import Node, NodeRole, NodeState
-from process.clock import Clock
-from process.tasks import wait_first
+from skep.api.errors import NotFound, SkepError, Unavailable
+from skep.api.types.nodes import Node, NodeRole, NodeState
+from skep.process.clock import Clock
+from skep.process.tasks import wait_first
 
 log = structlog.get_logger(__name__)
 

@@ -38,14 +38,14 @@ from agent.swarm.detour import Detour
 from agent.swarm.heartbeats import Heartbeats
 from agent.swarm.reachability import Unreachable, find_reachable
 from agent.swarm.standby import StandbyConnection
-from api.errors import Forbidden, NotFound, Overloaded, SkepError, Unauthenticated, Unavailable
-from api.swarm_errors import NoLeader
-from process.backoff import Backoff
-from process.clock import Clock
-from process.tasks import wait_first
+from skep.api.errors import Forbidden, NotFound, Overloaded, SkepError, Unauthenticated, Unavailable
+from skep.api.swarm_errors import NoLeader
+from skep.process.backoff import Backoff
+from skep.process.clock import Clock
+from skep.process.tasks import wait_first
 
 if TYPE_CHECKING:  # avoid importing gRPC, which is large, in a daemon outside a swarm
-    from pki.channels import Credentials
+    from skep.pki.channels import Credentials
 
 log = structlog.get_logger(__name__)
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from agent.ports.dispatcher import DispatcherClient
 
 if TYPE_CHECKING:
-    from pki.channels import Credentials
+    from skep.pki.channels import Credentials
 
 
 class StandbyConnection:

@@ -19,9 +19,9 @@ from agent.ports.manager_process import (
     ManagerReady,
 )
 from agent.ports.random_source import RandomSource
-from process.backoff import Backoff
-from process.clock import Clock
-from process.manager_exit import EXIT_CODE_REMOVED
+from skep.process.backoff import Backoff
+from skep.process.clock import Clock
+from skep.process.manager_exit import EXIT_CODE_REMOVED
 
 log = structlog.get_logger(__name__)
 

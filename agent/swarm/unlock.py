@@ -11,9 +11,9 @@ from agent.core.swarm_status import ManagerPhase, get_manager_unavailable_error
 from agent.ports.manager_api import ManagerRequest, fetch
 from agent.swarm.env import SwarmEnv
 from agent.swarm.leave import ManagerErrorResponse
-from api.errors import Unavailable
-from api.swarm_errors import NotManager, SwarmNotLocked
-from api.types.swarm import SwarmUnlockRequest
+from skep.api.errors import Unavailable
+from skep.api.swarm_errors import NotManager, SwarmNotLocked
+from skep.api.types.swarm import SwarmUnlockRequest
 
 # How long a client waits until the manager has a quorum again.
 _QUORUM_TIMEOUT_S = 3.0

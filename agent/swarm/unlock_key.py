@@ -5,8 +5,8 @@ from __future__ import annotations
 import msgspec
 
 from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
-from api.errors import Unavailable
-from api.types.swarm import UnlockKeyResponse
+from skep.api.errors import Unavailable
+from skep.api.types.swarm import UnlockKeyResponse
 
 
 async def fetch_unlock_key(manager: LocalManagerClient) -> str:

@@ -10,15 +10,15 @@ import structlog
 
 from agent.ports.dispatcher import DispatcherClient
 from agent.ports.random_source import RandomSource
-from api.errors import SkepError
-from api.types.node_volumes import (
+from skep.api.errors import SkepError
+from skep.api.types.node_volumes import (
     InventoryReport,
     ReportedVolume,
     build_report,
     compute_digest,
 )
-from process.clock import Clock
-from process.notifier import Notifier
+from skep.process.clock import Clock
+from skep.process.notifier import Notifier
 
 log = structlog.get_logger(__name__)
 

@@ -6,9 +6,9 @@ from msgspec.structs import replace
 
 from agent.core.task_to_container import TaskContainer
 from agent.ports.executor import Executor
-from api.errors import NotFound
-from api.types.assignments import AssignedTask
-from api.types.claims import (
+from skep.api.errors import NotFound
+from skep.api.types.assignments import AssignedTask
+from skep.api.types.claims import (
     CLAIM_LABEL,
     CLAIMED_VOLUMES_LABEL,
     CLAIMS_LABEL,
@@ -16,7 +16,7 @@ from api.types.claims import (
     list_claimable_volumes,
     parse_claim_names,
 )
-from api.unnamed_volumes import build_image_mounts
+from skep.api.unnamed_volumes import build_image_mounts
 
 
 class ClaimedVolumeMissing(NotFound):

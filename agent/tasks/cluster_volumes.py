@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 from agent.core.task_to_container import TaskContainer
 from agent.ports.dispatcher import DispatcherClient
-from api.types.assignments import AssignedTask
-from api.types.nodes import NodeCSIInfo
+from skep.api.types.assignments import AssignedTask
+from skep.api.types.nodes import NodeCSIInfo
 
 if TYPE_CHECKING:
     from agent.volumes.node_volumes import NodeVolumes

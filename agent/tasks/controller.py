@@ -27,17 +27,17 @@ from agent.tasks.claimed_volumes import (
     with_image_volumes,
 )
 from agent.tasks.cluster_volumes import LazyNodeVolumes
-from api.change_mode import is_reloadable
-from api.compose_labels import MAY_EXIT, is_on
-from api.errors import NotFound, SkepError
-from api.secret_variables import find_sources
-from api.socket_labels import ROLE, parse_socket
-from api.types.assignments import AssignedTask
-from api.types.claims import CLAIM_LABEL, KEEPS_UNNAMED_LABEL
-from api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, UNHEALTHY
-from api.unnamed_volumes import is_unnamed_volume
-from process.durations import parse_duration_ns
-from process.tasks import race
+from skep.api.change_mode import is_reloadable
+from skep.api.compose_labels import MAY_EXIT, is_on
+from skep.api.errors import NotFound, SkepError
+from skep.api.secret_variables import find_sources
+from skep.api.socket_labels import ROLE, parse_socket
+from skep.api.types.assignments import AssignedTask
+from skep.api.types.claims import CLAIM_LABEL, KEEPS_UNNAMED_LABEL
+from skep.api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, UNHEALTHY
+from skep.api.unnamed_volumes import is_unnamed_volume
+from skep.process.durations import parse_duration_ns
+from skep.process.tasks import race
 
 log = structlog.get_logger(__name__)
 

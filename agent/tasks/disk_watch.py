@@ -8,9 +8,9 @@ import structlog
 
 from agent.ports.dispatcher import DispatcherClient
 from agent.ports.task_records import TaskRecordStore
-from api.errors import SkepError
-from process.clock import Clock
-from process.notifier import Notifier
+from skep.api.errors import SkepError
+from skep.process.clock import Clock
+from skep.process.notifier import Notifier
 
 log = structlog.get_logger(__name__)
 

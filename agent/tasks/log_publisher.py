@@ -19,11 +19,11 @@ from agent.ports.dispatcher import (
 )
 from agent.ports.task_logs import END_OF_BACKLOG, TaskLogReader
 from agent.tasks.runner import TaskRunner
-from api.errors import NotFound, SkepError
-from api.types.assignments import AssignedTask
-from api.types.logs import LIVE_WATERMARK_NS
-from api.types.tasks import TaskState
-from process.notifier import Notifier
+from skep.api.errors import NotFound, SkepError
+from skep.api.types.assignments import AssignedTask
+from skep.api.types.logs import LIVE_WATERMARK_NS
+from skep.api.types.tasks import TaskState
+from skep.process.notifier import Notifier
 
 log = structlog.get_logger(__name__)
 

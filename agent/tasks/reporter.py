@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Mapping
 
 from agent.ports.dispatcher import DispatcherClient
-from api.types.tasks import TaskStatus
-from process.notifier import Notifier
+from skep.api.types.tasks import TaskStatus
+from skep.process.notifier import Notifier
 
 _MAX_BATCH_SIZE = 1000
 # Keeps a batch below gRPC's limit of 4 MiB. Only the `Err` and `Message` fields can be long.

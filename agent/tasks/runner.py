@@ -22,9 +22,9 @@ from agent.core.task_to_container import task_name
 from agent.ports.executor import RunningContainer
 from agent.secrets.reloader import Reloader
 from agent.tasks.controller import NonZeroExit
-from api.errors import SkepError
-from api.types.assignments import AssignedTask
-from api.types.tasks import (
+from skep.api.errors import SkepError
+from skep.api.types.assignments import AssignedTask
+from skep.api.types.tasks import (
     UNHEALTHY,
     ContainerStatus,
     PortStatus,
@@ -32,8 +32,8 @@ from api.types.tasks import (
     TaskState,
     TaskStatus,
 )
-from process.notifier import Notifier
-from process.tasks import race, wait_first
+from skep.process.notifier import Notifier
+from skep.process.tasks import race, wait_first
 
 log = structlog.get_logger(__name__)
 

@@ -41,17 +41,17 @@ from agent.tasks.disk_watch import DiskMonitor
 from agent.tasks.log_publisher import LogPublisher
 from agent.tasks.reporter import Reporter
 from agent.tasks.runner import RuntimeController, TaskRunner
-from api.change_mode import is_reloadable
-from api.compatibility import NEWEST_LEVEL, CompatibilityLevel
-from api.errors import SkepError, Unsupported
-from api.types.assignments import AssignedTask
-from api.types.cluster_networks import ClusterNetwork
-from api.types.tasks import TaskState, TaskStatus
-from process.backoff import Backoff
-from process.clock import Clock
-from process.notifier import Notifier
-from process.tasks import wait_first
-from process.times import to_api_time
+from skep.api.change_mode import is_reloadable
+from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
+from skep.api.errors import SkepError, Unsupported
+from skep.api.types.assignments import AssignedTask
+from skep.api.types.cluster_networks import ClusterNetwork
+from skep.api.types.tasks import TaskState, TaskStatus
+from skep.process.backoff import Backoff
+from skep.process.clock import Clock
+from skep.process.notifier import Notifier
+from skep.process.tasks import wait_first
+from skep.process.times import to_api_time
 
 log = structlog.get_logger(__name__)
 

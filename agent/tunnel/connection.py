@@ -7,10 +7,10 @@ from http import HTTPStatus
 
 from starlette.types import Message
 
-from api.access.principal import decode_principal
-from api.http.hijack import Duplex
 from protos.skep.v1.tunnel_pb2 import RequestHead, ResponseHead
 from protos.tunnel import StreamBroken, TunnelStream, headers_to_wire
+from skep.api.access.principal import decode_principal
+from skep.api.http.hijack import Duplex
 
 
 class TunnelConnection:

@@ -8,8 +8,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 import structlog
 
 from agent.ports.dispatcher import DialOrder, LogSubscriptionMessage
-from api.errors import SkepError
-from process.tasks import cancel
+from skep.api.errors import SkepError
+from skep.process.tasks import cancel
 
 log = structlog.get_logger(__name__)
 

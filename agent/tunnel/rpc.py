@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 
 from agent.tunnel.server import TunnelServer
-from pki.channels import Credentials, open_upload_channel
-from process.tasks import cancel
 from protos.errors import translate_rpc_errors
 from protos.skep.v1.tunnel_pb2 import RequestHead
 from protos.tunnel import Multiplexer, TunnelStream
-from transport.any_stub import AnyStub
+from skep.pki.channels import Credentials, open_upload_channel
+from skep.process.tasks import cancel
+from skep.transport.any_stub import AnyStub
 
 
 async def serve_tunnel(server: TunnelServer, address: str, credentials: Credentials) -> None:

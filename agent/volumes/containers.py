@@ -6,9 +6,9 @@ from collections.abc import Collection, Mapping
 
 from agent.core.task_to_container import LABEL_PREFIX
 from agent.volumes.core.steps import NO_TASK
-from api.errors import Conflict
 from engine.containers.record import ContainerRecord
 from engine.containers.store import ContainerStore
+from skep.api.errors import Conflict
 
 
 def list_volume_users(store: ContainerStore, publication_id: str) -> set[str]:

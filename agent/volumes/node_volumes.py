@@ -20,15 +20,15 @@ from agent.volumes.core.steps import (
     choose_step,
     may_start,
 )
-from api.errors import Conflict, SkepError, Unavailable
-from api.types.assignments import AssignedTask
-from api.types.cluster_volumes import MAX_ERROR_LENGTH, AssignedVolume
-from api.types.nodes import NodeCSIInfo
-from api.types.tasks import VolumeAttachment
-from process.backoff import Backoff
-from process.clock import Clock
-from process.notifier import Notifier
-from process.tasks import wait_first
+from skep.api.errors import Conflict, SkepError, Unavailable
+from skep.api.types.assignments import AssignedTask
+from skep.api.types.cluster_volumes import MAX_ERROR_LENGTH, AssignedVolume
+from skep.api.types.nodes import NodeCSIInfo
+from skep.api.types.tasks import VolumeAttachment
+from skep.process.backoff import Backoff
+from skep.process.clock import Clock
+from skep.process.notifier import Notifier
+from skep.process.tasks import wait_first
 
 log = structlog.get_logger(__name__)
 

@@ -12,16 +12,16 @@ import msgspec
 import structlog
 from google.protobuf.message import Message
 
-from api.errors import Internal, SkepError
-from api.types.cluster_volumes import NODE_CAPABILITY, AssignedVolume, qualify_driver
-from api.types.nodes import NodeCSIInfo, Topology
 from engine.plugins.file_system import access_files
 from engine.ports.plugins import Plugin, Plugins
-from process.atomic_files import replace_file
-from process.tasks import finish_in_thread
 from protos.csi import csi_pb2 as csi
 from protos.csi.capability import to_capability
-from transport.csi_client import CsiClient, CsiError, CsiNotFound
+from skep.api.errors import Internal, SkepError
+from skep.api.types.cluster_volumes import NODE_CAPABILITY, AssignedVolume, qualify_driver
+from skep.api.types.nodes import NodeCSIInfo, Topology
+from skep.process.atomic_files import replace_file
+from skep.process.tasks import finish_in_thread
+from skep.transport.csi_client import CsiClient, CsiError, CsiNotFound
 
 log = structlog.get_logger(__name__)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from api.errors import SkepError
+from skep.api.errors import SkepError
 
 COUNTER = b"<N>"
 

@@ -22,22 +22,22 @@ from agent.adapters.dispatcher_client import GrpcDispatchers
 from agent.core.peers import ManagerPeers
 from agent.ports.dispatcher import DispatcherClient, SessionClosed, SessionMessage, SessionRequest
 from agent.swarm.session import ManagerSession, SessionEnv
-from api.errors import Overloaded, SkepError
-from api.types.gateway import GatewayReport
-from api.types.nodes import EngineDescription, NodeDescription, Platform
-from api.types.resources import ResourceObject
-from api.types.tasks import ContainerStatus, TaskState, TaskStatus
-from api.wire_version import VERSION, version_plugins
-from pki.certificates import MANAGER_NAME
-from pki.channels import SESSION_PING_INTERVAL_S, Credentials, open_session_channel
-from pki.ssl_context import load_credentials
-from pki.tls_info import tls_info
-from process.clock import SystemClock
 from protos.errors import translate_rpc_errors
 from protos.skep.v1 import dispatcher_pb2 as wire
 from protos.skep.v1.overlay_pb2 import OverlayRequest
-from transport.any_stub import AnyStub
-from transport.channel import Channel
+from skep.api.errors import Overloaded, SkepError
+from skep.api.types.gateway import GatewayReport
+from skep.api.types.nodes import EngineDescription, NodeDescription, Platform
+from skep.api.types.resources import ResourceObject
+from skep.api.types.tasks import ContainerStatus, TaskState, TaskStatus
+from skep.api.wire_version import VERSION, version_plugins
+from skep.pki.certificates import MANAGER_NAME
+from skep.pki.channels import SESSION_PING_INTERVAL_S, Credentials, open_session_channel
+from skep.pki.ssl_context import load_credentials
+from skep.pki.tls_info import tls_info
+from skep.process.clock import SystemClock
+from skep.transport.any_stub import AnyStub
+from skep.transport.channel import Channel
 
 _CONTAINER_START_S = 0.1
 _CONNECTS_PER_TURN = 64

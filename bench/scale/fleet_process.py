@@ -18,14 +18,14 @@ import structlog
 import uvloop
 
 from bench.scale.agent import Counts, Shared, SimulatedAgent
-from pki.certificates import new_csr
-from pki.channels import Credentials
-from pki.join_channel import open_join_channel
-from pki.keys import key_to_pem, new_key
-from pki.manager_channel import open_manager_channel
-from pki.tokens import parse_join_token
 from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest
 from protos.skep.v1.ca_pb2_grpc import CAStub
+from skep.pki.certificates import new_csr
+from skep.pki.channels import Credentials
+from skep.pki.join_channel import open_join_channel
+from skep.pki.keys import key_to_pem, new_key
+from skep.pki.manager_channel import open_manager_channel
+from skep.pki.tokens import parse_join_token
 
 _MAX_CONCURRENT_JOINS = 64
 _PRINT_INTERVAL_S = 0.02

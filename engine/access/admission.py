@@ -10,12 +10,6 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from api.access.fields.references import ListedKind, check_reference, check_unlisted
-from api.access.ownership import check_name
-from api.access.rights import AdminRequired, Requirement, Rights
-from api.errors import AmbiguousPrefix, NoSuchNetwork, PermissionDenied
-from api.types.access import Entitlement
-from api.types.networks import EndpointSettings
 from engine.access.core.fields import list_binding_requirements
 from engine.access.holdings import (
     list_anonymous_volume_users,
@@ -34,6 +28,12 @@ from engine.images.access.views import restrict_to_container
 from engine.images.env import ImagesEnv
 from engine.networks.record import NetworkRecord
 from engine.security.core.mount_labels import PRIVATE, get_relabel_mode
+from skep.api.access.fields.references import ListedKind, check_reference, check_unlisted
+from skep.api.access.ownership import check_name
+from skep.api.access.rights import AdminRequired, Requirement, Rights
+from skep.api.errors import AmbiguousPrefix, NoSuchNetwork, PermissionDenied
+from skep.api.types.access import Entitlement
+from skep.api.types.networks import EndpointSettings
 
 
 @dataclass(frozen=True, slots=True)

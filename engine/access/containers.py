@@ -11,15 +11,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.access.fields.rules import apply_rules
-from api.access.ownership import check_name
-from api.access.rights import AdminRequired, MissingEntitlement, Rights
-from api.errors import PermissionDenied
-from api.types.access import Entitlement, Quota
-from api.types.containers import ContainerCreateRequest
-from api.types.exec import ExecCreateRequest
-from api.types.networks import EndpointSettings, NetworkConnectRequest, NetworkDisconnectRequest
-from api.types.update import ContainerUpdateRequest
 from engine.access.admission import UserAdmission
 from engine.access.core.fields import EXEC_RULES, UPDATE_RULES
 from engine.access.holdings import list_holdings
@@ -28,6 +19,19 @@ from engine.containers.confinement import check_endpoint, drop_short_alias, fetc
 from engine.containers.env import ContainersEnv
 from engine.containers.exec_instance import get_instance
 from engine.containers.record import ContainerRecord
+from skep.api.access.fields.rules import apply_rules
+from skep.api.access.ownership import check_name
+from skep.api.access.rights import AdminRequired, MissingEntitlement, Rights
+from skep.api.errors import PermissionDenied
+from skep.api.types.access import Entitlement, Quota
+from skep.api.types.containers import ContainerCreateRequest
+from skep.api.types.exec import ExecCreateRequest
+from skep.api.types.networks import (
+    EndpointSettings,
+    NetworkConnectRequest,
+    NetworkDisconnectRequest,
+)
+from skep.api.types.update import ContainerUpdateRequest
 
 # Other arguments can show variables, or select the rows of other containers' processes.
 _PLAIN_PS_ARGUMENTS: Final = frozenset({"", "-ef", "-eLf", "ax", "aux", "-aux", "auxf", "auxww"})

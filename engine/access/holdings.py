@@ -6,14 +6,6 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from api.access.fields.mounts import is_bind_volume, list_volume_requirements
-from api.access.fields.networks import SUBINTERFACE_DRIVERS
-from api.access.fields.rules import apply_rules, require_if
-from api.access.privileges import list_socket_requirements
-from api.access.rights import Requirement
-from api.types.access import AccessScope, Entitlement
-from api.types.containers import HostConfig, LogConfig
-from api.types.networks import EndpointSettings
 from engine.access.core.fields import (
     CONFIG_RULES,
     ENDPOINT_RULES,
@@ -28,6 +20,14 @@ from engine.core.runtime.oci_security import READONLY_PATHS, SecurityOptions, ma
 from engine.core.volume import ANONYMOUS_LABEL
 from engine.networks.record import NetworkRecord
 from engine.volumes.record import VolumeRecord
+from skep.api.access.fields.mounts import is_bind_volume, list_volume_requirements
+from skep.api.access.fields.networks import SUBINTERFACE_DRIVERS
+from skep.api.access.fields.rules import apply_rules, require_if
+from skep.api.access.privileges import list_socket_requirements
+from skep.api.access.rights import Requirement
+from skep.api.types.access import AccessScope, Entitlement
+from skep.api.types.containers import HostConfig, LogConfig
+from skep.api.types.networks import EndpointSettings
 
 
 def list_holdings(

@@ -6,12 +6,12 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
-from api.access.fields.references import ListedKind, get_listed_names, is_reserved_label
-from api.access.operation import Action, Resource
-from api.access.ownership import choose_owner
-from api.access.rights import AdminRequired, MissingRight, Rights
-from api.errors import PermissionDenied
 from engine.core.owners import COMPOSE_PROJECT_LABEL, STACK_LABELS, find_labelled_stack
+from skep.api.access.fields.references import ListedKind, get_listed_names, is_reserved_label
+from skep.api.access.operation import Action, Resource
+from skep.api.access.ownership import choose_owner
+from skep.api.access.rights import AdminRequired, MissingRight, Rights
+from skep.api.errors import PermissionDenied
 
 _SHORT_OR_FULL_ID: Final = re.compile(r"[0-9a-f]{12,64}")
 

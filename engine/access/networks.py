@@ -7,14 +7,14 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.access.fields.networks import list_network_requirements
-from api.access.fields.references import check_unlisted
-from api.access.rights import AdminRequired, Rights
-from api.types.networks import Network, NetworkCreateRequest
 from engine.access.names import check_not_an_id, choose_new_owner
 from engine.containers.env import ContainersEnv
 from engine.networks.dns_names import GWBRIDGE
 from engine.networks.record import NetworkRecord
+from skep.api.access.fields.networks import list_network_requirements
+from skep.api.access.fields.references import check_unlisted
+from skep.api.access.rights import AdminRequired, Rights
+from skep.api.types.networks import Network, NetworkCreateRequest
 
 # Skep creates these on demand, and would adopt a user's network with such a name.
 _SYSTEM_NAMES: Final = frozenset({GWBRIDGE, "ingress"})

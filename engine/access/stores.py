@@ -10,9 +10,6 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
-from api.access.operation import Action
-from api.access.rights import MissingRight, Rights
-from api.errors import NoSuchContainer, PermissionDenied
 from engine.access.names import is_visible
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
@@ -25,6 +22,9 @@ from engine.networks.store import NetworkStore
 from engine.volumes.env import VolumesEnv
 from engine.volumes.record import VolumeRecord
 from engine.volumes.store import VolumeStore
+from skep.api.access.operation import Action
+from skep.api.access.rights import MissingRight, Rights
+from skep.api.errors import NoSuchContainer, PermissionDenied
 
 _VERBS_ON_LISTED: Final = frozenset({"list", "inspect", "create"})
 """These also reach the objects that a scope only lists. `create` returns an existing volume."""

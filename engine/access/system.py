@@ -7,10 +7,6 @@ from dataclasses import replace
 from functools import partial
 from typing import Final, cast
 
-from api.access.operation import Resource
-from api.access.redactor import render_owned
-from api.access.rights import Rights
-from api.types.events import EventMessage
 from engine.access.stores import restrict_containers, restrict_volumes
 from engine.access.volumes import VolumeGuard
 from engine.builder.access.views import restrict_builds
@@ -20,6 +16,10 @@ from engine.system.env import DiskUsage, SystemEnv, UsageKind, Version
 from engine.system.totals import sum_volumes
 from engine.usages import count_objects, measure_build_cache, measure_containers, measure_images
 from engine.volumes.usage import usage as measure_volumes
+from skep.api.access.operation import Resource
+from skep.api.access.redactor import render_owned
+from skep.api.access.rights import Rights
+from skep.api.types.events import EventMessage
 
 _CLUSTER_EVENT_TYPES: Final = frozenset({"cluster", "trust", "signing-key"})
 

@@ -8,14 +8,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.access.fields.mounts import list_target_requirements
-from api.access.fields.references import check_reference
-from api.access.scopes import ScopeIndex, build_implied_scope
-from api.access.unrestricted import UNRESTRICTED, Unrestricted
-from api.data_root import has_counterpart
-from api.errors import NoSuchImage, PermissionDenied
-from api.references import parse_normalized
-from api.types.assignments import Confinement
 from engine.access.core.fields import list_resolved_mount_requirements
 from engine.access.holdings import (
     list_anonymous_volume_users,
@@ -31,6 +23,14 @@ from engine.core.runtime.mount_record import MountRecord
 from engine.core.volume import is_plugin
 from engine.images.access.views import restrict_to_task
 from engine.images.env import ImagesEnv
+from skep.api.access.fields.mounts import list_target_requirements
+from skep.api.access.fields.references import check_reference
+from skep.api.access.scopes import ScopeIndex, build_implied_scope
+from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
+from skep.api.data_root import has_counterpart
+from skep.api.errors import NoSuchImage, PermissionDenied
+from skep.api.references import parse_normalized
+from skep.api.types.assignments import Confinement
 
 _ROLES_WITHIN_DEPLOYER: Final = frozenset({"viewer", "operator", "deployer"})
 

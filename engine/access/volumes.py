@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from api.access.fields.mounts import list_volume_requirements
-from api.access.fields.references import check_unlisted
-from api.access.fields.rules import apply_rules
-from api.access.operation import Action
-from api.access.rights import MissingRight, Rights
-from api.types.volumes import Volume, VolumeCreateRequest
 from engine.access.core.fields import VOLUME_RULES
 from engine.access.names import choose_new_owner, is_visible
 from engine.volumes.env import VolumesEnv
+from skep.api.access.fields.mounts import list_volume_requirements
+from skep.api.access.fields.references import check_unlisted
+from skep.api.access.fields.rules import apply_rules
+from skep.api.access.operation import Action
+from skep.api.access.rights import MissingRight, Rights
+from skep.api.types.volumes import Volume, VolumeCreateRequest
 
 
 @dataclass(frozen=True, slots=True)

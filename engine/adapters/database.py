@@ -19,12 +19,12 @@ from typing import Any
 
 import structlog
 
-from api.errors import Internal
 from engine.adapters.disk_reserve import DiskReserve
 from engine.adapters.schema import ensure_schema
 from engine.adapters.syncfs import sync_filesystems
 from engine.ports.records import SYNCED_KINDS, RecordChange, RecordKind
-from process.sqlite import open_database
+from skep.api.errors import Internal
+from skep.process.sqlite import open_database
 
 log = structlog.get_logger(__name__)
 

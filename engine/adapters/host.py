@@ -14,15 +14,15 @@ from pathlib import Path
 import msgspec
 import structlog
 
-from api.errors import Internal
 from engine.core.runtime.tool_version import parse_version
 from engine.ports.host import HostInfo, SupportedLimits, ToolVersion
 from engine.settings import LiveSettings
-from process import linux
-from process.atomic_files import replace_file
-from process.commands import run_command
-from process.ttl_cache import TtlCache
-from process.version import revision
+from skep.api.errors import Internal
+from skep.process import linux
+from skep.process.atomic_files import replace_file
+from skep.process.commands import run_command
+from skep.process.ttl_cache import TtlCache
+from skep.process.version import revision
 
 log = structlog.get_logger(__name__)
 

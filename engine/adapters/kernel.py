@@ -12,14 +12,14 @@ from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
 
-from api.errors import InvalidArgument
 from engine.adapters.runtime.cdi_files import read_specs
 from engine.core.runtime.capabilities import ALL
 from engine.core.runtime.cdi import CdiSpec
 from engine.core.runtime.kernel_features import Device, KernelFeatures
 from engine.core.runtime.oci_limits import parse_cpuset
-from process import linux
-from process.lazy_imports import lazy_imports
+from skep.api.errors import InvalidArgument
+from skep.process import linux
+from skep.process.lazy_imports import lazy_imports
 
 with lazy_imports():
     from engine.rootless import features as rootless_features

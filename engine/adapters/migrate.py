@@ -13,8 +13,8 @@ from sqlalchemy import Connection, create_engine, insert, inspect, select, updat
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.pool import NullPool
 
-from api.errors import Internal
 from engine.adapters.tables import METADATA, RECORDS, SCHEMA
+from skep.api.errors import Internal
 
 Step = Callable[[Connection], None]
 

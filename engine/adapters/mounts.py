@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 from pathlib import Path
 
-from process import linux
+from skep.process import linux
 
 
 def mount_private_tmpfs(directory: Path, size_bytes: int = 0) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import stat
 
-from process import linux
+from skep.process import linux
 
 
 def open_in_root(root: int, path: str, flags: int) -> int:

@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable
 from typing import TypeVar
 
-from process.tasks import run_to_completion
+from skep.process.tasks import run_to_completion
 
 T = TypeVar("T")
 

@@ -14,11 +14,11 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TypeVar
 
-from api.errors import Internal, InvalidArgument, NotFound
 from engine.adapters.openat2 import open_beneath, open_in_root
 from engine.adapters.volume_mount import list_mount_points, unmount_all
-from process import linux
-from process.tasks import finish_in_thread
+from skep.api.errors import Internal, InvalidArgument, NotFound
+from skep.process import linux
+from skep.process.tasks import finish_in_thread
 
 T = TypeVar("T")
 

@@ -10,7 +10,7 @@ import sqlite3
 from collections.abc import Callable
 from typing import Final
 
-from process.lazy_imports import lazy_imports
+from skep.process.lazy_imports import lazy_imports
 
 with lazy_imports():
     from engine.adapters import migrate

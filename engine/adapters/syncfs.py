@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from process import linux
+from skep.process import linux
 
 
 def sync_filesystems(*directories: Path) -> None:

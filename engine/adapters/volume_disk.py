@@ -13,7 +13,6 @@ from secrets import token_hex
 
 import structlog
 
-from api.errors import Internal
 from engine.adapters.large_tree_copy import copy_in_process, is_large_tree
 from engine.adapters.openat2 import open_in_root
 from engine.adapters.syncfs import sync_filesystems
@@ -27,8 +26,9 @@ from engine.core.volume import (
     redact_passwords,
     with_server_address,
 )
-from process.atomic_files import fsync_paths
-from process.tasks import finish_in_thread
+from skep.api.errors import Internal
+from skep.process.atomic_files import fsync_paths
+from skep.process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
 

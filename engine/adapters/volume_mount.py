@@ -8,7 +8,7 @@ import re
 from pathlib import Path
 
 from engine.core.volume import MS_BIND, MountPlan
-from process import linux
+from skep.process import linux
 
 _PROPAGATION_FLAGS = linux.MS_PRIVATE | linux.MS_SLAVE | linux.MS_SHARED
 _PAGE_BYTES = 4096

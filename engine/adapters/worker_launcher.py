@@ -20,7 +20,7 @@ from threading import Lock
 from typing import Any, TypeVar
 
 from engine.adapters import worker_main
-from process.tasks import run_to_completion
+from skep.process.tasks import run_to_completion
 
 T = TypeVar("T")
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 
-from api.access.unrestricted import UNRESTRICTED
 from engine.builder.attestations.capture import capture_provenance, warn_unsupported_options
 from engine.builder.cache.prune import collect_garbage
 from engine.builder.client import BuildClient
@@ -27,7 +26,8 @@ from engine.builder.sources.fetch import SourceFetcher
 from engine.builder.sources.local_context import LocalContexts
 from engine.builder.sources.read_dockerfile import BuildDefinition, read_definition
 from engine.builder.sources.remote_context import with_remote_context
-from process.tasks import run_to_completion
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.process.tasks import run_to_completion
 
 
 async def build(

@@ -10,8 +10,8 @@ from typing import Protocol
 
 from msgspec import Struct
 
-from api.types.registry import AuthConfig
-from registry.port import AuthProvider, DelegatedAuth, Registry
+from skep.api.types.registry import AuthConfig
+from skep.registry.port import AuthProvider, DelegatedAuth, Registry
 
 SMALL_FILE_BYTES = 16 << 20
 """The size limit for files read into memory, such as a Dockerfile or a `.dockerignore` file."""

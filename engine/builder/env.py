@@ -6,7 +6,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from api.access.unrestricted import Unrestricted
 from engine.builder.cache.directories import CacheDirectories
 from engine.builder.cache.partitions import CachePartitions
 from engine.builder.cache.store import LayerCache
@@ -29,7 +28,8 @@ from engine.images.env import ImagesEnv
 from engine.ports.archiver import Archiver
 from engine.ports.pinned_paths import PinnedPaths
 from engine.settings import LiveSettings
-from process.clock import Clock
+from skep.api.access.unrestricted import Unrestricted
+from skep.process.clock import Clock
 
 if TYPE_CHECKING:
     from engine.builder.access.limits import BuildAccess

@@ -15,13 +15,13 @@ from pathlib import Path
 import structlog
 from msgspec import Struct
 
-from api.errors import Internal, SkepError
 from engine.adapters.images.disk_usage import measure_usage
 from engine.adapters.trash import Trash
 from engine.core.runtime.id_maps import IdMaps
-from process.linux import MS_NODEV, MS_NOEXEC, MS_NOSUID, mount
-from process.streams import send
-from process.tasks import finish_in_thread
+from skep.api.errors import Internal, SkepError
+from skep.process.linux import MS_NODEV, MS_NOEXEC, MS_NOSUID, mount
+from skep.process.streams import send
+from skep.process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
 

@@ -10,8 +10,6 @@ from collections.abc import Sequence
 
 import msgspec
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import Unsupported
 from engine.builder.client import BuildClient
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.env import BuildEnv
@@ -25,6 +23,8 @@ from engine.builder.sources.base_images import BaseImages
 from engine.builder.sources.fetch import SourceFetcher
 from engine.builder.sources.read_dockerfile import BuildDefinition, read_definition
 from engine.builder.sources.remote_context import with_remote_context
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import Unsupported
 
 _VERSION = "1.0.0"
 _SUBREQUESTS = {

@@ -7,7 +7,6 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from api.access.unrestricted import UNRESTRICTED
 from engine.builder.cache.directories import CacheDirectories
 from engine.builder.cache.partitions import CachePartitions, PartitionRecords
 from engine.builder.cache.store import LayerCache
@@ -23,7 +22,8 @@ from engine.builder.sources.disk_provider import DiskSourceProvider
 from engine.builder.sources.uploaded_contexts import UploadedContexts
 from engine.containers.env import ContainersEnv
 from engine.ports.records import Records
-from process.version import installed_version
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.process.version import installed_version
 
 
 def create_build_env(

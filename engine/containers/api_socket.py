@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import structlog
 
-from api.errors import Internal
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.core.runtime.docker_socket import (
@@ -18,6 +17,7 @@ from engine.core.runtime.docker_socket import (
     with_socket,
 )
 from engine.core.runtime.mount_record import MountRecord
+from skep.api.errors import Internal
 
 log = structlog.get_logger(__name__)
 

@@ -9,7 +9,6 @@ from typing import TypeVar
 
 import structlog
 
-from api.errors import SkepError
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.oci_spec import lookup_user
@@ -25,6 +24,7 @@ from engine.core.containers.container_path import (
     encode_stat_header,
 )
 from engine.ports.archiver import ExtractRequest, FileInfo
+from skep.api.errors import SkepError
 
 Result = TypeVar("Result")
 

@@ -10,8 +10,6 @@ from typing import Any
 import structlog
 from msgspec import Struct
 
-from api.errors import Conflict
-from api.http.hijack import Duplex
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.live import LiveContainer, OpenStream
@@ -22,7 +20,9 @@ from engine.core.containers.container_state import Status
 from engine.core.containers.detach_keys import parse_detach_keys
 from engine.core.logs.log_renderer import LogQuery
 from engine.ports.runtime import MonitorStream
-from process.tasks import wait_first
+from skep.api.errors import Conflict
+from skep.api.http.hijack import Duplex
+from skep.process.tasks import wait_first
 
 log = structlog.get_logger(__name__)
 

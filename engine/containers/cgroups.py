@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from api.types.containers import HostConfig
 from engine.containers.env import ContainersEnv
 from engine.core.runtime.oci_spec import cgroups_path
 from engine.core.runtime.slices import SliceNotActive, choose_cgroup_driver, is_slice, slice_path
 from engine.settings import RuntimeBinary
-from process.lazy_imports import lazy_imports
+from skep.api.types.containers import HostConfig
+from skep.process.lazy_imports import lazy_imports
 
 with lazy_imports():
     from engine.rootless.core import limits as rootless_limits

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from api.types.containers import FilesystemChange
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.containers.rootfs_view import ensure_working_directory
 from engine.containers.user_namespace import get_export_id_maps
 from engine.ports.archiver import LayerPaths
+from skep.api.types.containers import FilesystemChange
 
 # Mount points that the engine creates when a container starts. They do not count as changes.
 _MOUNT_POINTS = (

@@ -8,8 +8,6 @@ from dataclasses import dataclass
 
 import structlog
 
-from api.errors import SkepError
-from api.types.containers import ContainerConfig
 from engine.containers.changes import layer_paths
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
@@ -20,7 +18,9 @@ from engine.containers.unpause import unpause
 from engine.core.containers.container_state import Status
 from engine.core.containers.merge import merge
 from engine.images.commit import CommitSpec, commit_image, parse_commit_reference
-from process.tasks import run_to_completion
+from skep.api.errors import SkepError
+from skep.api.types.containers import ContainerConfig
+from skep.process.tasks import run_to_completion
 
 log = structlog.get_logger(__name__)
 

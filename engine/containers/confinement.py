@@ -12,11 +12,6 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from api.access.fields.references import check_reference
-from api.access.scopes import ScopeIndex
-from api.errors import PermissionDenied
-from api.types.access import AccessScope
-from api.types.networks import EndpointIPAMConfig, EndpointSettings, NetworkCreateRequest
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.core.containers.links import parse_links
@@ -27,6 +22,11 @@ from engine.networks.create import create as create_network
 from engine.networks.dns_names import DEFAULT_BRIDGE
 from engine.networks.record import NetworkRecord
 from engine.settings import NO_BRIDGE
+from skep.api.access.fields.references import check_reference
+from skep.api.access.scopes import ScopeIndex
+from skep.api.errors import PermissionDenied
+from skep.api.types.access import AccessScope
+from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings, NetworkCreateRequest
 
 _BRIDGE_SUFFIX = ".bridge"
 _COMPOSE_SERVICE_LABEL = "com.docker.compose.service"

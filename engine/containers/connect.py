@@ -5,8 +5,6 @@ from __future__ import annotations
 import structlog
 from msgspec.structs import replace
 
-from api.errors import Conflict, InvalidArgument
-from api.types.networks import EndpointSettings, NetworkConnectRequest
 from engine.containers.endpoints import list_endpoint_warnings
 from engine.containers.env import ContainersEnv
 from engine.containers.network_changes import roll_back_connect, save_network_change
@@ -17,7 +15,9 @@ from engine.networks.connect import connect as plug
 from engine.networks.connect import ensure_network_known
 from engine.networks.endpoint import check_endpoint_settings, check_link_local_addresses
 from engine.networks.host_and_none import NoneNetworkConflict
-from process.tasks import run_to_completion
+from skep.api.errors import Conflict, InvalidArgument
+from skep.api.types.networks import EndpointSettings, NetworkConnectRequest
+from skep.process.tasks import run_to_completion
 
 log = structlog.get_logger(__name__)
 

@@ -11,11 +11,6 @@ from typing import Protocol
 import structlog
 from msgspec.structs import replace
 
-from api.access.unrestricted import UNRESTRICTED, Unrestricted
-from api.data_root import data_root_hint
-from api.errors import Conflict, InvalidArgument, SkepError
-from api.ids import new_id
-from api.types.containers import ContainerCreateRequest, ContainerCreateResponse
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.new_record import build_record
@@ -33,7 +28,12 @@ from engine.volumes.acquire import acquire
 from engine.volumes.create import create as create_volume
 from engine.volumes.release import release
 from engine.volumes.remove import remove as remove_volume
-from registry.core.manifest import OciPlatform
+from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
+from skep.api.data_root import data_root_hint
+from skep.api.errors import Conflict, InvalidArgument, SkepError
+from skep.api.ids import new_id
+from skep.api.types.containers import ContainerCreateRequest, ContainerCreateResponse
+from skep.registry.core.manifest import OciPlatform
 
 log = structlog.get_logger(__name__)
 

@@ -6,14 +6,14 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from api.errors import Internal, NoSuchNetwork
-from api.types.networks import EndpointSettings, NetworkDisconnectRequest
 from engine.containers.connect import check_networks_can_change
 from engine.containers.env import ContainersEnv
 from engine.containers.network_changes import save_network_change, sync_record_with_sandbox
 from engine.networks.disconnect import disconnect as unplug
 from engine.networks.host_and_none import HostNetworkChangeRefused
-from process.tasks import run_to_completion
+from skep.api.errors import Internal, NoSuchNetwork
+from skep.api.types.networks import EndpointSettings, NetworkDisconnectRequest
+from skep.process.tasks import run_to_completion
 
 
 class NotConnectedToNetwork(Internal):

@@ -6,15 +6,15 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from api.errors import InvalidArgument, SkepError
-from api.types.containers import ContainerConfig, HostConfig
-from api.types.networks import EndpointSettings, NetworkingConfig
 from engine.containers.env import ContainersEnv
 from engine.core.containers.create_checks import joined_container
 from engine.core.containers.ignored_options import list_ignored_endpoint_options
 from engine.networks.dns_names import DEFAULT_BRIDGE
 from engine.networks.endpoint import check_endpoint_settings, check_link_local_addresses
 from engine.networks.record import LOCAL
+from skep.api.errors import InvalidArgument, SkepError
+from skep.api.types.containers import ContainerConfig, HostConfig
+from skep.api.types.networks import EndpointSettings, NetworkingConfig
 
 
 def resolve_endpoints(

@@ -27,7 +27,7 @@ from engine.ports.stats import StatsFiles
 from engine.settings import LiveSettings
 from engine.trust.enforcer import TrustEnforcer
 from engine.volumes.env import VolumesEnv
-from process.clock import Clock
+from skep.process.clock import Clock
 
 if TYPE_CHECKING:
     from engine.security.apparmor import AppArmor

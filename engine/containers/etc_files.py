@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from pathlib import Path
 
-from api.types.networks import EndpointSettings
 from engine.containers.env import ContainersEnv
 from engine.containers.links import linked_hosts
 from engine.containers.record import ContainerRecord
@@ -20,6 +19,7 @@ from engine.core.containers.etc_files import (
 from engine.core.networks.dns import ADDRESS
 from engine.networks.dns_names import DEFAULT_BRIDGE
 from engine.networks.sandbox import Sandbox
+from skep.api.types.networks import EndpointSettings
 
 HOSTS = "hosts"
 HOSTNAME = "hostname"

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-from api.errors import Conflict, InvalidArgument
-from api.ids import new_exec_id
-from api.types.exec import ExecCreateRequest
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.exec_instance import ExecInstance, put_instance
@@ -12,6 +9,9 @@ from engine.containers.exec_process import resolve_exec_user
 from engine.containers.record import ContainerRecord
 from engine.core.containers.container_state import NotRunning, Status
 from engine.core.containers.detach_keys import parse_detach_keys
+from skep.api.errors import Conflict, InvalidArgument
+from skep.api.ids import new_exec_id
+from skep.api.types.exec import ExecCreateRequest
 
 
 async def exec_create(env: ContainersEnv, ref: str, request: ExecCreateRequest) -> str:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from msgspec import UNSET
 
-from api.types.exec import ExecInspectResponse, ProcessConfig
 from engine.containers.env import ContainersEnv
 from engine.containers.exec_instance import get_instance
 from engine.core.containers.exec_state import ExecPhase
+from skep.api.types.exec import ExecInspectResponse, ProcessConfig
 
 
 async def exec_inspect(env: ContainersEnv, exec_id: str) -> ExecInspectResponse:

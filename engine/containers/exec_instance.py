@@ -8,10 +8,10 @@ from pathlib import Path
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from api.errors import NoSuchExec
-from api.types.exec import ExecCreateRequest
 from engine.containers.env import ContainersEnv
 from engine.core.containers.exec_state import ExecEvent, ExecState, advance
+from skep.api.errors import NoSuchExec
+from skep.api.types.exec import ExecCreateRequest
 
 
 class ExecInstance(Struct, frozen=True, kw_only=True):

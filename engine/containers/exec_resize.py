@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 
-from api.errors import Conflict, Expired
 from engine.containers.env import ContainersEnv
 from engine.containers.exec_instance import ExecInstance, get_instance
 from engine.containers.resize import check_size
 from engine.core.containers.exec_state import ExecPhase
+from skep.api.errors import Conflict, Expired
 
 _START_TIMEOUT_S = 10.0
 

@@ -9,10 +9,6 @@ from contextlib import aclosing
 import structlog
 from msgspec import Struct
 
-from api.errors import InvalidArgument, NoSuchExec, SkepError
-from api.frames import Stream, pack_frame
-from api.http.hijack import Duplex
-from api.types.exec import ExecStartRequest
 from engine.containers.env import ContainersEnv
 from engine.containers.exec_create import check_can_exec, publish_exec_event
 from engine.containers.exec_instance import (
@@ -27,6 +23,10 @@ from engine.core.containers.detach_keys import parse_detach_keys
 from engine.core.containers.exec_state import ExecEvent
 from engine.core.errors import RuntimeFailed
 from engine.ports.runtime import MonitoredProcess, MonitorStream
+from skep.api.errors import InvalidArgument, NoSuchExec, SkepError
+from skep.api.frames import Stream, pack_frame
+from skep.api.http.hijack import Duplex
+from skep.api.types.exec import ExecStartRequest
 
 log = structlog.get_logger(__name__)
 

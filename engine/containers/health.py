@@ -7,9 +7,6 @@ import asyncio
 import structlog
 from msgspec.structs import replace
 
-from api.errors import SkepError
-from api.ids import new_id
-from api.types.exec import ExecCreateRequest
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.exec_create import publish_exec_event
@@ -31,6 +28,9 @@ from engine.core.containers.health import (
 )
 from engine.core.containers.secret_env import mask_values
 from engine.ports.runtime import MonitoredProcess, MonitorStream
+from skep.api.errors import SkepError
+from skep.api.ids import new_id
+from skep.api.types.exec import ExecCreateRequest
 
 log = structlog.get_logger(__name__)
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.types.containers import HostConfig
 from engine.containers.cgroups import check_rootless_limits, resolve_cgroups_path
 from engine.containers.env import ContainersEnv
 from engine.core.containers.create_checks import check_userns_remap
@@ -18,6 +17,7 @@ from engine.core.runtime.oci_security import (
     profile_warnings,
     readonly_paths,
 )
+from skep.api.types.containers import HostConfig
 
 
 def check_host_config(env: ContainersEnv, host_config: HostConfig) -> tuple[HostConfig, list[str]]:

@@ -8,17 +8,6 @@ from contextlib import suppress
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from api.errors import SkepError
-from api.ids import short_id
-from api.types.containers import (
-    ContainerInspectResponse,
-    ContainerState,
-    DriverData,
-    Health,
-    HealthcheckResult,
-    NetworkSettings,
-)
-from api.types.networks import EndpointSettings
 from engine.containers.env import ContainersEnv
 from engine.containers.log_source import get_log_path
 from engine.containers.record import ContainerRecord
@@ -26,7 +15,18 @@ from engine.containers.render import published_ports, render_mount_points
 from engine.core.containers.container_state import LifecycleState, Status
 from engine.core.containers.health import HealthState
 from engine.core.containers.links import parse_links
-from process.times import to_api_time
+from skep.api.errors import SkepError
+from skep.api.ids import short_id
+from skep.api.types.containers import (
+    ContainerInspectResponse,
+    ContainerState,
+    DriverData,
+    Health,
+    HealthcheckResult,
+    NetworkSettings,
+)
+from skep.api.types.networks import EndpointSettings
+from skep.process.times import to_api_time
 
 _LAUNCH_TIMEOUT_S = 10.0
 _NETWORKS_WITHOUT_ALIASES = frozenset({"bridge", "host", "none"})

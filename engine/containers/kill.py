@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 
-from api.errors import Conflict, Internal
-from api.signals import KILL, parse_signal
 from engine.containers.env import ContainersEnv
 from engine.containers.stop import cancel_restart, get_stop_signal, send_signal
+from skep.api.errors import Conflict, Internal
+from skep.api.signals import KILL, parse_signal
 
 _KILL_TIMEOUT_S = 10.0
 

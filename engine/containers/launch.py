@@ -11,8 +11,6 @@ from typing import Any
 import structlog
 from msgspec.structs import replace
 
-from api.errors import SkepError
-from api.types.networks import EndpointSettings
 from engine.containers.cgroups import with_cgroup_driver
 from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import write_etc_files
@@ -34,7 +32,9 @@ from engine.core.containers.health import HealthState, build_probe
 from engine.core.errors import RuntimeFailed
 from engine.networks.sandbox import Sandbox
 from engine.ports.runtime import CreateContainer, MonitoredProcess, MonitorSpec
-from process.tasks import run_to_completion
+from skep.api.errors import SkepError
+from skep.api.types.networks import EndpointSettings
+from skep.process.tasks import run_to_completion
 
 log = structlog.get_logger(__name__)
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.errors import Conflict, InvalidArgument, NoSuchContainer
-from api.ids import short_id
-from api.types.containers import ContainerConfig, HostConfig
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.core.containers.links import build_link_environment, parse_links
 from engine.networks.dns_names import DEFAULT_BRIDGE
+from skep.api.errors import Conflict, InvalidArgument, NoSuchContainer
+from skep.api.ids import short_id
+from skep.api.types.containers import ContainerConfig, HostConfig
 
 
 class LinkTargetNotRunning(Conflict):

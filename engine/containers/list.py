@@ -10,14 +10,6 @@ from functools import lru_cache
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from api.errors import SkepError
-from api.references import parse_normalized
-from api.types.containers import (
-    ContainerSummary,
-    HealthSummary,
-    SummaryHostConfig,
-    SummaryNetworkSettings,
-)
 from engine.containers.env import ContainersEnv
 from engine.containers.inspect import measure_sizes, render_endpoints
 from engine.containers.live import CachedSummary
@@ -35,6 +27,14 @@ from engine.core.containers.container_state import Status
 from engine.core.containers.links import parse_links
 from engine.core.containers.status_text import status_text
 from engine.core.images.namespaces import split_namespace
+from skep.api.errors import SkepError
+from skep.api.references import parse_normalized
+from skep.api.types.containers import (
+    ContainerSummary,
+    HealthSummary,
+    SummaryHostConfig,
+    SummaryNetworkSettings,
+)
 
 _SECOND_NS = 1_000_000_000
 

@@ -11,13 +11,13 @@ from typing import Any, Protocol
 import structlog
 from msgspec import Struct
 
-from api.types.containers import ContainerSummary
 from engine.containers.recent_exits import RecentExits
 from engine.containers.record import ContainerRecord
 from engine.ports.log_delivery import LogConnection
 from engine.ports.runtime import MonitoredProcess, MonitorStream
 from engine.ports.stats import Counters, StatsFiles, StatsTarget
-from process.notifier import ValueNotifier
+from skep.api.types.containers import ContainerSummary
+from skep.process.notifier import ValueNotifier
 
 log = structlog.get_logger(__name__)
 

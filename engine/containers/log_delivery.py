@@ -18,8 +18,6 @@ import msgspec
 import structlog
 from msgspec import Struct
 
-from api.errors import SkepError, Unavailable
-from api.types.containers import LogConfig
 from engine.containers.env import ContainersEnv
 from engine.containers.log_source import build_log_source
 from engine.containers.record import ContainerRecord
@@ -29,9 +27,11 @@ from engine.core.logs.log_options import is_plugin_driver
 from engine.core.logs.log_source import LogSource
 from engine.ports.log_delivery import LogConnection, LogDelivery, LogDestination
 from engine.ports.logs import FilePosition, LogCursor
-from process.backoff import Backoff
-from process.lazy_imports import lazy_imports, load
-from process.tasks import run_to_completion
+from skep.api.errors import SkepError, Unavailable
+from skep.api.types.containers import LogConfig
+from skep.process.backoff import Backoff
+from skep.process.lazy_imports import lazy_imports, load
+from skep.process.tasks import run_to_completion
 
 with lazy_imports():
     from engine.containers import log_plugins

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from api.errors import InvalidArgument
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.plugins.logs.core.messages import LoggerInfo
 from engine.plugins.logs.driver import CAPABILITY, PluginDestination, has_read_logs
 from engine.ports.plugins import PluginNotFound, Plugins
-from process.times import to_api_time
+from skep.api.errors import InvalidArgument
+from skep.process.times import to_api_time
 
 
 async def check_plugin(env: ContainersEnv, name: str) -> None:

@@ -12,11 +12,11 @@ from pathlib import Path
 
 import structlog
 
-from api.errors import SkepError
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.core.logs.log_options import Rotation, parse_rotation
 from engine.ports.runtime import MonitoredProcess
+from skep.api.errors import SkepError
 
 log = structlog.get_logger(__name__)
 

@@ -10,7 +10,6 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from api.errors import InvalidArgument, Unsupported
 from engine.containers.env import ContainersEnv
 from engine.containers.log_source import render_tag_or_id
 from engine.containers.record import ContainerRecord
@@ -18,8 +17,9 @@ from engine.core.logs.log_details import format_log_details
 from engine.core.logs.log_options import is_plugin_driver, is_readable
 from engine.core.logs.log_renderer import LogQuery, LogRenderer
 from engine.ports.logs import LogCursor
-from process.lazy_imports import lazy_imports
-from process.notifier import ValueNotifier
+from skep.api.errors import InvalidArgument, Unsupported
+from skep.process.lazy_imports import lazy_imports
+from skep.process.notifier import ValueNotifier
 
 with lazy_imports():
     from engine.containers import log_plugins

@@ -10,12 +10,12 @@ from __future__ import annotations
 import structlog
 from msgspec.structs import replace
 
-from api.errors import SkepError
 from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import update_etc_files
 from engine.containers.record import ContainerRecord
 from engine.networks.disconnect import disconnect as unplug
 from engine.networks.open_sandbox import to_sandbox
+from skep.api.errors import SkepError
 
 log = structlog.get_logger(__name__)
 

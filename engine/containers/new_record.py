@@ -8,9 +8,6 @@ from pathlib import PurePosixPath
 from msgspec import convert, to_builtins
 from msgspec.structs import replace
 
-from api.errors import InvalidArgument, NoSuchContainer, NoSuchImage
-from api.ids import new_id, short_id
-from api.types.containers import ContainerConfig, ContainerCreateRequest, HostConfig, LogConfig
 from engine.containers.api_socket import redirect_docker_socket
 from engine.containers.cgroups import default_cgroupns_mode
 from engine.containers.endpoints import (
@@ -40,7 +37,10 @@ from engine.core.runtime.mount_record import MountRecord
 from engine.images.record import ImageRecord
 from engine.images.select_platform import describe_manifest
 from engine.networks.publish import may_publish
-from process.lazy_imports import lazy_imports
+from skep.api.errors import InvalidArgument, NoSuchContainer, NoSuchImage
+from skep.api.ids import new_id, short_id
+from skep.api.types.containers import ContainerConfig, ContainerCreateRequest, HostConfig, LogConfig
+from skep.process.lazy_imports import lazy_imports
 
 with lazy_imports():
     from engine.docker_files.core import redirect

@@ -10,8 +10,6 @@ import structlog
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.errors import Conflict, InvalidArgument
-from api.types.containers import HostConfig
 from engine.containers.cgroups import resolve_cgroups_path
 from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import etc_paths, find_network_owner
@@ -30,6 +28,8 @@ from engine.core.runtime.oci_mounts import SpecMount
 from engine.core.runtime.oci_spec import HOST, Namespaces, SpecInput, build_spec
 from engine.core.runtime.users import ProcessUser, resolve_user
 from engine.networks.sandbox import Sandbox
+from skep.api.errors import Conflict, InvalidArgument
+from skep.api.types.containers import HostConfig
 
 log = structlog.get_logger(__name__)
 

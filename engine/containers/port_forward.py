@@ -12,12 +12,12 @@ import socket
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
-from api.errors import Conflict, InvalidArgument
-from api.frames import Stream, pack_frame
-from api.http.hijack import Duplex
 from engine.containers.env import ContainersEnv
 from engine.core.containers.container_state import NotRunning
-from process.tasks import race, wait_first
+from skep.api.errors import Conflict, InvalidArgument
+from skep.api.frames import Stream, pack_frame
+from skep.api.http.hijack import Duplex
+from skep.process.tasks import race, wait_first
 
 _MAX_PORT = 65535
 _READ_BYTES = 500_000  # two frames of this size fit into a packet of a tunnel

@@ -6,14 +6,14 @@ from collections.abc import Collection, Mapping
 
 from msgspec import Struct
 
-from api.errors import SkepError
-from api.filters import passes_label_filters
 from engine.containers.env import ContainersEnv
 from engine.containers.remove import remove
 from engine.core.containers.container_filters import (
     check_prune_filters,
 )
 from engine.core.timestamps import parse_until
+from skep.api.errors import SkepError
+from skep.api.filters import passes_label_filters
 
 
 class ContainerPruneResponse(Struct, frozen=True):

@@ -9,9 +9,9 @@ from __future__ import annotations
 import asyncio
 from dataclasses import dataclass
 
-from api.types.containers import ContainerInspectResponse
 from engine.containers.record import ContainerRecord
 from engine.ports.logs import LogCursor
+from skep.api.types.containers import ContainerInspectResponse
 
 RETENTION_S = 10.0
 _MAX_ENTRIES = 256

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from msgspec import Struct, field
 
-from api.types.containers import ContainerConfig, HostConfig
-from api.types.networks import EndpointSettings, PortBinding
 from engine.core.containers.container_state import LifecycleState
 from engine.core.containers.health import HealthState
 from engine.core.runtime.mount_record import MountRecord
-from registry.core.manifest import Descriptor
+from skep.api.types.containers import ContainerConfig, HostConfig
+from skep.api.types.networks import EndpointSettings, PortBinding
+from skep.registry.core.manifest import Descriptor
 
 
 class ContainerRecord(Struct, frozen=True, kw_only=True):

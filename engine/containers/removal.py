@@ -10,7 +10,6 @@ import asyncio
 
 from msgspec.structs import replace
 
-from api.errors import SkepError
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.log_delivery import finish_delivery
@@ -19,6 +18,7 @@ from engine.core.containers.container_state import LifecycleEvent, apply_event
 from engine.volumes.release import release
 from engine.volumes.remove import remove as remove_volume
 from engine.volumes.unmount import unmount as unmount_volume
+from skep.api.errors import SkepError
 
 
 async def auto_remove(env: ContainersEnv, record: ContainerRecord, *, durable: bool = True) -> None:

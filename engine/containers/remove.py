@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.errors import Conflict, SkepError
-from api.signals import KILL
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.containers.removal import delete_files, unregister
 from engine.containers.stop import terminate
 from engine.core.containers.container_state import LifecycleEvent, apply_event, transition_error
+from skep.api.errors import Conflict, SkepError
+from skep.api.signals import KILL
 
 _KILL_TIMEOUT_S = 10
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 import structlog
 from msgspec.structs import replace
 
-from api.errors import InvalidArgument, SkepError
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.record import ContainerRecord
 from engine.core.containers.links import with_renamed_target
 from engine.core.containers.names import check_name
 from engine.networks.rename import rename as rename_on_networks
+from skep.api.errors import InvalidArgument, SkepError
 
 log = structlog.get_logger(__name__)
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from msgspec import UNSET
 
-from api.types.containers import MountPoint, Port
-from api.types.networks import PortBinding
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.core.runtime.mount_parser import clean_path
 from engine.core.runtime.mount_record import MountRecord
 from engine.volumes.env import find_source
+from skep.api.types.containers import MountPoint, Port
+from skep.api.types.networks import PortBinding
 
 
 def render_mount_points(env: ContainersEnv, record: ContainerRecord) -> list[MountPoint]:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 
-from api.errors import InvalidArgument
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.core.containers.container_state import NotRunning
+from skep.api.errors import InvalidArgument
 
 MAX_DIMENSION = 0xFFFF
 

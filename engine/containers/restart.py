@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from api.errors import NotModified
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.start import start
 from engine.containers.stop import stop
+from skep.api.errors import NotModified
 
 
 async def restart(

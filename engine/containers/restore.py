@@ -13,7 +13,6 @@ from contextlib import suppress
 import structlog
 from msgspec.structs import replace
 
-from api.errors import Internal, SkepError, Unavailable
 from engine.containers.api_socket import remount_api_sockets
 from engine.containers.env import ContainersEnv
 from engine.containers.log_delivery import start_delivery
@@ -39,6 +38,7 @@ from engine.volumes.acquire import acquire
 from engine.volumes.mount import mount as mount_volume
 from engine.volumes.remove import remove as remove_volume
 from engine.volumes.restore import restore_plugin_mounts
+from skep.api.errors import Internal, SkepError, Unavailable
 
 log = structlog.get_logger(__name__)
 

@@ -7,7 +7,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from typing import TypeVar
 
-from api.errors import Conflict, NoSuchContainer, SkepError
 from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import etc_paths
 from engine.containers.mounts import (
@@ -22,7 +21,8 @@ from engine.containers.user_namespace import get_export_id_maps, get_id_maps
 from engine.core.containers.container_state import Status
 from engine.ports.archiver import BindMount, ByteStream, RootfsView, RunningRootfs, StoppedRootfs
 from engine.volumes.unmount import unmount as unmount_volume
-from process.tasks import run_to_completion
+from skep.api.errors import Conflict, NoSuchContainer, SkepError
+from skep.process.tasks import run_to_completion
 
 Result = TypeVar("Result")
 

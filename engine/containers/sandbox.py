@@ -5,9 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
-from api.errors import Conflict
-from api.ids import new_id
-from api.types.networks import EndpointSettings
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.containers.user_namespace import find_joined_user_namespace, get_id_maps
@@ -18,6 +15,9 @@ from engine.networks.open_sandbox import open_sandbox
 from engine.networks.sandbox import Sandbox, SandboxRequest
 from engine.ports.network import UserNamespace
 from engine.settings import NO_BRIDGE
+from skep.api.errors import Conflict
+from skep.api.ids import new_id
+from skep.api.types.networks import EndpointSettings
 
 
 class CannotJoinOwnNetwork(Conflict):

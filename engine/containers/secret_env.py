@@ -6,11 +6,11 @@ reads them again, so a restarted daemon needs nothing else.
 
 from __future__ import annotations
 
-from api.env_files import parse_env_secret
-from api.errors import Conflict, InvalidArgument, NotFound
-from api.secret_variables import to_variable_value
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
+from skep.api.env_files import parse_env_secret
+from skep.api.errors import Conflict, InvalidArgument, NotFound
+from skep.api.secret_variables import to_variable_value
 
 
 def list_secret_names(record: ContainerRecord) -> list[str]:

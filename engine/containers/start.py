@@ -10,7 +10,7 @@ from engine.containers.log_delivery import prepare_delivery
 from engine.containers.removal import auto_remove
 from engine.containers.supervise import supervise
 from engine.core.containers.container_state import LifecycleEvent, next_status
-from process.tasks import run_to_completion
+from skep.process.tasks import run_to_completion
 
 
 async def start(env: ContainersEnv, ref: str, *, needs_log_server: bool = True) -> None:

@@ -6,13 +6,13 @@ from collections.abc import AsyncGenerator
 
 from msgspec import UNSET
 
-from api.errors import SkepError
-from api.types.stats import ContainerStatsResponse, CpuStats
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.core.containers.create_checks import joined_container
 from engine.core.containers.stats import Sample, parse_sample
-from process.times import ZERO_TIME, to_api_time
+from skep.api.errors import SkepError
+from skep.api.types.stats import ContainerStatsResponse, CpuStats
+from skep.process.times import ZERO_TIME, to_api_time
 
 _INTERVAL_S = 1.0
 # Time between two samples; long enough for the host's CPU time, whose resolution is 10 ms.

@@ -8,10 +8,10 @@ from enum import Enum, auto
 
 from msgspec import Struct
 
-from api.frames import Stream, frame_header
-from api.http.hijack import Duplex
 from engine.core.containers.detach_keys import DetachFilter
 from engine.ports.runtime import MonitorStream
+from skep.api.frames import Stream, frame_header
+from skep.api.http.hijack import Duplex
 
 # Up to this size, concatenating the frame header and payload is cheaper than two writes.
 _MAX_COPY_BYTES = 1 << 16

@@ -7,14 +7,14 @@ import asyncio
 import structlog
 from msgspec.structs import replace
 
-from api.errors import Expired, NotModified
-from api.signals import KILL, TERM, parse_signal
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.record import ContainerRecord
 from engine.containers.teardown import get_runtime
 from engine.core.containers.container_state import LifecycleEvent, Status, apply_event
 from engine.core.errors import RuntimeFailed
+from skep.api.errors import Expired, NotModified
+from skep.api.signals import KILL, TERM, parse_signal
 
 log = structlog.get_logger(__name__)
 

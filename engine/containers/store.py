@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import msgspec
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import AmbiguousPrefix, Conflict, NoSuchContainer
 from engine.containers.record import ContainerRecord
 from engine.core.containers.container_state import Status
 from engine.core.containers.links import parse_links, split_link_name
 from engine.core.owners import Stacks
 from engine.ports.records import RecordChange, Records
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import AmbiguousPrefix, Conflict, NoSuchContainer
 
 
 class NameInUse(Conflict):

@@ -10,7 +10,6 @@ from pathlib import Path
 import structlog
 from msgspec.structs import replace
 
-from api.errors import SkepError, Unavailable
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.health import watch_health
@@ -28,6 +27,7 @@ from engine.core.containers.health import health_after_exit
 from engine.core.containers.restart import back_off_s, resets_back_off, should_restart
 from engine.networks.close_sandbox import publish_disconnect_events
 from engine.ports.runtime import MonitoredProcess, MonitorExit
+from skep.api.errors import SkepError, Unavailable
 
 log = structlog.get_logger(__name__)
 

@@ -7,7 +7,6 @@ from collections.abc import Awaitable
 
 import structlog
 
-from api.errors import SkepError
 from engine.containers.env import ContainersEnv
 from engine.containers.log_rotation import finish_rotation
 from engine.containers.mounts import release_mounts
@@ -15,6 +14,7 @@ from engine.containers.record import ContainerRecord
 from engine.networks.close_sandbox import close_sandbox
 from engine.settings import RuntimeBinary
 from engine.volumes.unmount import unmount as unmount_volume
+from skep.api.errors import SkepError
 
 log = structlog.get_logger(__name__)
 

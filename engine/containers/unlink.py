@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.errors import Conflict
 from engine.containers.env import ContainersEnv
 from engine.core.containers.links import split_link_name, without_link
+from skep.api.errors import Conflict
 
 
 class NotALink(Conflict):

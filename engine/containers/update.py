@@ -4,9 +4,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.errors import Conflict, Internal, InvalidArgument
-from api.types.containers import HostConfig
-from api.types.update import ContainerUpdateRequest
 from engine.containers.cgroups import check_rootless_limits
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
@@ -19,6 +16,9 @@ from engine.core.containers.update import apply_update, list_ignored_changes
 from engine.core.errors import RuntimeFailed
 from engine.core.runtime.block_limits import with_removed_limits
 from engine.core.runtime.oci_limits import build_resources, check_limits
+from skep.api.errors import Conflict, Internal, InvalidArgument
+from skep.api.types.containers import HostConfig
+from skep.api.types.update import ContainerUpdateRequest
 
 
 class CannotUpdate(Conflict):

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from api.errors import Conflict
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.core.containers.create_checks import joined_container
 from engine.core.runtime.id_maps import IdMaps
+from skep.api.errors import Conflict
 
 
 def get_id_maps(env: ContainersEnv, record: ContainerRecord) -> IdMaps | None:

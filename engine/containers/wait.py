@@ -6,9 +6,9 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
 
-from api.errors import InvalidArgument
-from api.types.containers import ContainerWaitExitError, ContainerWaitResponse
 from engine.containers.env import ContainersEnv
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import ContainerWaitExitError, ContainerWaitResponse
 
 # How long the response waits for attached clients to read the last output, as in Docker.
 _READERS_TIMEOUT_S = 2.0

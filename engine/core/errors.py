@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from api.errors import InvalidArgument
+from skep.api.errors import InvalidArgument
 
 
 class RuntimeFailed(InvalidArgument):

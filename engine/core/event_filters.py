@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
 
-from api.types.events import EventMessage
+from skep.api.types.events import EventMessage
 
 EventFilters = Mapping[str, Collection[str]]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from api.access.unrestricted import Unrestricted
+from skep.api.access.unrestricted import Unrestricted
 
 COMPOSE_PROJECT_LABEL: Final = "com.docker.compose.project"
 STACK_LABELS: Final = ("com.docker.stack.namespace", COMPOSE_PROJECT_LABEL)

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from datetime import UTC, datetime, timedelta, timezone
 
-from api.errors import InvalidArgument
-from process.durations import parse_duration_ns
+from skep.api.errors import InvalidArgument
+from skep.process.durations import parse_duration_ns
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _SECOND_NS = 1_000_000_000

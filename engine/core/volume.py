@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
-from api.errors import InvalidArgument, NotFound
+from skep.api.errors import InvalidArgument, NotFound
 
 ANONYMOUS_LABEL = "com.docker.volume.anonymous"
 DRIVER = "local"

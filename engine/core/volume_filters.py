@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from api.filters import Filters
-from api.name_patterns import matches_any
+from skep.api.filters import Filters
+from skep.api.name_patterns import matches_any
 
 LIST_KEYS = frozenset({"dangling", "driver", "label", "name"})
 PRUNE_KEYS = frozenset({"all", "label", "label!"})

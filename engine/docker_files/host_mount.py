@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from api.data_root import DOCKER_DATA_ROOT, JSON_LOGS_MARKER
-from api.errors import Conflict
 from engine.adapters.mounts import detach
-from process import linux
+from skep.api.data_root import DOCKER_DATA_ROOT, JSON_LOGS_MARKER
+from skep.api.errors import Conflict
+from skep.process import linux
 
 _TARGET = Path(DOCKER_DATA_ROOT, "containers")
 _DOCKER_PID_FILE = Path("/run/docker.pid")

@@ -23,7 +23,7 @@ from engine.docker_files.core.json_lines import JsonLineEncoder
 from engine.docker_files.journal import JournalEntry
 from engine.docker_files.json_file import JsonLogFile
 from engine.ports.logs import LogCursor
-from process.tasks import cancel, finish_in_thread, run_to_completion, wait_first
+from skep.process.tasks import cancel, finish_in_thread, run_to_completion, wait_first
 
 log = structlog.get_logger(__name__)
 

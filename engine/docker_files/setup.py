@@ -8,13 +8,13 @@ from contextlib import AsyncExitStack
 
 import structlog
 
-from api.data_root import JSON_LOGS_DIRECTORY, JSON_LOGS_MARKER
-from api.errors import Conflict
 from engine.containers.env import ContainersEnv
 from engine.docker_files.host_mount import mount_logs, unmount_logs
 from engine.docker_files.json_logs import JsonLogWriters
 from engine.settings import Settings
-from process.tasks import finish_in_thread
+from skep.api.data_root import JSON_LOGS_DIRECTORY, JSON_LOGS_MARKER
+from skep.api.errors import Conflict
+from skep.process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
 

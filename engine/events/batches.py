@@ -8,10 +8,10 @@ from contextlib import closing, suppress
 
 import msgspec
 
-from api.access.unrestricted import Unrestricted
-from api.types.cluster_events import KEEPALIVE_S, ContainerEventBatch
 from engine.events.bus import EventBus, EventCheck
-from process.clock import Clock
+from skep.api.access.unrestricted import Unrestricted
+from skep.api.types.cluster_events import KEEPALIVE_S, ContainerEventBatch
+from skep.process.clock import Clock
 
 _BATCH_DELAY_S = 0.02
 

@@ -8,9 +8,9 @@ from collections.abc import Callable, Mapping
 
 import structlog
 
-from api.access.unrestricted import UNRESTRICTED, Unrestricted
-from api.types.events import EventActor, EventMessage
-from process.clock import Clock
+from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
+from skep.api.types.events import EventActor, EventMessage
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

@@ -7,12 +7,12 @@ from collections.abc import Iterable
 
 import msgspec
 
-from api.access.unrestricted import Unrestricted
-from api.errors import InvalidArgument
-from api.types.events import EventMessage
 from engine.core.event_filters import EventFilters, compile_filters
 from engine.events.bus import EventBus, EventCheck, EventSubscription
-from process.clock import Clock
+from skep.api.access.unrestricted import Unrestricted
+from skep.api.errors import InvalidArgument
+from skep.api.types.events import EventMessage
+from skep.process.clock import Clock
 
 _ENCODER = msgspec.json.Encoder()
 _SECOND_NS = 1_000_000_000

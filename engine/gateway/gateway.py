@@ -13,9 +13,6 @@ from collections.abc import Iterable, Mapping
 import structlog
 from msgspec.structs import replace
 
-from api.errors import SkepError
-from api.types.gateway import GatewayReport, HostCertificate
-from api.types.overlay import NetworkUpdate, OverlayUpdate
 from engine.gateway import sandbox
 from engine.gateway.core.plan import (
     AddressesByNetwork,
@@ -30,8 +27,11 @@ from engine.gateway.routes import ServedRoutes
 from engine.gateway.steering import GatewayDnat
 from engine.networks.sandbox import SYSTEM_SANDBOXES
 from engine.overlay.env import OverlayEnv
-from process.backoff import Backoff
-from process.clock import Clock
+from skep.api.errors import SkepError
+from skep.api.types.gateway import GatewayReport, HostCertificate
+from skep.api.types.overlay import NetworkUpdate, OverlayUpdate
+from skep.process.backoff import Backoff
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

@@ -12,14 +12,14 @@ from collections.abc import Callable, Iterable
 
 import structlog
 
-from api.types.overlay import NetworkUpdate
 from engine.core.networks.nft_batch import delete_table_script
 from engine.gateway.core.tables import HOLD_TABLE, HOLD_TIMEOUT_S, Elements, build_hold_elements
 from engine.gateway.steering import list_client_sandboxes
 from engine.networks.record import SandboxRecord
 from engine.overlay.env import OverlayEnv
 from engine.ports.overlay import NftTransaction
-from process.clock import Clock
+from skep.api.types.overlay import NetworkUpdate
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

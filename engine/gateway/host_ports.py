@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from api.errors import Forbidden, SkepError
-from api.types.gateway import HTTP_PORT, HTTPS_PORT
 from engine.overlay.env import OverlayEnv
 from engine.overlay.ingress import release_port, reserve_port
+from skep.api.errors import Forbidden, SkepError
+from skep.api.types.gateway import HTTP_PORT, HTTPS_PORT
 
 
 class HostNamePorts:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Protocol
 
-from api.types.gateway import GatewayReport, HostCertificate
 from engine.gateway.core.route import ProxyRoute
+from skep.api.types.gateway import GatewayReport, HostCertificate
 
 
 class Proxy(Protocol):

@@ -9,9 +9,6 @@ from __future__ import annotations
 import structlog
 from msgspec import UNSET
 
-from api.addresses import get_ip_version
-from api.errors import SkepError
-from api.types.networks import EndpointIPAMConfig, EndpointSettings
 from engine.gateway.core.plan import AddressesByNetwork, GatewayEndpoint
 from engine.gateway.core.tables import ISOLATION_TABLE, OPEN_PORTS_TABLE
 from engine.networks.close_sandbox import close_sandbox
@@ -23,6 +20,9 @@ from engine.networks.record import EndpointRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX, HOST_NETNS, SandboxRequest
 from engine.overlay.env import OverlayEnv
 from engine.ports.flows import FlowKind
+from skep.api.addresses import get_ip_version
+from skep.api.errors import SkepError
+from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings
 
 log = structlog.get_logger(__name__)
 

@@ -10,7 +10,6 @@ from collections.abc import Collection, Iterable, Mapping
 
 import structlog
 
-from api.errors import SkepError
 from engine.core.networks.nft_batch import delete_table_script
 from engine.core.overlay.difference_lines import format_differences
 from engine.gateway.core.tables import (
@@ -26,6 +25,7 @@ from engine.networks.record import SandboxRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX, HOST_NETNS, SYSTEM_SANDBOXES
 from engine.overlay.env import OverlayEnv
 from engine.ports.overlay import NftTransaction
+from skep.api.errors import SkepError
 
 log = structlog.get_logger(__name__)
 

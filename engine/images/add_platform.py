@@ -13,7 +13,7 @@ from engine.images.env import ImagesEnv
 from engine.images.manifests import read_index, read_stored_manifest
 from engine.images.record import ImageRecord, IndexEntry, IndexRecord
 from engine.images.select_platform import choose_default_image, select_entries
-from registry.core.manifest import Descriptor
+from skep.registry.core.manifest import Descriptor
 
 
 def merge_index(

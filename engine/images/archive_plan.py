@@ -10,17 +10,17 @@ from functools import cache
 import msgspec
 from msgspec.structs import replace
 
-from api.errors import InvalidArgument
-from api.go_json import Normalizer, build_normalizer
-from api.references import InvalidReference, parse_normalized
-from api.types.images import LoadManifestItem
 from engine.core.images.image_names import check_not_ambiguous
 from engine.core.images.index_document import REFERENCE_TYPE, attested_digest
 from engine.core.images.platform import best_match
 from engine.core.images.push_plan import encode_manifest
 from engine.ports.storage import StagedArchive
-from registry.core.digest import digest_of, layout_blob_path
-from registry.core.manifest import (
+from skep.api.errors import InvalidArgument
+from skep.api.go_json import Normalizer, build_normalizer
+from skep.api.references import InvalidReference, parse_normalized
+from skep.api.types.images import LoadManifestItem
+from skep.registry.core.digest import digest_of, layout_blob_path
+from skep.registry.core.manifest import (
     MAX_MANIFEST_BYTES,
     OCI_CONFIG,
     OCI_LAYER,
@@ -31,7 +31,7 @@ from registry.core.manifest import (
     OciPlatform,
     parse_manifest,
 )
-from registry.core.media_types import INDEX_MEDIA_TYPES, is_config
+from skep.registry.core.media_types import INDEX_MEDIA_TYPES, is_config
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,12 +8,12 @@ from collections.abc import Collection, Sequence
 import msgspec
 from msgspec import UNSET
 
-from api.errors import Internal
-from api.types.images import AttestationStatement
 from engine.core.images.index_document import MAX_ATTESTATION_BYTES, attested_digest
 from engine.images.env import ImagesEnv
 from engine.images.select_platform import choose_image, resolve_index
-from registry.core.manifest import Descriptor, Manifest, OciPlatform, parse_manifest
+from skep.api.errors import Internal
+from skep.api.types.images import AttestationStatement
+from skep.registry.core.manifest import Descriptor, Manifest, OciPlatform, parse_manifest
 
 _PREDICATE_TYPE = "in-toto.io/predicate-type"
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from api.errors import SkepError
 from engine.core.images.index_document import attested_digest
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord
 from engine.images.upload import PushTarget
-from registry.core.manifest import ImageIndex, parse_manifest
+from skep.api.errors import SkepError
+from skep.registry.core.manifest import ImageIndex, parse_manifest
 
 
 async def fetch_attested_index(

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from api.references import Reference, parse_normalized
 from engine.images.indexes import IndexTable
 from engine.images.record import ImageRecord, IndexRecord
+from skep.api.references import Reference, parse_normalized
 
 
 @dataclass(slots=True)

@@ -7,9 +7,6 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from api.errors import InvalidArgument
-from api.references import parse_normalized
-from api.types.containers import ContainerConfig
 from engine.core.images.chain import chain_id
 from engine.core.images.image_config import (
     ConfigRootFS,
@@ -25,8 +22,11 @@ from engine.images.record import ImageRecord
 from engine.images.register import LayerBlob, register_image, single_chunk, unpack_layer
 from engine.images.release import release
 from engine.ports.storage import Layer
-from process.times import to_api_time
-from registry.core.manifest import MAX_LAYERS
+from skep.api.errors import InvalidArgument
+from skep.api.references import parse_normalized
+from skep.api.types.containers import ContainerConfig
+from skep.process.times import to_api_time
+from skep.registry.core.manifest import MAX_LAYERS
 
 # The digest of an empty tar. As in Docker, such a layer is omitted and marked `empty_layer`.
 _EMPTY_TAR_DIGEST = "sha256:5f70bf18a086007016e948b04aed3b82103a36bea41755b6cddfaf10ace3c6ef"

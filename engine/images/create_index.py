@@ -19,8 +19,8 @@ from engine.images.env import ImagesEnv
 from engine.images.manifests import get_manifest
 from engine.images.record import ImageRecord, IndexEntry, IndexRecord
 from engine.images.register import single_chunk
-from registry.core.digest import digest_of
-from registry.core.manifest import OCI_INDEX, OCI_MANIFEST, Descriptor, Manifest, OciPlatform
+from skep.registry.core.digest import digest_of
+from skep.registry.core.manifest import OCI_INDEX, OCI_MANIFEST, Descriptor, Manifest, OciPlatform
 
 
 class PlatformImage(Struct, frozen=True, kw_only=True):

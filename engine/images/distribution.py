@@ -6,14 +6,14 @@ import asyncio
 
 from msgspec import Struct, field
 
-from api.references import Reference, parse_normalized
-from api.types.registry import AuthConfig
 from engine.core.images.image_config import MAX_CONFIG_BYTES, parse_image_config
 from engine.core.images.pull_plan import check_media_type
 from engine.images.env import ImagesEnv
-from registry.core.errors import RegistryUnreachable
-from registry.core.manifest import Descriptor, ImageIndex, OciPlatform, parse_manifest
-from registry.core.media_types import is_config
+from skep.api.references import Reference, parse_normalized
+from skep.api.types.registry import AuthConfig
+from skep.registry.core.errors import RegistryUnreachable
+from skep.registry.core.manifest import Descriptor, ImageIndex, OciPlatform, parse_manifest
+from skep.registry.core.media_types import is_config
 
 TIMEOUT_S = 20.0
 """Timeout for the whole lookup. `docker service create` blocks until the lookup finishes.

@@ -8,16 +8,16 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
-from api.access.unrestricted import UNRESTRICTED, Unrestricted
-from api.references import Reference
 from engine.events.bus import EventBus
 from engine.images.store import ImageStore
 from engine.images.transfers import Transfers
 from engine.ports.storage import BlobStore, Snapshotter
 from engine.settings import LiveSettings
-from process.clock import Clock
-from registry.core.manifest import OciPlatform
-from registry.port import Registry
+from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
+from skep.api.references import Reference
+from skep.process.clock import Clock
+from skep.registry.core.manifest import OciPlatform
+from skep.registry.port import Registry
 
 if TYPE_CHECKING:
     from engine.images.access.limits import ImageAccess

@@ -4,11 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import InvalidArgument
-from api.ids import short_id
-from api.references import Reference
-from api.types.registry import AuthConfig
 from engine.core.images.pull_plan import LayerPlan
 from engine.images.env import ImagesEnv
 from engine.images.progress import ProgressBar, ProgressOutput
@@ -16,8 +11,13 @@ from engine.images.register import LayerBlob, unpack_layer
 from engine.images.reuse import may_reuse_blob
 from engine.images.transfers import ReportBytes
 from engine.ports.storage import Layer
-from process.tasks import finish_in_thread
-from registry.core.manifest import Descriptor
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import InvalidArgument
+from skep.api.ids import short_id
+from skep.api.references import Reference
+from skep.api.types.registry import AuthConfig
+from skep.process.tasks import finish_in_thread
+from skep.registry.core.manifest import Descriptor
 
 
 async def fetch_layer(

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from api.references import parse_normalized
-from api.types.images import ImageHistoryItem
 from engine.core.images.image_config import History, parse_image_config
 from engine.core.images.image_filters import ImageFilterFields
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord
 from engine.images.select_platform import choose_image
-from registry.core.manifest import OciPlatform
+from skep.api.references import parse_normalized
+from skep.api.types.images import ImageHistoryItem
+from skep.registry.core.manifest import OciPlatform
 
 _MISSING_ID = "<missing>"
 _SECOND_NS = 1_000_000_000

@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
 
-from api.references import parse_normalized
-from api.types.containers import ContainerConfig
 from engine.core.images.image_config import ConfigRootFS, History, ImageConfigFile, encode_config
 from engine.core.images.image_names import parse_new_tag
 from engine.images.env import ImagesEnv
@@ -14,8 +12,10 @@ from engine.images.events import publish_event
 from engine.images.record import ImageRecord
 from engine.images.register import LayerBlob, register_image, single_chunk, unpack_layer
 from engine.images.release import release
-from process.times import to_api_time
-from registry.core.manifest import OciPlatform
+from skep.api.references import parse_normalized
+from skep.api.types.containers import ContainerConfig
+from skep.process.times import to_api_time
+from skep.registry.core.manifest import OciPlatform
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,15 +8,15 @@ from contextlib import aclosing
 from dataclasses import replace
 from urllib.parse import urlsplit
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import Internal, InvalidArgument, NotFound, SkepError
-from api.url_credentials import strip_credentials
 from engine.images.env import ImagesEnv
 from engine.images.import_ import ImportSpec, import_image
 from engine.images.progress import NO_PROGRESS, ProgressOutput
 from engine.images.record import ImageRecord
-from registry.session import translate_errors
-from registry.url_client import UrlClient, check_status
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import Internal, InvalidArgument, NotFound, SkepError
+from skep.api.url_credentials import strip_credentials
+from skep.registry.session import translate_errors
+from skep.registry.url_client import UrlClient, check_status
 
 _MAX_BYTES = 100 << 30
 _BAD_ESCAPE = re.compile(r"%(?![0-9A-Fa-f]{2})")

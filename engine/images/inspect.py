@@ -5,14 +5,14 @@ from __future__ import annotations
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from api.types.containers import ContainerConfig, DriverData
-from api.types.images import FullImageConfig, ImageConfig, ImageInspect, ImageMetadata, RootFS
 from engine.images.env import ImagesEnv
 from engine.images.manifests import summarize_manifests
 from engine.images.record import ImageRecord
 from engine.images.select_platform import choose_image, describe_manifest, resolve_index
-from process.times import to_api_time
-from registry.core.manifest import OciPlatform
+from skep.api.types.containers import ContainerConfig, DriverData
+from skep.api.types.images import FullImageConfig, ImageConfig, ImageInspect, ImageMetadata, RootFS
+from skep.process.times import to_api_time
+from skep.registry.core.manifest import OciPlatform
 
 DESCRIPTOR_SINCE = (1, 48)
 _OCI_CONFIG_SINCE = (1, 50)

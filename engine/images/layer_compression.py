@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from engine.images.env import ImagesEnv
 from engine.images.register import LayerBlob
 from engine.images.upload import detect_layer_compression
-from registry.core.digest import is_canonical
+from skep.registry.core.digest import is_canonical
 
 
 def select_layers_to_decompress(env: ImagesEnv, layers: Iterable[LayerBlob]) -> dict[str, str]:

@@ -9,8 +9,6 @@ import msgspec
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from api.references import Reference
-from api.types.images import ImageSummary
 from engine.core.images.image_filters import (
     ImageFilterFields,
     check_keys,
@@ -23,6 +21,8 @@ from engine.images.env import ImagesEnv
 from engine.images.inspect import DESCRIPTOR_SINCE, find_parent_id
 from engine.images.manifests import summarize_manifests
 from engine.images.record import ImageRecord
+from skep.api.references import Reference
+from skep.api.types.images import ImageSummary
 
 CONTAINER_COUNT_SINCE = (1, 51)
 _NONE_TAGS_REMOVED_IN = (1, 43)

@@ -6,9 +6,6 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
 
-from api.errors import InvalidArgument, NotFound
-from api.ids import short_id
-from api.references import parse_normalized
 from engine.core.images.chain import chain_ids
 from engine.core.images.image_config import MAX_CONFIG_BYTES, parse_image_config
 from engine.core.images.platform import format_platform, matches_platform
@@ -23,8 +20,11 @@ from engine.images.register import LayerBlob, register_image, unpack_layers
 from engine.images.release import release
 from engine.images.tag_index import rollback_on_failure, tag_index
 from engine.ports.storage import StagedArchive
-from registry.core.digest import layout_blob_path
-from registry.core.manifest import OciPlatform
+from skep.api.errors import InvalidArgument, NotFound
+from skep.api.ids import short_id
+from skep.api.references import parse_normalized
+from skep.registry.core.digest import layout_blob_path
+from skep.registry.core.manifest import OciPlatform
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from api.references import parse_normalized
-from api.types.registry import AuthConfig, AuthResponse
 from engine.images.env import ImagesEnv
-from registry.core.auth import expand_auth_field, registry_domain
+from skep.api.references import parse_normalized
+from skep.api.types.registry import AuthConfig, AuthResponse
+from skep.registry.core.auth import expand_auth_field, registry_domain
 
 
 async def login(env: ImagesEnv, auth: AuthConfig) -> AuthResponse:

@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 
-from api.errors import AmbiguousPrefix, NoSuchImage
-from api.references import Reference, parse_normalized
 from engine.images.catalog import ImageCatalog
 from engine.images.record import IndexRecord
+from skep.api.errors import AmbiguousPrefix, NoSuchImage
+from skep.api.references import Reference, parse_normalized
 
 _HEX = re.compile(r"[0-9a-f]{1,64}")
 _SHORT_ID_LENGTH = 12

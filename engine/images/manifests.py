@@ -7,19 +7,19 @@ from collections.abc import Mapping
 import msgspec
 from msgspec.structs import replace
 
-from api.errors import SkepError
-from api.types.images import (
+from engine.core.images.index_document import attested_digest, create_descriptor
+from engine.core.images.push_plan import detect_compression, encode_manifest
+from engine.images.env import ImagesEnv
+from engine.images.record import ImageRecord, IndexEntry, IndexRecord
+from skep.api.errors import SkepError
+from skep.api.types.images import (
     AttestationManifestData,
     ImageManifestData,
     ImageManifestSummary,
     ManifestSize,
     UnpackedSize,
 )
-from engine.core.images.index_document import attested_digest, create_descriptor
-from engine.core.images.push_plan import detect_compression, encode_manifest
-from engine.images.env import ImagesEnv
-from engine.images.record import ImageRecord, IndexEntry, IndexRecord
-from registry.core.manifest import (
+from skep.registry.core.manifest import (
     OCI_CONFIG,
     OCI_LAYER,
     OCI_MANIFEST,

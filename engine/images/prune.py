@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 
-from api.references import parse_normalized
-from api.types.images import ImageDeleteItem, ImagesPruneReport
 from engine.core.images.image_filters import (
     ImageFilterFields,
     check_keys,
@@ -17,6 +15,8 @@ from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord
 from engine.images.release import release
 from engine.images.remove import delete_image
+from skep.api.references import parse_normalized
+from skep.api.types.images import ImageDeleteItem, ImagesPruneReport
 
 _FILTERS = {"dangling", "until", "label", "label!"}
 

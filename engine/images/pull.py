@@ -8,11 +8,6 @@ from contextlib import ExitStack
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import InvalidArgument, NoSpaceLeft, NotFound
-from api.ids import short_id
-from api.references import Reference, is_digest, parse_normalized
-from api.types.registry import AuthConfig
 from engine.core.images.image_config import MAX_CONFIG_BYTES, parse_image_config
 from engine.core.images.image_names import check_not_ambiguous
 from engine.core.images.index_document import attested_digest
@@ -35,10 +30,15 @@ from engine.images.release import release
 from engine.images.reuse import may_reuse_blob
 from engine.images.tag_index import tag_index
 from engine.ports.storage import Layer
-from process.error_groups import unwrap_group
-from process.lazy_imports import lazy_imports
-from registry.core.digest import algorithm_of, digest_of
-from registry.core.manifest import (
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import InvalidArgument, NoSpaceLeft, NotFound
+from skep.api.ids import short_id
+from skep.api.references import Reference, is_digest, parse_normalized
+from skep.api.types.registry import AuthConfig
+from skep.process.error_groups import unwrap_group
+from skep.process.lazy_imports import lazy_imports
+from skep.registry.core.digest import algorithm_of, digest_of
+from skep.registry.core.manifest import (
     OCI_INDEX,
     Descriptor,
     ImageIndex,
@@ -46,8 +46,8 @@ from registry.core.manifest import (
     OciPlatform,
     parse_manifest,
 )
-from registry.credentials import has_credentials
-from registry.port import FetchedManifest
+from skep.registry.credentials import has_credentials
+from skep.registry.port import FetchedManifest
 
 with lazy_imports():
     from engine.images import pull_attestations

@@ -6,16 +6,16 @@ import asyncio
 from collections.abc import Sequence
 from contextlib import ExitStack
 
-from api.errors import InvalidArgument, SkepError
-from api.references import Reference, parse_normalized
-from api.types.registry import AuthConfig
 from engine.core.images.index_document import MAX_ATTESTATION_BYTES
 from engine.images.add_platform import list_entries
 from engine.images.create_index import store_document
 from engine.images.env import ImagesEnv
 from engine.images.progress import ProgressOutput
 from engine.images.record import IndexEntry
-from registry.core.manifest import Descriptor, Manifest, parse_manifest
+from skep.api.errors import InvalidArgument, SkepError
+from skep.api.references import Reference, parse_normalized
+from skep.api.types.registry import AuthConfig
+from skep.registry.core.manifest import Descriptor, Manifest, parse_manifest
 
 _TIMEOUT_S = 60
 

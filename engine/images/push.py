@@ -7,10 +7,6 @@ from collections.abc import Awaitable, Callable
 from contextlib import ExitStack
 from dataclasses import dataclass
 
-from api.errors import InvalidArgument, NotFound
-from api.ids import short_id
-from api.references import Reference, parse_normalized
-from api.types.registry import AuthConfig
 from engine.core.images.platform import format_platform
 from engine.core.images.push_plan import build_manifest, encode_manifest, find_repository_references
 from engine.images.attested_tag import fetch_attested_index
@@ -27,9 +23,13 @@ from engine.images.upload import (
     push_blob,
     push_layer,
 )
-from process.error_groups import unwrap_group
-from registry.core.digest import digest_of
-from registry.core.manifest import (
+from skep.api.errors import InvalidArgument, NotFound
+from skep.api.ids import short_id
+from skep.api.references import Reference, parse_normalized
+from skep.api.types.registry import AuthConfig
+from skep.process.error_groups import unwrap_group
+from skep.registry.core.digest import digest_of
+from skep.registry.core.manifest import (
     DOCKER_MANIFEST,
     OCI_MANIFEST,
     Manifest,

@@ -6,7 +6,6 @@ import asyncio
 from collections.abc import Iterator
 from contextlib import ExitStack
 
-from api.ids import short_id
 from engine.core.images.index_document import create_descriptor, replace_entries
 from engine.images.create_index import store_document
 from engine.images.env import ImagesEnv
@@ -21,7 +20,8 @@ from engine.images.upload import (
     push_blob,
     push_layer,
 )
-from process.error_groups import unwrap_group
+from skep.api.ids import short_id
+from skep.process.error_groups import unwrap_group
 
 # The digests in an index must not change, so uncompressed layers are pushed without gzip.
 _UNCOMPRESSED = "none"

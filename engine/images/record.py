@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from msgspec import Struct, field
 
-from api.types.containers import ContainerConfig
-from registry.core.manifest import Descriptor, OciPlatform
+from skep.api.types.containers import ContainerConfig
+from skep.registry.core.manifest import Descriptor, OciPlatform
 
 
 class ImageRecord(Struct, frozen=True, kw_only=True):

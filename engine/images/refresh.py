@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from api.references import DEFAULT_DOMAIN, Reference, parse_normalized
-from api.types.registry import AuthConfig
 from engine.images.distribution import inspect_distribution
 from engine.images.env import ImagesEnv
 from engine.images.pull import pull
+from skep.api.references import DEFAULT_DOMAIN, Reference, parse_normalized
+from skep.api.types.registry import AuthConfig
 
 _TIMEOUT_S = 5.0
 """A short timeout: if the registry does not respond, the task can use the local image."""

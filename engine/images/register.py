@@ -9,7 +9,6 @@ from contextlib import ExitStack
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.errors import InvalidArgument
 from engine.core.images.chain import chain_id, chain_ids
 from engine.core.images.image_config import parse_image_config
 from engine.core.images.push_plan import build_manifest, encode_manifest
@@ -18,9 +17,10 @@ from engine.images.manifests import has_only_gzip_layers, read_stored_manifest, 
 from engine.images.record import ImageRecord, IndexRecord, LayerRecord
 from engine.images.reuse import verify_diff_id
 from engine.ports.storage import Layer
-from process.error_groups import unwrap_group
-from registry.core.digest import digest_of
-from registry.core.manifest import MAX_LAYERS
+from skep.api.errors import InvalidArgument
+from skep.process.error_groups import unwrap_group
+from skep.registry.core.digest import digest_of
+from skep.registry.core.manifest import MAX_LAYERS
 
 
 class LayerBlob(Struct, frozen=True):

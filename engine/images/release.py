@@ -9,9 +9,9 @@ import asyncio
 from collections.abc import Iterable
 from contextlib import suppress
 
-from api.errors import Internal
 from engine.images.env import ImagesEnv
 from engine.images.manifests import with_descriptor
+from skep.api.errors import Internal
 
 
 async def release(env: ImagesEnv, digests: Iterable[str], chain_ids: Iterable[str]) -> list[str]:

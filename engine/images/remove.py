@@ -6,10 +6,6 @@ from collections.abc import Collection, Iterable, Sequence
 
 from msgspec.structs import replace
 
-from api.errors import Conflict, NotFound
-from api.ids import short_id
-from api.references import Reference, parse_normalized
-from api.types.images import ImageDeleteItem
 from engine.core.images.image_removal import ContainerUse, plan_removal
 from engine.core.images.index_document import attested_digest
 from engine.core.images.platform import format_platform, normalize_platform
@@ -23,7 +19,11 @@ from engine.images.select_platform import (
     is_id_or_digest,
     resolve_index,
 )
-from registry.core.manifest import OciPlatform
+from skep.api.errors import Conflict, NotFound
+from skep.api.ids import short_id
+from skep.api.references import Reference, parse_normalized
+from skep.api.types.images import ImageDeleteItem
+from skep.registry.core.manifest import OciPlatform
 
 
 async def remove(

@@ -10,11 +10,11 @@ import asyncio
 import hashlib
 from collections.abc import Iterator
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import Internal, InvalidArgument
-from api.references import Reference
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import Internal, InvalidArgument
+from skep.api.references import Reference
 
 
 def may_reuse_blob(env: ImagesEnv, source: Reference, digest: str, diff_id: str = "") -> bool:

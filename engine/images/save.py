@@ -12,8 +12,6 @@ from typing import Any
 
 import msgspec
 
-from api.errors import NoSuchImage
-from api.references import Reference, parse_normalized
 from engine.core.images.index_document import create_descriptor, replace_entries
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
@@ -28,8 +26,10 @@ from engine.images.select_platform import (
     select_entries,
     with_index_blobs,
 )
-from registry.core.digest import hex_of, is_canonical, layout_blob_path
-from registry.core.manifest import OCI_INDEX, OCI_LAYER, Descriptor, OciPlatform
+from skep.api.errors import NoSuchImage
+from skep.api.references import Reference, parse_normalized
+from skep.registry.core.digest import hex_of, is_canonical, layout_blob_path
+from skep.registry.core.manifest import OCI_INDEX, OCI_LAYER, Descriptor, OciPlatform
 
 _TAR_BLOCK_BYTES = 512
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from api.types.registry import AuthConfig
 from engine.images.env import ImagesEnv
-from registry.core.search import (
+from skep.api.types.registry import AuthConfig
+from skep.registry.core.search import (
     SearchResult,
     build_search_query,
     check_filters,

@@ -6,13 +6,13 @@ from collections.abc import Collection, Sequence
 
 from msgspec.structs import replace
 
-from api.errors import NotFound
 from engine.core.images.index_document import attested_digest
 from engine.core.images.platform import best_match, format_platform, matches_platform
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord, IndexEntry, IndexRecord
-from registry.core.digest import is_canonical
-from registry.core.manifest import Descriptor, OciPlatform
+from skep.api.errors import NotFound
+from skep.registry.core.digest import is_canonical
+from skep.registry.core.manifest import Descriptor, OciPlatform
 
 
 def choose_image(env: ImagesEnv, ref: str, *platforms: OciPlatform) -> ImageRecord:

@@ -7,11 +7,11 @@ from contextlib import asynccontextmanager
 
 from msgspec.structs import replace
 
-from api.errors import Conflict
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord, IndexRecord
 from engine.images.release import release
 from engine.images.remove import delete_image
+from skep.api.errors import Conflict
 
 
 @asynccontextmanager

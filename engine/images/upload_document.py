@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 
 from engine.images.upload import PushTarget
-from registry.core.digest import digest_of
-from registry.port import Registry
+from skep.registry.core.digest import digest_of
+from skep.registry.port import Registry
 
 
 class BytesBlobSource:

@@ -9,12 +9,12 @@ from typing import Final, Never
 
 import structlog
 
-from api.errors import SkepError
-from api.types.node_health import NodeProblem
 from engine.keeper.core.history import RepairHistory
 from engine.ports.network import Repairs
-from process.clock import Clock
-from process.tasks import cancel, wait_first
+from skep.api.errors import SkepError
+from skep.api.types.node_health import NodeProblem
+from skep.process.clock import Clock
+from skep.process.tasks import cancel, wait_first
 
 log = structlog.get_logger(__name__)
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from api.errors import SkepError
 from engine.networks.default_gateway import choose_gateways
 from engine.networks.env import NetworksEnv
 from engine.networks.forwarding import enable_ip_forwarding
 from engine.networks.reconfigure import pair_with_networks
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.ports.network import LinkSpec, Repairs
+from skep.api.errors import SkepError
 
 
 def list_own_links(env: NetworksEnv) -> set[str]:

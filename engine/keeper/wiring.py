@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from functools import partial
 
-from api.errors import SkepError
 from engine.adapters.network.host_ruleset import HostRuleset
 from engine.adapters.network.ruleset_watch import RulesetListener
 from engine.core.networks.nft_batch import INET
@@ -17,7 +16,8 @@ from engine.keeper.links import list_own_links, restore_forwarding, restore_link
 from engine.overlay.encryption import restore_encryption
 from engine.overlay.env import OverlayEnv
 from engine.ports.network import Repairs
-from process.clock import Clock
+from skep.api.errors import SkepError
+from skep.process.clock import Clock
 
 
 class HostKeeper(Keeper):

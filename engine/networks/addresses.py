@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.addresses import Subnet
-from api.types.networks import EndpointIPAMConfig, EndpointSettings
 from engine.core.networks.link_names import mac_from_bytes, mac_from_ipv4, parse_mac
 from engine.networks.record import GATEWAY_AUX_NAMES, NetworkRecord
 from engine.networks.store import NetworkStore
+from skep.api.addresses import Subnet
+from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings
 
 
 def claim_addresses(

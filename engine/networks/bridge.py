@@ -9,8 +9,6 @@ from ipaddress import ip_network
 
 import structlog
 
-from api.errors import Forbidden
-from api.types.networks import EndpointSettings, NetworkCreateRequest
 from engine.core.networks.firewall import NetworkRules
 from engine.core.networks.link_names import is_host_link, mac_from_bytes
 from engine.core.networks.network_options import NetworkOptions, parse_options
@@ -27,6 +25,8 @@ from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.networks.sandbox import HOST_NETNS
 from engine.ports.flows import FlowKind, TrackedFlows
 from engine.ports.network import BridgeSpec, LinkSpec
+from skep.api.errors import Forbidden
+from skep.api.types.networks import EndpointSettings, NetworkCreateRequest
 
 log = structlog.get_logger(__name__)
 

@@ -12,12 +12,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from api.addresses import get_ip_version
 from engine.core.networks.firewall import MasqueradedClients
 from engine.networks.default_gateway import choose_gateways, select_port_mapping_endpoint
 from engine.networks.env import NetworksEnv
 from engine.networks.record import SandboxRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX
+from skep.api.addresses import get_ip_version
 
 
 def find_masqueraded_clients(env: NetworksEnv) -> set[MasqueradedClients]:

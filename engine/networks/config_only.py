@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.errors import Forbidden, NotFound
-from api.ids import new_id
-from api.types.networks import IPAM, NetworkCreateRequest
 from engine.networks.env import NetworksEnv
 from engine.networks.record import NetworkRecord
 from engine.networks.subnets import check_pools
+from skep.api.errors import Forbidden, NotFound
+from skep.api.ids import new_id
+from skep.api.types.networks import IPAM, NetworkCreateRequest
 
 
 class InvalidConfigNetwork(Forbidden):

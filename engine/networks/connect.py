@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from contextlib import AsyncExitStack
 
-from api.errors import AmbiguousPrefix, Conflict, Forbidden, NoSuchNetwork
-from api.types.networks import EndpointSettings
 from engine.core.networks.network_options import choose_interface_names
 from engine.networks.driver import EndpointOwner
 from engine.networks.endpoint import create_endpoint, release_endpoint
@@ -18,6 +16,8 @@ from engine.networks.reconfigure import apply_routes_and_ports, update_endpoints
 from engine.networks.record import NetworkRecord, SandboxRecord
 from engine.networks.resolver import needs_resolver, open_resolver
 from engine.networks.sandbox import Sandbox
+from skep.api.errors import AmbiguousPrefix, Conflict, Forbidden, NoSuchNetwork
+from skep.api.types.networks import EndpointSettings
 
 
 class EndpointExists(Forbidden):

@@ -7,10 +7,6 @@ from contextlib import AsyncExitStack
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.addresses import overlaps
-from api.errors import Conflict, Forbidden, InvalidArgument
-from api.ids import new_id
-from api.types.networks import NetworkCreateRequest, NetworkCreateResponse
 from engine.core.networks.network_options import (
     NetworkOptions,
     find_unknown_options,
@@ -20,6 +16,10 @@ from engine.networks.env import NetworksEnv
 from engine.networks.predefined import PREDEFINED_NAMES
 from engine.networks.record import NetworkRecord, PoolRecord, SubnetRecord
 from engine.networks.subnets import PoolOverlaps, choose_subnets
+from skep.api.addresses import overlaps
+from skep.api.errors import Conflict, Forbidden, InvalidArgument
+from skep.api.ids import new_id
+from skep.api.types.networks import NetworkCreateRequest, NetworkCreateResponse
 
 
 class NetworkExists(Conflict):

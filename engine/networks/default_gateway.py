@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 
 from msgspec import Struct
 
-from api.types.networks import EndpointSettings
 from engine.networks.record import EndpointRecord, NetworkRecord
+from skep.api.types.networks import EndpointSettings
 
 NetworkEndpoint = tuple[NetworkRecord, EndpointRecord]
 # Maps an IP version (4 or 6) to the endpoint that provides its default route, if there is one.

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from contextlib import AsyncExitStack
 
-from api.errors import Internal
 from engine.core.networks.firewall import PortMapping
 from engine.networks.connect import require_sandbox
 from engine.networks.endpoint import release_endpoint
@@ -16,6 +15,7 @@ from engine.networks.reconfigure import apply_routes_and_ports, update_endpoints
 from engine.networks.record import SandboxRecord
 from engine.networks.resolver import needs_resolver
 from engine.networks.sandbox import Sandbox
+from skep.api.errors import Internal
 
 
 class NotConnected(Internal):

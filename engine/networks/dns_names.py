@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from api.ids import short_id
 from engine.core.containers.links import parse_link
 from engine.core.networks.dns import DnsEntry, DnsView
 from engine.networks.default_gateway import sort_by_priority
 from engine.networks.record import NetworkRecord, SandboxRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX
+from skep.api.ids import short_id
 
 DEFAULT_BRIDGE = "bridge"
 GWBRIDGE = "docker_gwbridge"

@@ -9,13 +9,13 @@ from typing import NamedTuple, Protocol
 
 from msgspec import Struct
 
-from api.types.networks import EndpointSettings, NetworkCreateRequest
 from engine.core.networks.bindings import PortRequest
 from engine.core.networks.firewall import NetworkRules
 from engine.core.networks.network_options import NetworkOptions, NoSuchNetworkDriver
 from engine.networks.default_gateway import DefaultGateways
 from engine.networks.record import EndpointRecord, NetworkRecord, PoolRecord, SandboxRecord
 from engine.ports.network import LinkSpec
+from skep.api.types.networks import EndpointSettings, NetworkCreateRequest
 
 
 class DriverRules(NamedTuple):

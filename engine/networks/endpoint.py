@@ -6,10 +6,6 @@ from collections.abc import Collection
 
 from msgspec.structs import replace
 
-from api.addresses import AddressOutside, AddressTaken, Subnet, SubnetFull
-from api.errors import Forbidden, InvalidArgument
-from api.ids import new_id
-from api.types.networks import EndpointIPAMConfig, EndpointSettings
 from engine.core.networks.link_names import host_link_name, parse_mac
 from engine.core.networks.network_options import parse_interface_name
 from engine.core.runtime.sysctls import endpoint_sysctls
@@ -19,6 +15,10 @@ from engine.networks.driver import EndpointOwner
 from engine.networks.env import NetworksEnv
 from engine.networks.link import to_link_local_cidr
 from engine.networks.record import EndpointRecord, NetworkRecord
+from skep.api.addresses import AddressOutside, AddressTaken, Subnet, SubnetFull
+from skep.api.errors import Forbidden, InvalidArgument
+from skep.api.ids import new_id
+from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings
 
 
 class StaticAddressForbidden(InvalidArgument):

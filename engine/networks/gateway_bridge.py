@@ -13,8 +13,6 @@ from contextlib import suppress
 import structlog
 from msgspec.structs import replace
 
-from api.errors import Internal
-from api.types.networks import EndpointSettings, NetworkCreateRequest
 from engine.networks.create import NetworkExists, create
 from engine.networks.default_gateway import has_default_route
 from engine.networks.dns_names import GWBRIDGE
@@ -22,6 +20,8 @@ from engine.networks.driver import EndpointOwner
 from engine.networks.endpoint import create_endpoint
 from engine.networks.env import NetworksEnv
 from engine.networks.record import EndpointRecord, NetworkRecord
+from skep.api.errors import Internal
+from skep.api.types.networks import EndpointSettings, NetworkCreateRequest
 
 log = structlog.get_logger(__name__)
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from api.errors import InvalidArgument
-from api.types.networks import EndpointSettings
 from engine.networks.default_gateway import DefaultGateways
 from engine.networks.driver import NetworkDriver
 from engine.networks.record import EndpointRecord, NetworkRecord
 from engine.ports.network import LinkSpec
+from skep.api.errors import InvalidArgument
+from skep.api.types.networks import EndpointSettings
 
 
 class HostNetworkChangeRefused(InvalidArgument):

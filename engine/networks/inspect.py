@@ -5,7 +5,10 @@ from __future__ import annotations
 import msgspec
 from msgspec import UNSET
 
-from api.types.networks import (
+from engine.networks.env import NetworksEnv
+from engine.networks.record import NetworkRecord, SandboxRecord, SubnetRecord
+from engine.networks.sandbox import GATEWAY_SANDBOX
+from skep.api.types.networks import (
     IPAM,
     ConfigReference,
     EndpointResource,
@@ -14,10 +17,7 @@ from api.types.networks import (
     Network,
     NetworkStatus,
 )
-from engine.networks.env import NetworksEnv
-from engine.networks.record import NetworkRecord, SandboxRecord, SubnetRecord
-from engine.networks.sandbox import GATEWAY_SANDBOX
-from process.times import to_api_time
+from skep.process.times import to_api_time
 
 
 async def inspect(env: NetworksEnv, ref: str) -> Network:

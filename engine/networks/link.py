@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from api.addresses import parse_ip
-from api.types.networks import EndpointIPAMConfig
 from engine.core.runtime.sysctls import endpoint_sysctls
 from engine.networks.default_gateway import DefaultGateways
 from engine.networks.record import EndpointRecord, NetworkRecord
 from engine.ports.network import LinkSpec
+from skep.api.addresses import parse_ip
+from skep.api.types.networks import EndpointIPAMConfig
 
 
 def build_link_spec(

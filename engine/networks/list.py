@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from api.filters import Filters, InvalidFilter
-from api.types.networks import Network
 from engine.core.networks.network_filters import KEYS, matches
 from engine.networks.env import NetworksEnv
 from engine.networks.inspect import to_network_summary
 from engine.networks.predefined import PREDEFINED_NAMES
+from skep.api.filters import Filters, InvalidFilter
+from skep.api.types.networks import Network
 
 
 async def list_networks(env: NetworksEnv, filters: Filters) -> list[Network]:

@@ -8,8 +8,6 @@ from collections.abc import Sequence
 import structlog
 from msgspec.structs import replace
 
-from api.errors import Forbidden, SkepError
-from api.types.networks import EndpointSettings, NetworkCreateRequest
 from engine.core.networks.network_options import NetworkOptions, parse_options
 from engine.networks.addresses import claim_addresses, with_mac
 from engine.networks.default_gateway import DefaultGateways
@@ -18,6 +16,8 @@ from engine.networks.env import NetworksEnv
 from engine.networks.link import build_link_spec
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.ports.network import LinkSpec
+from skep.api.errors import Forbidden, SkepError
+from skep.api.types.networks import EndpointSettings, NetworkCreateRequest
 
 log = structlog.get_logger(__name__)
 

@@ -10,7 +10,6 @@ from typing import Any
 
 import msgspec
 
-from api.errors import SkepError
 from engine.core.networks.bindings import PortRequest, parse_port_requests
 from engine.core.networks.firewall import PortMapping
 from engine.core.networks.network_options import choose_interface_names
@@ -37,7 +36,8 @@ from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.networks.resolver import open_resolver
 from engine.networks.sandbox import Sandbox, SandboxRequest
 from engine.ports.network import UserNamespace
-from process.error_groups import unwrap_group
+from skep.api.errors import SkepError
+from skep.process.error_groups import unwrap_group
 
 
 async def open_sandbox(env: NetworksEnv, request: SandboxRequest) -> Sandbox:

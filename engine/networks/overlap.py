@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from itertools import combinations
 
-from api.addresses import overlaps
-from api.errors import Forbidden
 from engine.networks.record import LOCAL, NetworkRecord
+from skep.api.addresses import overlaps
+from skep.api.errors import Forbidden
 
 
 class SubnetsOverlap(Forbidden):

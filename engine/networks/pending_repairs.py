@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
-from api.errors import SkepError
 from engine.networks.record import SandboxRecord
 from engine.networks.store import NetworkStore
 from engine.ports.network import Repairs
+from skep.api.errors import SkepError
 
 SandboxRepair = Callable[[SandboxRecord], Awaitable[None]]
 

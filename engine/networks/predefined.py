@@ -6,14 +6,14 @@ from ipaddress import ip_address, ip_interface, ip_network
 
 import msgspec
 
-from api.addresses import find_free_subnet, first_address, overlaps
-from api.errors import InvalidArgument
-from api.node_networks import PREDEFINED_NETWORK_IDS
 from engine.networks.bridge import build_bridge_spec
 from engine.networks.env import NetworksEnv
 from engine.networks.record import GATEWAY_AUX_NAMES, NetworkRecord, SubnetRecord
 from engine.networks.subnets import allocate_subnet
 from engine.settings import NO_BRIDGE, Settings
+from skep.api.addresses import find_free_subnet, first_address, overlaps
+from skep.api.errors import InvalidArgument
+from skep.api.node_networks import PREDEFINED_NETWORK_IDS
 
 PREDEFINED_NAMES = frozenset(PREDEFINED_NETWORK_IDS)
 _DRIVERS = {"host": "host", "none": "null"}

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from api.filters import Filters, passes_label_filters
-from api.types.networks import NetworkPruneResponse
 from engine.core.timestamps import parse_until
 from engine.networks.env import NetworksEnv
 from engine.networks.predefined import PREDEFINED_NAMES
 from engine.networks.record import LOCAL, NetworkRecord
 from engine.networks.remove import NetworkInUse, remove
+from skep.api.filters import Filters, passes_label_filters
+from skep.api.types.networks import NetworkPruneResponse
 
 _KEYS = frozenset({"label", "label!", "until"})
 

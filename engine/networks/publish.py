@@ -8,8 +8,6 @@ from contextlib import ExitStack, suppress
 
 from msgspec.structs import replace
 
-from api.errors import SkepError
-from api.types.networks import EndpointSettings, PortBinding
 from engine.core.networks.bindings import (
     HostAddressUnavailable,
     NoFreePort,
@@ -22,6 +20,8 @@ from engine.core.networks.bindings import (
 from engine.core.networks.firewall import WILDCARDS, PortMapping, is_proxied, select_container_ip
 from engine.networks.default_gateway import PortMappingEndpoint
 from engine.networks.env import NetworksEnv
+from skep.api.errors import SkepError
+from skep.api.types.networks import EndpointSettings, PortBinding
 
 # The host addresses on which a port is published, by protocol and port.
 _TakenPorts = defaultdict[tuple[str, int], list[str]]

@@ -6,7 +6,6 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from api.types.networks import EndpointSettings
 from engine.core.networks.firewall import PortMapping, retarget_mapping
 from engine.networks.default_gateway import (
     NetworkEndpoint,
@@ -18,6 +17,7 @@ from engine.networks.open_sandbox import reserve_port_mappings
 from engine.networks.publish import build_port_map, forward_ports
 from engine.networks.record import EndpointRecord, SandboxRecord
 from engine.ports.network import DefaultRoute
+from skep.api.types.networks import EndpointSettings
 
 
 def update_endpoints(

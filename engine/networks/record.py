@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from msgspec import Struct, field
 
-from api.types.networks import IPAM, EndpointSettings, PortBinding
 from engine.core.networks.bindings import PortRequest
 from engine.core.networks.firewall import PortMapping
 from engine.core.overlay.overlay import VxlanTunnel
 from engine.core.owners import find_labelled_stack
+from skep.api.types.networks import IPAM, EndpointSettings, PortBinding
 
 LOCAL, SWARM = "local", "swarm"
 

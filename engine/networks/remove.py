@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from contextlib import AsyncExitStack
 
-from api.errors import Forbidden
 from engine.networks.config_only import check_config_unused
 from engine.networks.env import NetworksEnv
 from engine.networks.predefined import PREDEFINED_NAMES
 from engine.networks.record import NetworkRecord
+from skep.api.errors import Forbidden
 
 
 class PredefinedNetworkNotRemovable(Forbidden):

@@ -9,7 +9,6 @@ from functools import partial
 import msgspec
 import structlog
 
-from api.errors import Internal, SkepError
 from engine.core.networks.bindings import PortInUse
 from engine.core.networks.firewall import PortMapping
 from engine.networks.endpoint import claim_endpoint
@@ -19,6 +18,7 @@ from engine.networks.publish import forward_ports, needs_userland_proxy
 from engine.networks.record import SandboxRecord
 from engine.networks.resolver import open_resolver
 from engine.networks.sandbox import SYSTEM_SANDBOXES
+from skep.api.errors import Internal, SkepError
 
 log = structlog.get_logger(__name__)
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from api.types.networks import EndpointSettings, PortBinding
 from engine.ports.network import UserNamespace
+from skep.api.types.networks import EndpointSettings, PortBinding
 
 # The pseudo container id of the routing mesh's sandbox, which forwards to tasks on other nodes.
 INGRESS_SANDBOX = "ingress-sbox"

@@ -7,12 +7,12 @@ from weakref import WeakValueDictionary
 
 import msgspec
 
-from api.addresses import Subnet
-from api.errors import AmbiguousPrefix, NoSuchNetwork
 from engine.core.networks.dns import DnsDirectory, DnsView
 from engine.networks.dns_names import build_dns_entries, build_dns_view
 from engine.networks.record import LOCAL, NetworkRecord, SandboxRecord
 from engine.ports.records import RecordChange, Records
+from skep.api.addresses import Subnet
+from skep.api.errors import AmbiguousPrefix, NoSuchNetwork
 
 _EMPTY_VIEW = DnsView(networks=(), may_forward=False)
 

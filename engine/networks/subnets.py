@@ -7,13 +7,13 @@ from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 
 from msgspec.structs import replace
 
-from api.addresses import first_address, overlaps, parse_cidr, parse_ip
-from api.errors import Forbidden, InvalidArgument
-from api.ids import new_id
-from api.subnet_choice import find_subnet_avoiding
-from api.types.networks import IPAM, IPAMConfig, NetworkCreateRequest
 from engine.networks.env import NetworksEnv
 from engine.networks.record import SubnetRecord
+from skep.api.addresses import first_address, overlaps, parse_cidr, parse_ip
+from skep.api.errors import Forbidden, InvalidArgument
+from skep.api.ids import new_id
+from skep.api.subnet_choice import find_subnet_avoiding
+from skep.api.types.networks import IPAM, IPAMConfig, NetworkCreateRequest
 
 _FAMILY_NAMES = {4: "IPv4", 6: "IPv6"}
 

@@ -11,15 +11,15 @@ from contextlib import suppress
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from api.addresses import get_ip_version
-from api.errors import Conflict, NoSuchNetwork, SkepError
-from api.types.cluster_networks import ClusterNetwork, IPAMOptions
-from api.types.networks import IPAM, IPAMConfig, NetworkCreateRequest
 from engine.networks.config_only import ConfigNetworkNotFound, merge_config_from
 from engine.networks.create import NetworkIdentity, create_network
 from engine.networks.env import NetworksEnv
 from engine.networks.record import NetworkRecord
 from engine.networks.remove import NetworkInUse, remove
+from skep.api.addresses import get_ip_version
+from skep.api.errors import Conflict, NoSuchNetwork, SkepError
+from skep.api.types.cluster_networks import ClusterNetwork, IPAMOptions
+from skep.api.types.networks import IPAM, IPAMConfig, NetworkCreateRequest
 
 
 class InstanceFailed(Conflict):

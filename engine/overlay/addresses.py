@@ -13,13 +13,19 @@ from contextlib import asynccontextmanager
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from api.addresses import parse_ip
-from api.errors import AmbiguousPrefix, InvalidArgument, NoSuchNetwork, Unavailable, Unsupported
-from api.ids import short_id
-from api.types.networks import EndpointIPAMConfig, EndpointSettings
 from engine.networks.record import SWARM, EndpointRecord, NetworkRecord
 from engine.overlay.env import OverlayEnv
 from engine.ports.attachments import AssignedAddresses
+from skep.api.addresses import parse_ip
+from skep.api.errors import (
+    AmbiguousPrefix,
+    InvalidArgument,
+    NoSuchNetwork,
+    Unavailable,
+    Unsupported,
+)
+from skep.api.ids import short_id
+from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings
 
 _TEARDOWN_TIMEOUT_S = 5.0
 

@@ -10,8 +10,6 @@ from collections.abc import Collection, Mapping
 import structlog
 from msgspec import Struct, field
 
-from api.errors import SkepError
-from api.types.connections import ConnectionCount
 from engine.core.networks.link_names import host_link_name
 from engine.core.overlay.connections import ConnectionTable, CounterKey
 from engine.networks.record import NetworkRecord
@@ -20,6 +18,8 @@ from engine.overlay.env import OverlayEnv
 from engine.overlay.ingress import map_gwbridge_addresses
 from engine.overlay.namespace import list_overlay_networks
 from engine.overlay.state import NetworkState
+from skep.api.errors import SkepError
+from skep.api.types.connections import ConnectionCount
 
 log = structlog.get_logger(__name__)
 

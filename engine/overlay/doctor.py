@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Awaitable, Iterable, Iterator, Mapping
 from contextlib import AsyncExitStack
 
-from api.errors import SkepError
 from engine.core.overlay import esp
 from engine.core.overlay.balance import TABLE
 from engine.core.overlay.difference_lines import format_differences
@@ -21,6 +20,7 @@ from engine.overlay.namespace import get_network_state, list_overlay_networks
 from engine.overlay.source_filter import diff_source_filter
 from engine.overlay.state import NetworkState
 from engine.overlay.tunnel_filter import diff_tunnel_filter
+from skep.api.errors import SkepError
 
 
 async def diagnose(env: OverlayEnv) -> list[str]:

@@ -12,8 +12,6 @@ import structlog
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from api.errors import SkepError
-from api.types.networks import EndpointIPAMConfig, EndpointSettings
 from engine.core.networks.link_names import OVERLAY_BRIDGE, derive_endpoint_mac, parse_mac
 from engine.networks.addresses import claim_addresses
 from engine.networks.default_gateway import DefaultGateways
@@ -43,6 +41,8 @@ from engine.overlay.namespace import (
 from engine.overlay.path_mtu import limit_sandbox
 from engine.overlay.tunnel_filter import list_tunnel_ports
 from engine.ports.network import LinkSpec
+from skep.api.errors import SkepError
+from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings
 
 log = structlog.get_logger(__name__)
 

@@ -7,8 +7,6 @@ from collections.abc import Sequence
 
 import structlog
 
-from api.addresses import get_ip_version
-from api.types.overlay import OverlayKey
 from engine.core.overlay.esp import (
     REKEY_PACKETS,
     Associations,
@@ -22,6 +20,8 @@ from engine.networks.record import NetworkRecord
 from engine.overlay.encryption_state import EncryptionSpec
 from engine.overlay.env import OverlayEnv
 from engine.ports.network import Repairs
+from skep.api.addresses import get_ip_version
+from skep.api.types.overlay import OverlayKey
 
 log = structlog.get_logger(__name__)
 

@@ -8,9 +8,9 @@ from dataclasses import dataclass, field
 
 from msgspec import Struct
 
-from api.types.overlay import OverlayKey
 from engine.core.overlay.esp import Associations, TunnelPath
 from engine.networks.record import OverlayRecord
+from skep.api.types.overlay import OverlayKey
 
 
 class EncryptionSpec(Struct, frozen=True):

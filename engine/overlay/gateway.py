@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import structlog
 
-from api.types.gateway import gateway_id
-from api.types.overlay import OverlayUpdate
 from engine.networks.sandbox import GATEWAY_SANDBOX
 from engine.overlay.env import OverlayEnv
-from process.lazy_imports import InstallationChanged
+from skep.api.types.gateway import gateway_id
+from skep.api.types.overlay import OverlayUpdate
+from skep.process.lazy_imports import InstallationChanged
 
 log = structlog.get_logger(__name__)
 

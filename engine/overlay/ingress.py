@@ -14,11 +14,6 @@ from typing import NamedTuple
 import structlog
 from msgspec import UNSET
 
-from api.addresses import get_ip_version
-from api.errors import SkepError
-from api.types.cluster_networks import PortConfig
-from api.types.networks import EndpointIPAMConfig, EndpointSettings
-from api.types.overlay import Member, OverlayService
 from engine.core.networks.bindings import HostAddressUnavailable
 from engine.core.networks.firewall import PROXIED_PROTOCOLS, PortMapping
 from engine.core.overlay.mesh import MeshTable, Port, TargetsByPort
@@ -31,6 +26,11 @@ from engine.overlay.addresses import AddressMissing
 from engine.overlay.env import OverlayEnv
 from engine.overlay.flows import retire_published_targets
 from engine.overlay.namespace import get_network_state
+from skep.api.addresses import get_ip_version
+from skep.api.errors import SkepError
+from skep.api.types.cluster_networks import PortConfig
+from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings
+from skep.api.types.overlay import Member, OverlayService
 
 log = structlog.get_logger(__name__)
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from api.types.networks import NetworkTaskInfo, ServiceInfo
-from api.types.overlay import Member
 from engine.overlay.state import OverlayState
+from skep.api.types.networks import NetworkTaskInfo, ServiceInfo
+from skep.api.types.overlay import Member
 
 
 def describe_services(state: OverlayState, network_id: str) -> dict[str, ServiceInfo]:

@@ -11,7 +11,6 @@ from collections.abc import Iterable, Mapping
 
 from msgspec.structs import replace
 
-from api.types.overlay import Member, OverlayService, TargetsChange
 from engine.core.overlay.discovery import (
     build_dns_entry,
     build_service_entries,
@@ -33,6 +32,7 @@ from engine.overlay.namespace import (
 )
 from engine.overlay.state import NetworkState
 from engine.overlay.tunnel_filter import list_tunnel_ports, set_tunnel_senders
+from skep.api.types.overlay import Member, OverlayService, TargetsChange
 
 
 async def put_overlay(env: OverlayEnv, record: NetworkRecord) -> None:

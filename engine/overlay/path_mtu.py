@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import structlog
 
-from api.errors import SkepError
 from engine.core.overlay.path_mtu import compute_inner_mtu, fit_to_family
 from engine.networks.record import NetworkRecord, SandboxRecord
 from engine.overlay.encryption import is_encrypted
 from engine.overlay.env import OverlayEnv
 from engine.overlay.record import has_explicit_mtu
+from skep.api.errors import SkepError
 
 log = structlog.get_logger(__name__)
 

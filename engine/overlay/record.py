@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from api.errors import InvalidArgument
-from api.types.cluster_networks import ClusterNetwork
 from engine.core.overlay.overlay import ENCRYPTED, VxlanTunnel, default_mtu
 from engine.networks.record import NetworkRecord, OverlayRecord, SubnetRecord
+from skep.api.errors import InvalidArgument
+from skep.api.types.cluster_networks import ClusterNetwork
 
 _VNI_LIST_OPTION = "com.docker.network.driver.overlay.vxlanid_list"
 _MTU_OPTION = "com.docker.network.driver.mtu"

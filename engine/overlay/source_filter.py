@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import structlog
 
-from api.errors import SkepError
 from engine.core.networks.nft_batch import BRIDGE
 from engine.core.overlay.source_filter import TABLE, PermittedSource, SourceFilter
 from engine.networks.record import NetworkRecord
 from engine.overlay.env import OverlayEnv
 from engine.overlay.state import NetworkState
+from skep.api.errors import SkepError
 
 log = structlog.get_logger(__name__)
 

@@ -11,9 +11,6 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator,
 from typing import NamedTuple
 from weakref import WeakValueDictionary
 
-from api.types.gateway import HttpRoute
-from api.types.node_health import BrokenPath
-from api.types.overlay import Member, OverlayService, canary_side_id
 from engine.core.networks.dns import DnsEntry
 from engine.core.overlay.balance import BalancerTable
 from engine.core.overlay.discovery import targets_by_address
@@ -26,7 +23,10 @@ from engine.networks.sandbox import SYSTEM_SANDBOXES
 from engine.overlay.encryption_state import EncryptionState
 from engine.ports.attachments import Attachments, NoAttachments
 from engine.ports.gateway import NodeGateway
-from process.notifier import Notifier
+from skep.api.types.gateway import HttpRoute
+from skep.api.types.node_health import BrokenPath
+from skep.api.types.overlay import Member, OverlayService, canary_side_id
+from skep.process.notifier import Notifier
 
 
 class FlowTarget(NamedTuple):

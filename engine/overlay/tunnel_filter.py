@@ -6,12 +6,12 @@ from collections.abc import Collection
 
 import structlog
 
-from api.errors import SkepError
 from engine.core.overlay.difference_lines import format_differences
 from engine.core.overlay.tunnel_filter import TunnelFilter
 from engine.networks.record import NetworkRecord
 from engine.networks.sandbox import HOST_NETNS
 from engine.overlay.env import OverlayEnv
+from skep.api.errors import SkepError
 
 log = structlog.get_logger(__name__)
 

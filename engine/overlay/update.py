@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from api.types.overlay import Member, NetworkUpdate, OverlayService
 from engine.overlay.env import OverlayEnv
 from engine.overlay.ingress import open_ingress, set_published_services
 from engine.overlay.namespace import get_network_state
 from engine.overlay.networks import set_members, set_services, set_targets
+from skep.api.types.overlay import Member, NetworkUpdate, OverlayService
 
 
 async def apply_update(env: OverlayEnv, update: NetworkUpdate, node_id: str) -> None:

@@ -6,8 +6,8 @@ import asyncio
 import socket
 from contextlib import suppress
 
-from api.addresses import get_ip_version
 from engine.paths.core.frames import ECHO_REPLY, ICMP, build_echo_request
+from skep.api.addresses import get_ip_version
 
 # The managers' port, which firewalls between nodes leave open. A worker refuses the connection.
 _PORT = 2377

@@ -8,7 +8,6 @@ from typing import NamedTuple
 
 import structlog
 
-from api.errors import SkepError
 from engine.core.overlay.esp import MARK
 from engine.networks.record import NetworkRecord
 from engine.overlay.encryption import is_encrypted
@@ -19,6 +18,7 @@ from engine.paths.core.frames import build_probe, parse_source_mac, parse_token
 from engine.paths.core.path import Probe
 from engine.paths.core.routes import PathKey, PathSpec, ProbedNetwork, list_paths
 from engine.paths.sockets import TunnelSockets
+from skep.api.errors import SkepError
 
 log = structlog.get_logger(__name__)
 

@@ -11,7 +11,6 @@ from collections.abc import Awaitable, Callable
 
 import structlog
 
-from api.types.node_health import BrokenPath, PathFault
 from engine.core.overlay.overlay import default_mtu
 from engine.overlay.env import OverlayEnv
 from engine.paths.core.monitor import PathMonitor
@@ -21,9 +20,10 @@ from engine.paths.machines import is_machine_up
 from engine.paths.networks import ProbedNetworks
 from engine.paths.sockets import TunnelSockets
 from engine.paths.withdraw import TargetWithdrawal
-from process.clock import Clock
-from process.notifier import Notifier
-from process.tasks import wait_first
+from skep.api.types.node_health import BrokenPath, PathFault
+from skep.process.clock import Clock
+from skep.process.notifier import Notifier
+from skep.process.tasks import wait_first
 
 log = structlog.get_logger(__name__)
 

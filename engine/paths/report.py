@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from api.types.node_health import BrokenPath
 from engine.overlay.env import OverlayEnv
+from skep.api.types.node_health import BrokenPath
 
 
 def list_broken_paths(env: OverlayEnv) -> tuple[BrokenPath, ...]:

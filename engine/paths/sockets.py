@@ -21,7 +21,7 @@ from engine.adapters.network.host_links import translate_errors
 from engine.adapters.network.netns import enter_network
 from engine.adapters.own_thread import run_in_new_thread
 from engine.paths.core.socket_filters import INSTRUCTION, build_answer_filter, build_traffic_filter
-from process.tasks import finish_in_thread
+from skep.process.tasks import finish_in_thread
 
 _ETH_P_ALL = 0x0003
 _SOL_PACKET, _PACKET_IGNORE_OUTGOING = 263, 23

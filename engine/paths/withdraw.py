@@ -6,7 +6,6 @@ from collections.abc import Collection
 
 import structlog
 
-from api.errors import SkepError
 from engine.networks.record import NetworkRecord
 from engine.overlay.encryption import is_encrypted
 from engine.overlay.env import OverlayEnv
@@ -15,6 +14,7 @@ from engine.overlay.ingress import set_published_services
 from engine.overlay.namespace import get_network_state, list_overlay_networks
 from engine.overlay.networks import set_unreachable_nodes
 from engine.paths.core.routes import PathKey
+from skep.api.errors import SkepError
 
 log = structlog.get_logger(__name__)
 

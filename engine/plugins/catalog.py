@@ -10,14 +10,14 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from api.errors import SkepError
 from engine.ports.plugins import Plugin
-from process.lazy_imports import lazy_imports, load
-from process.tasks import run_to_completion
+from skep.api.errors import SkepError
+from skep.process.lazy_imports import lazy_imports, load
+from skep.process.tasks import run_to_completion
 
 with lazy_imports():
-    from api.plugins import discovery
     from engine.plugins import legacy, supervise
+    from skep.api.plugins import discovery
 
 if TYPE_CHECKING:
     from engine.plugins.env import PluginsEnv

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from engine.plugins.core.options import parse_assignments
 from engine.plugins.enable import check_disabled
 from engine.plugins.env import PluginsEnv
-from process.tasks import run_to_completion
+from skep.process.tasks import run_to_completion
 
 
 async def configure(

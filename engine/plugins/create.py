@@ -10,10 +10,6 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from api.errors import InvalidArgument
-from api.ids import new_id
-from api.references import parse_normalized
-from api.types.plugins import PluginConfig, PluginRootfs
 from engine.images.register import single_chunk
 from engine.plugins.content import open_blobs, stage_content, unpack_rootfs
 from engine.plugins.core.config import CONFIG_MEDIA_TYPE, MAX_CONFIG_BYTES, clean_path
@@ -22,8 +18,12 @@ from engine.plugins.disk import run_on_disk
 from engine.plugins.env import PluginsEnv, publish_event
 from engine.plugins.pull import parse_config
 from engine.ports.storage import BlobStore
-from process.tasks import run_to_completion
-from registry.core.manifest import DOCKER_MANIFEST, Descriptor, Manifest
+from skep.api.errors import InvalidArgument
+from skep.api.ids import new_id
+from skep.api.references import parse_normalized
+from skep.api.types.plugins import PluginConfig, PluginRootfs
+from skep.process.tasks import run_to_completion
+from skep.registry.core.manifest import DOCKER_MANIFEST, Descriptor, Manifest
 
 _LAYER_MEDIA_TYPE: Final = "application/vnd.docker.image.rootfs.diff.tar.gzip"
 _ROOTFS: Final = "/rootfs/"

@@ -22,17 +22,17 @@ from typing import Final, TypeVar, TypeVarTuple
 import msgspec
 import structlog
 
-from api.errors import Internal, NoSpaceLeft
-from api.ids import short_id
-from api.plugins.discovery import INDEX_FILE, ManagedAddress
 from engine.adapters.images.rootfs_directory import allow_traversal
 from engine.adapters.syncfs import sync_filesystems
 from engine.adapters.tree_delete import delete_tree_best_effort
 from engine.plugins.core.paths import PluginPaths, resolve_host_path
 from engine.plugins.core.record import PluginRecord
 from engine.plugins.mounts import unmount_tree
-from process.atomic_files import fsync_paths, replace_file
-from process.tasks import finish_in_thread
+from skep.api.errors import Internal, NoSpaceLeft
+from skep.api.ids import short_id
+from skep.api.plugins.discovery import INDEX_FILE, ManagedAddress
+from skep.process.atomic_files import fsync_paths, replace_file
+from skep.process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
 

@@ -10,11 +10,11 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.errors import Conflict, Internal, InvalidArgument, SkepError
 from engine.plugins.core.record import PluginRecord
 from engine.plugins.env import PluginsEnv, publish_event
 from engine.plugins.supervise import start_supervisor, stop_best_effort, wait_until_listening
-from process.tasks import cancel, run_to_completion, wait_first
+from skep.api.errors import Conflict, Internal, InvalidArgument, SkepError
+from skep.process.tasks import cancel, run_to_completion, wait_first
 
 _START_TIMEOUT_S: Final = 30.0
 _MAX_USERS_SHOWN: Final = 5

@@ -7,16 +7,16 @@ from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from api.references import Reference
-from api.types.registry import AuthConfig
 from engine.events.bus import EventBus
 from engine.plugins.core.record import PluginRecord
 from engine.plugins.disk import PluginDisk
 from engine.plugins.store import PluginStore
 from engine.settings import LiveSettings
-from process.clock import Clock
-from registry.core.manifest import OciPlatform
-from registry.port import Registry
+from skep.api.references import Reference
+from skep.api.types.registry import AuthConfig
+from skep.process.clock import Clock
+from skep.registry.core.manifest import OciPlatform
+from skep.registry.port import Registry
 
 
 class PluginRunner(Protocol):

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from api.filters import Filters
-from api.types.plugins import PluginInspect
 from engine.plugins.core.options import resolve_settings
 from engine.plugins.core.record import PluginRecord
 from engine.plugins.env import PluginsEnv
+from skep.api.filters import Filters
+from skep.api.types.plugins import PluginInspect
 
 
 def list_plugins(env: PluginsEnv, filters: Filters) -> list[PluginInspect]:

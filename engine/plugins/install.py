@@ -7,10 +7,6 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from api.ids import new_id
-from api.references import parse_normalized
-from api.types.plugins import PluginPrivilege
-from api.types.registry import AuthConfig
 from engine.images.progress import NO_PROGRESS, ProgressOutput
 from engine.plugins.content import stage_content
 from engine.plugins.core.config import check_privileges
@@ -20,7 +16,11 @@ from engine.plugins.disk import run_on_disk
 from engine.plugins.enable import check_disabled
 from engine.plugins.env import PluginsEnv, publish_event
 from engine.plugins.pull import pull_content, resolve_plugin
-from process.tasks import run_to_completion
+from skep.api.ids import new_id
+from skep.api.references import parse_normalized
+from skep.api.types.plugins import PluginPrivilege
+from skep.api.types.registry import AuthConfig
+from skep.process.tasks import run_to_completion
 
 
 def choose_name(remote: str, alias: str) -> str:

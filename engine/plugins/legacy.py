@@ -10,10 +10,10 @@ from typing import Final
 
 import structlog
 
-from api.plugins.client import PluginClient
-from api.plugins.discovery import PluginDirectories, PluginError
 from engine.plugins.remote import RemotePlugin
 from engine.ports.plugins import Plugin
+from skep.api.plugins.client import PluginClient
+from skep.api.plugins.discovery import PluginDirectories, PluginError
 
 log = structlog.get_logger(__name__)
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from engine.adapters.mounts import detach
 from engine.adapters.volume_mount import list_mount_points
-from process import linux
+from skep.process import linux
 
 
 def make_shared(directory: Path) -> None:

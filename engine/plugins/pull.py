@@ -5,12 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 from pathlib import Path
 
-from api.errors import InvalidArgument
-from api.http.bodies import build_json_decoder
-from api.ids import short_id
-from api.references import Reference, parse_normalized
-from api.types.plugins import PluginConfig
-from api.types.registry import AuthConfig
 from engine.core.images.pull_plan import choose_manifest
 from engine.images.progress import ProgressBar, ProgressOutput
 from engine.images.register import single_chunk
@@ -18,8 +12,14 @@ from engine.plugins.content import open_blobs, unpack_rootfs
 from engine.plugins.core.config import CONFIG_MEDIA_TYPE, MAX_CONFIG_BYTES, check_config
 from engine.plugins.core.record import PluginContent
 from engine.plugins.env import PluginsEnv
-from registry.core.digest import algorithm_of, digest_of
-from registry.core.manifest import MAX_LAYERS, ImageIndex, Manifest, parse_manifest
+from skep.api.errors import InvalidArgument
+from skep.api.http.bodies import build_json_decoder
+from skep.api.ids import short_id
+from skep.api.references import Reference, parse_normalized
+from skep.api.types.plugins import PluginConfig
+from skep.api.types.registry import AuthConfig
+from skep.registry.core.digest import algorithm_of, digest_of
+from skep.registry.core.manifest import MAX_LAYERS, ImageIndex, Manifest, parse_manifest
 
 _decode_config = build_json_decoder(PluginConfig)
 

@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 
-from api.ids import short_id
-from api.references import parse_normalized
-from api.types.registry import AuthConfig
 from engine.images.progress import ProgressOutput
 from engine.plugins.content import open_blobs
 from engine.plugins.disk import run_on_disk
 from engine.plugins.env import PluginsEnv, publish_event
 from engine.ports.storage import BlobStore
-from registry.core.manifest import OCI_MANIFEST, Descriptor, Manifest, parse_manifest
+from skep.api.ids import short_id
+from skep.api.references import parse_normalized
+from skep.api.types.registry import AuthConfig
+from skep.registry.core.manifest import OCI_MANIFEST, Descriptor, Manifest, parse_manifest
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,8 +7,6 @@ from contextlib import aclosing, contextmanager
 from pathlib import Path
 from typing import Final, TypeVar
 
-from api.plugins.client import CallRefused, NoSuchMethod, PluginClient
-from api.plugins.discovery import NoSuchPlugin, PluginDirectories, PluginError
 from engine.ports.plugins import (
     CALL_TIMEOUT_S,
     PluginMethodMissing,
@@ -16,6 +14,8 @@ from engine.ports.plugins import (
     PluginRefused,
     PluginUnavailable,
 )
+from skep.api.plugins.client import CallRefused, NoSuchMethod, PluginClient
+from skep.api.plugins.discovery import NoSuchPlugin, PluginDirectories, PluginError
 
 T = TypeVar("T")
 

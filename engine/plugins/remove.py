@@ -5,7 +5,7 @@ from __future__ import annotations
 from engine.plugins.core.record import PluginRecord
 from engine.plugins.enable import check_disabled, check_unused, disable_locked
 from engine.plugins.env import PluginsEnv, publish_event
-from process.tasks import run_to_completion
+from skep.process.tasks import run_to_completion
 
 
 async def remove(env: PluginsEnv, ref: str, *, force: bool = False) -> PluginRecord:

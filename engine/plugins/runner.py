@@ -12,7 +12,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from api.errors import InvalidArgument
 from engine.plugins.content import mount_rootfs
 from engine.plugins.core.oci_spec import build_plugin_spec
 from engine.plugins.core.options import resolve_settings
@@ -23,8 +22,9 @@ from engine.ports.bundles import Bundles
 from engine.ports.kernel import Kernel
 from engine.ports.runtime import Monitor, MonitoredProcess, MonitorSpec, OciRuntime
 from engine.settings import LiveSettings
-from process.printable import sanitize_line
-from process.tasks import finish_in_thread
+from skep.api.errors import InvalidArgument
+from skep.process.printable import sanitize_line
+from skep.process.tasks import finish_in_thread
 
 _STOP_TIMEOUT_S: Final = 10.0
 _MAX_SOCKET_PATH_BYTES: Final = 107

@@ -10,12 +10,12 @@ from weakref import WeakValueDictionary
 
 import structlog
 
-from api.errors import AmbiguousPrefix, Conflict, SkepError
-from api.plugins.discovery import PluginDirectories
 from engine.plugins.core.record import PluginRecord
 from engine.plugins.disk import PluginDisk, run_on_disk
 from engine.plugins.remote import RemotePlugin
 from engine.ports.plugins import Plugin, PluginNotFound
+from skep.api.errors import AmbiguousPrefix, Conflict, SkepError
+from skep.api.plugins.discovery import PluginDirectories
 
 log = structlog.get_logger(__name__)
 

@@ -7,11 +7,11 @@ from typing import Final
 
 import structlog
 
-from api.errors import SkepError
 from engine.plugins.core.record import PluginRecord
 from engine.plugins.env import PluginsEnv
-from process.backoff import Backoff
-from process.tasks import cancel, run_to_completion
+from skep.api.errors import SkepError
+from skep.process.backoff import Backoff
+from skep.process.tasks import cancel, run_to_completion
 
 log = structlog.get_logger(__name__)
 

@@ -5,8 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 from functools import partial
 
-from api.plugins.discovery import PluginDirectories
-from api.types.containers import HostConfig
 from engine.adapters.runtime.bundles import BundleDirectories
 from engine.adapters.runtime.conmon import Conmon
 from engine.adapters.runtime.runc import Runc
@@ -18,6 +16,8 @@ from engine.plugins.env import PluginsEnv
 from engine.plugins.runner import ConmonPluginRunner
 from engine.plugins.store import PluginStore
 from engine.settings import LiveSettings, container_root_ids
+from skep.api.plugins.discovery import PluginDirectories
+from skep.api.types.containers import HostConfig
 
 
 def create_plugins_env(containers: ContainersEnv, catalog: PluginCatalog) -> PluginsEnv:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from api.types.swarm import SwarmInfo
+from skep.api.types.swarm import SwarmInfo
 
 
 class ClusterProvider(Protocol):

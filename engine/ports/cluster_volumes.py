@@ -6,8 +6,8 @@ from typing import Protocol
 
 from starlette.responses import Response
 
-from api.filters import Filters
-from api.types.volumes import Volume, VolumeListResponse
+from skep.api.filters import Filters
+from skep.api.types.volumes import Volume, VolumeListResponse
 
 
 class ClusterVolumes(Protocol):

@@ -6,7 +6,7 @@ from collections.abc import Collection, Sequence
 from enum import Flag, auto
 from typing import Protocol
 
-from api.errors import SkepError
+from skep.api.errors import SkepError
 
 
 class FlowKind(Flag):

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Protocol
 
-from api.types.gateway import GatewayReport, HostCertificate
-from api.types.overlay import OverlayUpdate
+from skep.api.types.gateway import GatewayReport, HostCertificate
+from skep.api.types.overlay import OverlayUpdate
 
 
 class NodeGateway(Protocol):

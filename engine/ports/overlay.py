@@ -12,10 +12,10 @@ from typing import Protocol
 
 from msgspec import Struct
 
-from api.errors import SkepError
 from engine.core.networks.nft_batch import INET
 from engine.core.overlay import esp
 from engine.core.overlay.overlay import KernelTables, TablesChange, VxlanTunnel
+from skep.api.errors import SkepError
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

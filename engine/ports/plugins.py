@@ -7,7 +7,7 @@ from collections.abc import AsyncGenerator, Callable
 from pathlib import Path
 from typing import Final, Protocol, TypeVar
 
-from api.errors import Internal, NotFound, Unavailable
+from skep.api.errors import Internal, NotFound, Unavailable
 
 T = TypeVar("T")
 

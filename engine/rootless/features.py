@@ -6,7 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from engine.core.runtime.kernel_features import KernelFeatures
-from process import linux
+from skep.process import linux
 
 
 def restrict_features(features: KernelFeatures) -> KernelFeatures:

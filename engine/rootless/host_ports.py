@@ -8,10 +8,10 @@ from __future__ import annotations
 import errno
 import socket
 
-from api.errors import Forbidden, Internal, InvalidArgument
 from engine.adapters.network.host_ports import BoundPorts, bind_socket
 from engine.core.networks.bindings import HostAddressUnavailable
 from engine.rootless.host_sockets import HostSockets
+from skep.api.errors import Forbidden, Internal, InvalidArgument
 
 _SOCKET_TYPES = {"tcp": socket.SOCK_STREAM, "udp": socket.SOCK_DGRAM}
 

@@ -14,7 +14,7 @@ import os
 import socket
 import struct
 
-from api.errors import Unavailable
+from skep.api.errors import Unavailable
 
 _REQUEST = struct.Struct("Qii")
 _REPLY = struct.Struct("Qi")

@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 
-from api.types.cluster_networks import PortConfig, PublishMode
 from engine.core.networks.bindings import HostAddressUnavailable
 from engine.core.networks.firewall import WILDCARDS
 from engine.ports.network import PortReservations
+from skep.api.types.cluster_networks import PortConfig, PublishMode
 
 
 def check_ingress_ports(

@@ -6,10 +6,6 @@ import structlog
 from starlette.requests import Request
 from starlette.responses import Response
 
-from api.http.bodies import EmptyResponse, JsonResponse, StreamResponse, while_connected
-from api.http.query import Query
-from api.http.routing import Router
-from api.types.system import BuildPruneReport
 from engine.builder.cache.core.usage import sum_reclaimed_bytes
 from engine.builder.cache.prune import prune
 from engine.builder.classic.build import ClassicBuildSpec, ContextSource, build_classic
@@ -22,7 +18,11 @@ from engine.routes.build_query import (
 )
 from engine.routes.envs import BuildKit, Builds, get_user
 from engine.routes.progress import ProgressFeed, stream_progress
-from registry.core.auth import MalformedAuth, auths_from_header
+from skep.api.http.bodies import EmptyResponse, JsonResponse, StreamResponse, while_connected
+from skep.api.http.query import Query
+from skep.api.http.routing import Router
+from skep.api.types.system import BuildPruneReport
+from skep.registry.core.auth import MalformedAuth, auths_from_header
 
 log = structlog.get_logger(__name__)
 

@@ -10,11 +10,6 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from api.errors import InvalidArgument
-from api.go_json import decode_like_go
-from api.http.query import Query
-from api.ids import new_id
-from api.references import InvalidReference, parse_normalized
 from engine.builder.attestations.core.options import parse_attestations
 from engine.builder.cache.core.usage import PruneRule
 from engine.builder.classic.build import ContextSource
@@ -31,7 +26,12 @@ from engine.builder.requests import BuildRequest, CacheEntry, Export
 from engine.core.images.image_filters import parse_until_filter
 from engine.core.images.image_names import check_not_ambiguous
 from engine.core.images.platform import parse_platform
-from registry.core.manifest import OciPlatform
+from skep.api.errors import InvalidArgument
+from skep.api.go_json import decode_like_go
+from skep.api.http.query import Query
+from skep.api.ids import new_id
+from skep.api.references import InvalidReference, parse_normalized
+from skep.registry.core.manifest import OciPlatform
 
 T = TypeVar("T")
 

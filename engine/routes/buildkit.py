@@ -7,13 +7,13 @@ from functools import partial
 from starlette.requests import Request
 from starlette.responses import Response
 
-from api.errors import InvalidArgument
-from api.http.hijack import Duplex, UpgradeResponse, get_connection
-from api.http.principals import get_principal
-from api.http.routing import Router
 from engine.builder.buildkit.lazy_server import BuildPeer
 from engine.routes.buildx import track_buildkit_connection
 from engine.routes.envs import BuildKit, get_user, restrict_build_env
+from skep.api.errors import InvalidArgument
+from skep.api.http.hijack import Duplex, UpgradeResponse, get_connection
+from skep.api.http.principals import get_principal
+from skep.api.http.routing import Router
 
 router = Router()
 

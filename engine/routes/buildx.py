@@ -11,7 +11,7 @@ from contextlib import contextmanager
 
 from starlette.requests import Request
 
-from api.http.hijack import get_connection
+from skep.api.http.hijack import get_connection
 
 
 @contextmanager

@@ -11,21 +11,6 @@ from msgspec.structs import replace
 from starlette.requests import Request
 from starlette.responses import Response
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import InvalidArgument
-from api.filters import to_prune_filters
-from api.http.bodies import EmptyResponse, JsonResponse, StreamResponse, body, while_connected
-from api.http.query import Arguments, Form, Query
-from api.http.rendering import redact
-from api.http.routing import Router
-from api.labels import LabelScope, check_labels
-from api.types.containers import (
-    ContainerCreateRequest,
-    ContainerStorage,
-    ContainerSummary,
-    ContainerWaitResponse,
-)
-from api.versions import effective_version, get_api_version
 from engine.containers.create import create
 from engine.containers.inspect import inspect, with_legacy_aliases, with_legacy_config
 from engine.containers.kill import kill
@@ -47,6 +32,21 @@ from engine.core.containers.create_versions import (
 )
 from engine.routes.envs import Containers, get_compatibility_level
 from engine.routes.guards import get_guard
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import InvalidArgument
+from skep.api.filters import to_prune_filters
+from skep.api.http.bodies import EmptyResponse, JsonResponse, StreamResponse, body, while_connected
+from skep.api.http.query import Arguments, Form, Query
+from skep.api.http.rendering import redact
+from skep.api.http.routing import Router
+from skep.api.labels import LabelScope, check_labels
+from skep.api.types.containers import (
+    ContainerCreateRequest,
+    ContainerStorage,
+    ContainerSummary,
+    ContainerWaitResponse,
+)
+from skep.api.versions import effective_version, get_api_version
 
 router = Router()
 

@@ -9,13 +9,6 @@ from typing import Annotated
 from starlette.requests import Request
 from starlette.responses import Response
 
-from api.access.unrestricted import UNRESTRICTED
-from api.http.bodies import EmptyResponse, JsonResponse, StreamResponse, body
-from api.http.query import Query
-from api.http.request_body import RequestBody
-from api.http.routing import Router
-from api.types.containers import ContainerConfig
-from api.types.exec import ExecCreateResponse
 from engine.builder.dockerfile.changes import apply_changes
 from engine.containers.archive import PutArchiveOptions, get_archive, path_stat, put_archive
 from engine.containers.changes import changes
@@ -23,6 +16,13 @@ from engine.containers.commit import CommitRequest, commit
 from engine.containers.export import export
 from engine.routes.envs import Containers, Images
 from engine.routes.guards import get_guard
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.http.bodies import EmptyResponse, JsonResponse, StreamResponse, body
+from skep.api.http.query import Query
+from skep.api.http.request_body import RequestBody
+from skep.api.http.routing import Router
+from skep.api.types.containers import ContainerConfig
+from skep.api.types.exec import ExecCreateResponse
 
 router = Router()
 

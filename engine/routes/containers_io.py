@@ -7,17 +7,6 @@ import re
 from starlette.requests import Request
 from starlette.responses import Response
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import InvalidArgument
-from api.http.bodies import EmptyResponse, JsonResponse, StreamResponse
-from api.http.hijack import UpgradeResponse
-from api.http.openapi import describe
-from api.http.query import Arguments, Form, Query
-from api.http.routing import Router
-from api.http.stream_type import MULTIPLEXED, stream_media_type
-from api.http.websocket import WebSocketResponse, check_handshake
-from api.types.containers import ContainerTopResponse
-from api.versions import get_api_version
 from engine.containers.attach import AttachQuery, attach
 from engine.containers.logs import logs, resolve_for_logs
 from engine.containers.port_forward import port_forward
@@ -27,6 +16,17 @@ from engine.core.logs.log_renderer import LogQuery
 from engine.core.timestamps import parse_timestamp
 from engine.routes.envs import Containers
 from engine.routes.guards import get_guard
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import InvalidArgument
+from skep.api.http.bodies import EmptyResponse, JsonResponse, StreamResponse
+from skep.api.http.hijack import UpgradeResponse
+from skep.api.http.openapi import describe
+from skep.api.http.query import Arguments, Form, Query
+from skep.api.http.routing import Router
+from skep.api.http.stream_type import MULTIPLEXED, stream_media_type
+from skep.api.http.websocket import WebSocketResponse, check_handshake
+from skep.api.types.containers import ContainerTopResponse
+from skep.api.versions import get_api_version
 
 router = Router()
 

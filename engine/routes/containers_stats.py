@@ -10,19 +10,19 @@ import msgspec
 from starlette.requests import Request
 from starlette.responses import Response
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import InvalidArgument
-from api.http.bodies import JsonResponse, StreamResponse, body
-from api.http.query import Query
-from api.http.routing import Router
-from api.types.stats import ContainerStatsResponse
-from api.types.update import ContainerUpdateRequest, ContainerUpdateResponse
-from api.versions import get_api_version
 from engine.containers.stats import stats_once, stats_stream
 from engine.containers.update import update
 from engine.core.containers.update import without_ignored_fields
 from engine.routes.envs import Containers
 from engine.routes.guards import get_guard
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import InvalidArgument
+from skep.api.http.bodies import JsonResponse, StreamResponse, body
+from skep.api.http.query import Query
+from skep.api.http.routing import Router
+from skep.api.types.stats import ContainerStatsResponse
+from skep.api.types.update import ContainerUpdateRequest, ContainerUpdateResponse
+from skep.api.versions import get_api_version
 
 router = Router()
 

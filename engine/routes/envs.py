@@ -12,12 +12,6 @@ from typing import Annotated, Any, Final
 
 from starlette.requests import Request
 
-from api.access.operation import Action
-from api.access.request import AccessRequest
-from api.access.unrestricted import UNRESTRICTED
-from api.compatibility import CompatibilityLevel
-from api.http.principals import get_access_request, get_operation, get_rights
-from api.http.routing import Depends
 from engine.builder.buildkit.lazy_server import LazyBuildServer
 from engine.builder.env import BuildEnv
 from engine.containers.env import ContainersEnv
@@ -25,6 +19,12 @@ from engine.images.env import ImagesEnv
 from engine.system.env import SystemEnv
 from engine.trust.enforcer import TrustEnforcer
 from engine.volumes.env import VolumesEnv
+from skep.api.access.operation import Action
+from skep.api.access.request import AccessRequest
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.compatibility import CompatibilityLevel
+from skep.api.http.principals import get_access_request, get_operation, get_rights
+from skep.api.http.routing import Depends
 
 _CONTAINER_VERBS: Final[Mapping[str, Action]] = {"ImageCommit": "export"}
 """The right on a container that an operation on another kind needs, if not the operation's verb."""

@@ -9,17 +9,6 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import Scope
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import NoSuchExec
-from api.http.bodies import EmptyResponse, JsonResponse, body
-from api.http.hijack import Duplex, UpgradeResponse
-from api.http.principals import annotate, get_annotations
-from api.http.query import Form
-from api.http.routing import Router
-from api.http.stream_type import stream_media_type
-from api.newer_fields import without_newer_fields
-from api.types.exec import ExecCreateRequest, ExecCreateResponse, ExecStartRequest
-from api.versions import get_api_version
 from engine.containers.env import ContainersEnv
 from engine.containers.exec_create import exec_create
 from engine.containers.exec_inspect import exec_inspect
@@ -29,6 +18,17 @@ from engine.containers.exec_start import exec_start
 from engine.routes.containers_io import parse_terminal_size
 from engine.routes.envs import Containers
 from engine.routes.guards import get_guard
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import NoSuchExec
+from skep.api.http.bodies import EmptyResponse, JsonResponse, body
+from skep.api.http.hijack import Duplex, UpgradeResponse
+from skep.api.http.principals import annotate, get_annotations
+from skep.api.http.query import Form
+from skep.api.http.routing import Router
+from skep.api.http.stream_type import stream_media_type
+from skep.api.newer_fields import without_newer_fields
+from skep.api.types.exec import ExecCreateRequest, ExecCreateResponse, ExecStartRequest
+from skep.api.versions import get_api_version
 
 router = Router()
 
@@ -55,7 +55,7 @@ async def start_exec(http: Request, exec_id: str, request: StartBody, env: Conta
         guard.check_exec_start(exec_id)
     known = get_annotations(http.scope)
     if known is not None:
-        from api.audit.core.details import describe_exec  # noqa: PLC0415 - off in most clusters
+        from skep.api.audit.core.details import describe_exec  # noqa: PLC0415 - off in most clusters
 
         known.details |= describe_exec(get_instance(env, exec_id).request)
         annotate(http.scope, detach=request.Detach)

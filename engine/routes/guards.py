@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 
 from starlette.requests import Request
 
-from api.access.unrestricted import UNRESTRICTED, Unrestricted
-from api.http.principals import get_rights
 from engine.events.bus import EventCheck
+from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
+from skep.api.http.principals import get_rights
 
 if TYPE_CHECKING:
     from engine.access.containers import ContainerGuard

@@ -9,24 +9,6 @@ import msgspec
 from starlette.requests import Request
 from starlette.responses import Response
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import InvalidArgument, PermissionDenied, SkepError
-from api.filters import Filters, to_prune_filters
-from api.go_json import decode_like_go
-from api.http.bodies import (
-    EmptyResponse,
-    EncodedJsonResponse,
-    JsonResponse,
-    StreamResponse,
-    while_connected,
-)
-from api.http.principals import get_rights
-from api.http.query import Form, Query
-from api.http.routing import Router
-from api.progress import error_line
-from api.references import parse_normalized
-from api.types.registry import AuthConfig
-from api.versions import effective_version, get_api_version
 from engine.builder.dockerfile.changes import apply_changes
 from engine.core.images.platform import normalize_platform, parse_platform
 from engine.images.env import ImagesEnv
@@ -47,10 +29,28 @@ from engine.routes.envs import Images, Trust, get_compatibility_level
 from engine.routes.guards import check_image_removal
 from engine.routes.progress import ProgressFeed, stream_progress
 from engine.trust.enforcer import TrustEnforcer
-from process.lazy_imports import lazy_imports
-from process.lazy_imports import load as load_module
-from registry.core.manifest import OciPlatform
-from registry.credentials import parse_credentials
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import InvalidArgument, PermissionDenied, SkepError
+from skep.api.filters import Filters, to_prune_filters
+from skep.api.go_json import decode_like_go
+from skep.api.http.bodies import (
+    EmptyResponse,
+    EncodedJsonResponse,
+    JsonResponse,
+    StreamResponse,
+    while_connected,
+)
+from skep.api.http.principals import get_rights
+from skep.api.http.query import Form, Query
+from skep.api.http.routing import Router
+from skep.api.progress import error_line
+from skep.api.references import parse_normalized
+from skep.api.types.registry import AuthConfig
+from skep.api.versions import effective_version, get_api_version
+from skep.process.lazy_imports import lazy_imports
+from skep.process.lazy_imports import load as load_module
+from skep.registry.core.manifest import OciPlatform
+from skep.registry.credentials import parse_credentials
 
 with lazy_imports():
     from engine.images import attestations, import_url

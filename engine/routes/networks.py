@@ -6,14 +6,14 @@ from typing import Annotated
 
 from starlette.requests import Request
 
-from api.access.unrestricted import UNRESTRICTED
-from api.http.bodies import EmptyResponse, body
-from api.http.routing import Router
-from api.types.networks import NetworkConnectRequest, NetworkDisconnectRequest
 from engine.containers.connect import connect
 from engine.containers.disconnect import disconnect
 from engine.routes.envs import Containers
 from engine.routes.guards import get_guard
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.http.bodies import EmptyResponse, body
+from skep.api.http.routing import Router
+from skep.api.types.networks import NetworkConnectRequest, NetworkDisconnectRequest
 
 router = Router()
 

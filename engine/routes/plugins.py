@@ -6,17 +6,6 @@ from typing import Annotated
 
 from starlette.requests import Request
 
-from api.http.bodies import (
-    EmptyResponse,
-    JsonResponse,
-    StreamResponse,
-    build_json_decoder,
-    read_json,
-)
-from api.http.query import Query
-from api.http.routing import Depends, Router
-from api.types.plugins import PluginPrivilege
-from api.types.registry import AuthConfig
 from engine.plugins.catalog import PluginCatalog
 from engine.plugins.configure import configure
 from engine.plugins.core.config import list_privileges
@@ -29,7 +18,18 @@ from engine.plugins.pull import resolve_plugin
 from engine.plugins.push import push
 from engine.plugins.remove import remove
 from engine.routes.progress import ProgressFeed, stream_progress
-from registry.credentials import parse_credentials
+from skep.api.http.bodies import (
+    EmptyResponse,
+    JsonResponse,
+    StreamResponse,
+    build_json_decoder,
+    read_json,
+)
+from skep.api.http.query import Query
+from skep.api.http.routing import Depends, Router
+from skep.api.types.plugins import PluginPrivilege
+from skep.api.types.registry import AuthConfig
+from skep.registry.credentials import parse_credentials
 
 router = Router()
 

@@ -7,8 +7,9 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 
 import structlog
 
-from api.errors import SkepError
-from api.progress import (
+from engine.builder.dockerfile.errors import StepFailed
+from skep.api.errors import SkepError
+from skep.api.progress import (
     aux_line,
     builder_aux_line,
     error_line,
@@ -17,8 +18,7 @@ from api.progress import (
     status_line,
     stream_line,
 )
-from engine.builder.dockerfile.errors import StepFailed
-from process.clock import Clock
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

@@ -6,13 +6,13 @@ from typing import Annotated
 
 from starlette.requests import Request
 
-from api.http.bodies import JsonResponse, body
-from api.http.routing import Router
-from api.types.registry import AuthConfig
 from engine.images.distribution import inspect_distribution
 from engine.images.login import login
 from engine.routes.envs import Images
-from registry.credentials import parse_credentials
+from skep.api.http.bodies import JsonResponse, body
+from skep.api.http.routing import Router
+from skep.api.types.registry import AuthConfig
+from skep.registry.credentials import parse_credentials
 
 router = Router()
 

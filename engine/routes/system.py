@@ -5,12 +5,6 @@ from __future__ import annotations
 from starlette.requests import Request
 from starlette.responses import Response
 
-from api.http.bodies import BufferedResponse, JsonResponse, StreamResponse
-from api.http.openapi import describe
-from api.http.query import Query
-from api.http.routing import Router
-from api.types.cluster_events import ContainerEventBatch
-from api.versions import get_api_version
 from engine.events.batches import stream_batches
 from engine.events.stream import EventQuery, EventStream
 from engine.routes.buildx import is_from_buildx
@@ -19,6 +13,12 @@ from engine.routes.guards import get_event_check
 from engine.system.disk_usage import disk_usage, legacy_disk_usage
 from engine.system.info import adapt_for_buildx, adapt_to_api_version, info
 from engine.system.version import version
+from skep.api.http.bodies import BufferedResponse, JsonResponse, StreamResponse
+from skep.api.http.openapi import describe
+from skep.api.http.query import Query
+from skep.api.http.routing import Router
+from skep.api.types.cluster_events import ContainerEventBatch
+from skep.api.versions import get_api_version
 
 router = Router()
 

@@ -9,16 +9,6 @@ from msgspec.structs import replace
 from starlette.requests import Request
 from starlette.responses import Response
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import NotFound, Unavailable
-from api.filters import to_prune_filters
-from api.http.bodies import EmptyResponse, JsonResponse, body, read_body
-from api.http.query import Form, Query
-from api.http.routing import Router
-from api.label_log import check_and_log_labels
-from api.labels import LabelScope
-from api.types.volumes import VolumeCreateRequest
-from api.versions import get_api_version
 from engine.routes.envs import Volumes, get_compatibility_level
 from engine.routes.guards import get_volume_guard
 from engine.volumes.create import create
@@ -26,6 +16,16 @@ from engine.volumes.inspect import discover, inspect, to_api
 from engine.volumes.list import list_volumes
 from engine.volumes.prune import prune
 from engine.volumes.remove import remove
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import NotFound, Unavailable
+from skep.api.filters import to_prune_filters
+from skep.api.http.bodies import EmptyResponse, JsonResponse, body, read_body
+from skep.api.http.query import Form, Query
+from skep.api.http.routing import Router
+from skep.api.label_log import check_and_log_labels
+from skep.api.labels import LabelScope
+from skep.api.types.volumes import VolumeCreateRequest
+from skep.api.versions import get_api_version
 
 if TYPE_CHECKING:
     from engine.ports.cluster_volumes import ClusterVolumes

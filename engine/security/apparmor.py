@@ -11,8 +11,6 @@ from pathlib import Path
 
 import structlog
 
-from api.errors import Internal
-from api.types.containers import HostConfig
 from engine.core.runtime.mount_record import MountRecord
 from engine.core.runtime.oci_security import parse_security_options
 from engine.security.core.apparmor_profile import (
@@ -23,7 +21,9 @@ from engine.security.core.apparmor_profile import (
     has_conflicting_grant,
     parse_loaded_profiles,
 )
-from process.clock import Clock
+from skep.api.errors import Internal
+from skep.api.types.containers import HostConfig
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

@@ -13,8 +13,6 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
-from api.access.fields.mounts import is_bind_volume
-from api.errors import Internal, InvalidArgument
 from engine.containers.etc_files import etc_paths
 from engine.containers.record import ContainerRecord
 from engine.core.containers.create_checks import joined_container
@@ -30,7 +28,9 @@ from engine.security.core.labels import (
 )
 from engine.security.core.mount_labels import PRIVATE, get_relabel_mode, is_system_path
 from engine.security.file_labels import read_label, relabel_tree, set_label
-from process.tasks import finish_in_thread
+from skep.api.access.fields.mounts import is_bind_volume
+from skep.api.errors import Internal, InvalidArgument
+from skep.process.tasks import finish_in_thread
 
 if TYPE_CHECKING:
     from engine.containers.env import ContainersEnv

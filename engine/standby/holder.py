@@ -16,7 +16,7 @@ import socket
 import time
 
 from engine.standby import messages
-from process import linux
+from skep.process import linux
 
 _PONG_TIMEOUT_S = 0.5
 _PING_INTERVAL_S = 0.2

@@ -19,10 +19,10 @@ from engine.adapters.network.dns_server import DnsServers
 from engine.core.networks.dns import DnsDirectory, Forward
 from engine.core.networks.dns_cache import AnswerCache
 from engine.standby.snapshot import ResolverSnapshot, read_snapshot
-from process.clock import SystemClock
-from process.lazy_imports import lazy_imports, load
-from process.logs import configure_logging
-from process.tasks import cancel
+from skep.process.clock import SystemClock
+from skep.process.lazy_imports import lazy_imports, load
+from skep.process.logs import configure_logging
+from skep.process.tasks import cancel
 
 with lazy_imports():
     from engine.gateway.haproxy import dead_connections

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 
-from process.unused_libraries import block_unused_libraries
+from skep.process.unused_libraries import block_unused_libraries
 
 
 def main(arguments: list[str]) -> None:

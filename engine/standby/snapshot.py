@@ -8,7 +8,7 @@ import msgspec
 from msgspec import Struct
 
 from engine.core.networks.dns import DnsEntry, DnsView
-from process import linux
+from skep.process import linux
 
 
 class ResolverSnapshot(Struct, frozen=True):

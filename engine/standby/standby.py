@@ -22,9 +22,9 @@ from engine.networks.record import SWARM, SandboxRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX, INGRESS_SANDBOX
 from engine.standby import link, messages
 from engine.standby.snapshot import ResolverSnapshot, StandbySnapshot, write_snapshot
-from process.backoff import Backoff
-from process.clock import Clock
-from process.tasks import cancel, finish_in_thread, run_to_completion
+from skep.process.backoff import Backoff
+from skep.process.clock import Clock
+from skep.process.tasks import cancel, finish_in_thread, run_to_completion
 
 log = structlog.get_logger(__name__)
 

@@ -7,9 +7,9 @@ from collections.abc import Collection, Mapping
 
 from msgspec import UNSET, UnsetType, structs
 
-from api.errors import InvalidArgument
-from api.types.system import DiskUsageSummary, LegacyDataUsage, SystemDataUsage
 from engine.system.env import DiskUsage, SystemEnv, UsageKind, Version
+from skep.api.errors import InvalidArgument
+from skep.api.types.system import DiskUsageSummary, LegacyDataUsage, SystemDataUsage
 
 _BUILDER_SIZE_REMOVED_IN = (1, 42)
 _TYPE_FILTER_SINCE = (1, 42)

@@ -12,7 +12,7 @@ from engine.events.bus import EventBus
 from engine.ports.cluster import ClusterProvider, NoCluster
 from engine.ports.host import Host
 from engine.settings import LiveSettings
-from process.clock import Clock
+from skep.process.clock import Clock
 
 
 class ObjectCounts(Struct, frozen=True):

@@ -11,7 +11,12 @@ from urllib.parse import urlsplit, urlunsplit
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from api.types.system import (
+from engine.core.logs.log_options import DRIVERS as LOG_DRIVERS
+from engine.core.networks.network_options import DRIVERS as NETWORK_DRIVERS
+from engine.ports.host import HostInfo
+from engine.settings import DEFAULT_POOLS, Settings
+from engine.system.env import SystemEnv
+from skep.api.types.system import (
     AddressPoolInfo,
     Commit,
     FirewallInfo,
@@ -21,15 +26,10 @@ from api.types.system import (
     Runtime,
     SystemInfo,
 )
-from api.versions import DOCKER_RELEASE, Version
-from engine.core.logs.log_options import DRIVERS as LOG_DRIVERS
-from engine.core.networks.network_options import DRIVERS as NETWORK_DRIVERS
-from engine.ports.host import HostInfo
-from engine.settings import DEFAULT_POOLS, Settings
-from engine.system.env import SystemEnv
-from process.lazy_imports import InstallationChanged
-from process.times import to_api_time
-from registry.core.endpoints import is_cidr
+from skep.api.versions import DOCKER_RELEASE, Version
+from skep.process.lazy_imports import InstallationChanged
+from skep.process.times import to_api_time
+from skep.registry.core.endpoints import is_cidr
 
 _RUNTIME_FEATURES_KEY = "org.opencontainers.runtime-spec.features"
 _LOCAL_REGISTRIES = ["::1/128", "127.0.0.0/8"]

@@ -6,11 +6,11 @@ from collections.abc import Sequence
 
 from msgspec import UNSET
 
-from api.types.containers import ContainerSummary
-from api.types.images import ImageSummary
-from api.types.system import BuildCache
-from api.types.volumes import Volume
 from engine.system.env import DiskUsage
+from skep.api.types.containers import ContainerSummary
+from skep.api.types.images import ImageSummary
+from skep.api.types.system import BuildCache
+from skep.api.types.volumes import Volume
 
 _ACTIVE_STATES = frozenset({"running", "paused", "restarting"})
 

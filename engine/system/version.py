@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from api.types.system import ComponentVersion, PlatformName, SystemVersion
-from api.versions import CURRENT, DOCKER_RELEASE, MINIMUM, SKEP_COMPONENT, format_version
 from engine.ports.host import HostInfo
 from engine.system.env import SystemEnv
+from skep.api.types.system import ComponentVersion, PlatformName, SystemVersion
+from skep.api.versions import CURRENT, DOCKER_RELEASE, MINIMUM, SKEP_COMPONENT, format_version
 
 NEWEST_API = format_version(CURRENT)
 OLDEST_API = format_version(MINIMUM)

@@ -8,10 +8,6 @@ from typing import Final
 import structlog
 from msgspec.structs import replace
 
-from api.errors import SkepError
-from api.references import Reference, parse_normalized
-from api.types.registry import AuthConfig
-from api.types.trust import TrustMode, TrustPolicy
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord
 from engine.images.select_platform import is_id_or_digest
@@ -19,12 +15,16 @@ from engine.settings import LiveSettings
 from engine.trust.core.local_rules import ImageNames, select_rule
 from engine.trust.core.proofs import StoredProof, select_proofs
 from engine.trust.prove import ProofFinder
-from process.clock import Clock
-from process.ttl_cache import TtlCache
-from registry.port import Registry
-from signatures.core.rules import RuleMatch, UntrustedImage, compute_fingerprint, find_rule
-from signatures.registry_repository import RegistryRepository
-from signatures.verifier import Verifier
+from skep.api.errors import SkepError
+from skep.api.references import Reference, parse_normalized
+from skep.api.types.registry import AuthConfig
+from skep.api.types.trust import TrustMode, TrustPolicy
+from skep.process.clock import Clock
+from skep.process.ttl_cache import TtlCache
+from skep.registry.port import Registry
+from skep.signatures.core.rules import RuleMatch, UntrustedImage, compute_fingerprint, find_rule
+from skep.signatures.registry_repository import RegistryRepository
+from skep.signatures.verifier import Verifier
 
 log = structlog.get_logger(__name__)
 

@@ -12,17 +12,17 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 import structlog
 
-from api.errors import Internal, SkepError
-from api.references import Reference
-from api.types.registry import AuthConfig
-from api.types.trust import TrustPolicy
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord
 from engine.ports.records import RecordChange, Records
 from engine.settings import LiveSettings
-from process.clock import Clock
-from process.tasks import cancel
-from registry.port import Registry
+from skep.api.errors import Internal, SkepError
+from skep.api.references import Reference
+from skep.api.types.registry import AuthConfig
+from skep.api.types.trust import TrustPolicy
+from skep.process.clock import Clock
+from skep.process.tasks import cancel
+from skep.registry.port import Registry
 
 if TYPE_CHECKING:  # a node without a policy does not import the verifier
     from engine.trust.checker import ImageChecker

@@ -8,21 +8,21 @@ from typing import Final
 
 import msgspec
 
-from api.errors import Forbidden, SkepError
-from api.references import Reference
-from api.types.registry import AuthConfig
 from engine.core.images.platform import best_match
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord
 from engine.trust.core.local_rules import ImageNames, list_sources
 from engine.trust.core.proofs import StoredProof, decode_proofs, encode_proofs, select_proofs
-from registry.core.errors import NoCredentials, PullDenied, RegistryUnauthorized
-from registry.core.manifest import MAX_MANIFEST_BYTES, ImageIndex, Manifest, parse_manifest
-from signatures.core.errors import NotSigned
-from signatures.core.proof import Proof, Verified
-from signatures.core.rules import RuleMatch
-from signatures.registry_repository import RegistryRepository
-from signatures.verifier import Verifier
+from skep.api.errors import Forbidden, SkepError
+from skep.api.references import Reference
+from skep.api.types.registry import AuthConfig
+from skep.registry.core.errors import NoCredentials, PullDenied, RegistryUnauthorized
+from skep.registry.core.manifest import MAX_MANIFEST_BYTES, ImageIndex, Manifest, parse_manifest
+from skep.signatures.core.errors import NotSigned
+from skep.signatures.core.proof import Proof, Verified
+from skep.signatures.core.rules import RuleMatch
+from skep.signatures.registry_repository import RegistryRepository
+from skep.signatures.verifier import Verifier
 
 _TIMEOUT_S: Final = 30.0
 

@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from contextlib import suppress
 
-from api.errors import Conflict, InvalidArgument, NotFound
-from api.ids import new_id
 from engine.core.volume import (
     ANONYMOUS_LABEL,
     DRIVER,
@@ -19,7 +17,9 @@ from engine.core.volume import (
 from engine.volumes.driver import find_in_any_driver, get_driver
 from engine.volumes.env import VolumesEnv
 from engine.volumes.record import VolumeRecord, format_created
-from process.lazy_imports import lazy_imports
+from skep.api.errors import Conflict, InvalidArgument, NotFound
+from skep.api.ids import new_id
+from skep.process.lazy_imports import lazy_imports
 
 with lazy_imports():
     from engine.plugins.volumes import discovery

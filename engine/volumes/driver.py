@@ -8,17 +8,17 @@ from typing import TYPE_CHECKING, Protocol
 
 from msgspec.structs import replace
 
-from api.errors import Conflict
 from engine.core.volume import PLUGIN_CAPABILITY, NoSuchVolumeDriver
 from engine.volumes.env import VolumesEnv
 from engine.volumes.record import VolumeRecord
-from process.lazy_imports import lazy_imports, load
+from skep.api.errors import Conflict
+from skep.process.lazy_imports import lazy_imports, load
 
 with lazy_imports():
     from engine.plugins.volumes import discovery, driver
 
 if TYPE_CHECKING:
-    from api.types.volumes import Volume
+    from skep.api.types.volumes import Volume
 
 
 class VolumeDirectoryNotEmpty(Conflict):

@@ -11,7 +11,7 @@ from engine.events.bus import EventBus
 from engine.ports.pinned_paths import PinnedPaths
 from engine.ports.volume_disk import VolumeDisk
 from engine.volumes.store import VolumeStore
-from process.clock import Clock
+from skep.process.clock import Clock
 
 if TYPE_CHECKING:
     from engine.ports.plugins import Plugins

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from msgspec import UNSET
 
-from api.errors import NotFound
-from api.types.volumes import Volume, VolumeUsage
 from engine.volumes.driver import find_in_any_driver, get_driver
 from engine.volumes.env import VolumesEnv
 from engine.volumes.record import VolumeRecord
+from skep.api.errors import NotFound
+from skep.api.types.volumes import Volume, VolumeUsage
 
 
 async def inspect(env: VolumesEnv, name: str) -> Volume:

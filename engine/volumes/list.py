@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.filters import Filters, passes_label_filters
-from api.types.volumes import VolumeListResponse
 from engine.core.volume import PLUGIN_CAPABILITY, is_plugin, is_same_driver
 from engine.core.volume_filters import LIST_KEYS, matches_name
 from engine.volumes.env import VolumesEnv
 from engine.volumes.inspect import to_api
-from process.lazy_imports import lazy_imports
+from skep.api.filters import Filters, passes_label_filters
+from skep.api.types.volumes import VolumeListResponse
+from skep.process.lazy_imports import lazy_imports
 
 with lazy_imports():
     from engine.plugins.volumes import discovery

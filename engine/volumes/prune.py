@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from api.errors import Conflict, NotFound, PermissionDenied
-from api.filters import Filters, passes_label_filters
-from api.types.claims import CLAIM_LABEL
-from api.types.volumes import VolumesPruneResponse
 from engine.core.volume import ANONYMOUS_LABEL
 from engine.core.volume_filters import PRUNE_KEYS
 from engine.volumes.env import VolumesEnv
 from engine.volumes.record import VolumeRecord
 from engine.volumes.remove import remove
+from skep.api.errors import Conflict, NotFound, PermissionDenied
+from skep.api.filters import Filters, passes_label_filters
+from skep.api.types.claims import CLAIM_LABEL
+from skep.api.types.volumes import VolumesPruneResponse
 
 
 async def prune(

@@ -6,7 +6,7 @@ from msgspec import Struct, field
 
 from engine.core.owners import find_labelled_stack
 from engine.core.volume import DRIVER
-from process.times import to_api_time
+from skep.process.times import to_api_time
 
 _SECOND_NS = 1_000_000_000
 

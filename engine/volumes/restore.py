@@ -6,11 +6,11 @@ from collections.abc import Collection
 
 import structlog
 
-from api.errors import SkepError
 from engine.volumes.env import VolumesEnv
 from engine.volumes.record import VolumeRecord, format_created
-from process.lazy_imports import lazy_imports
-from process.tasks import cancel
+from skep.api.errors import SkepError
+from skep.process.lazy_imports import lazy_imports
+from skep.process.tasks import cancel
 
 with lazy_imports():
     from engine.plugins.volumes import driver

@@ -11,10 +11,10 @@ from weakref import WeakValueDictionary
 
 import msgspec
 
-from api.errors import NoSuchVolume
 from engine.ports.records import RecordChange, RecordKind, Records
 from engine.volumes.record import VolumeRecord
-from process.notifier import Notifier
+from skep.api.errors import NoSuchVolume
+from skep.process.notifier import Notifier
 
 
 class VolumeStore:

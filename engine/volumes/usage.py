@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from api.types.volumes import Volume, VolumeUsage
 from engine.volumes.env import VolumesEnv
 from engine.volumes.inspect import to_api
+from skep.api.types.volumes import Volume, VolumeUsage
 
 
 async def usage(env: VolumesEnv) -> list[Volume]:

@@ -12,22 +12,22 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM, encode_principal
-from api.access.rights import Rights
-from api.access.unrestricted import UNRESTRICTED, Unrestricted
-from api.audit.core.query import AuditQuery, merge_pages
-from api.audit.search import encode_query
-from api.engineless import has_engine
-from api.errors import Conflict, NotFound, SkepError, Unavailable
-from api.types.audit import AuditPage
-from api.types.nodes import NodeState
 from manager.core.objects.node import Node
 from manager.ports.leadership import ApiRequest, ApiResponse, LeaderClient
 from manager.ports.outcomes import NotDone, OutcomeUnknown
-from process.printable import sanitize_line
-from process.streams import read_within_limit
 from protos.skep.v1.tunnel_pb2 import RequestHead
 from protos.tunnel import StreamBroken, TunnelStream
+from skep.api.access.principal import SYSTEM, encode_principal
+from skep.api.access.rights import Rights
+from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
+from skep.api.audit.core.query import AuditQuery, merge_pages
+from skep.api.audit.search import encode_query
+from skep.api.engineless import has_engine
+from skep.api.errors import Conflict, NotFound, SkepError, Unavailable
+from skep.api.types.audit import AuditPage
+from skep.api.types.nodes import NodeState
+from skep.process.printable import sanitize_line
+from skep.process.streams import read_within_limit
 
 _PATH: Final = "/skep/audit"
 _TIMEOUT_S: Final = 10.0

@@ -9,7 +9,6 @@ from typing import Final, TypeVar
 
 import structlog
 
-from api.access.request import AuditAnnotations, ObjectChange
 from manager.access.core.audit_states import describe_writes
 from manager.core.store.command import Difference
 from manager.core.store.entry import Change
@@ -18,6 +17,7 @@ from manager.core.store.tables import T, Table
 from manager.core.store.transaction import Transaction
 from manager.ports.outcomes import OutcomeUnknown
 from manager.store.interface import Store
+from skep.api.access.request import AuditAnnotations, ObjectChange
 
 log = structlog.get_logger(__name__)
 

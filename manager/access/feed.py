@@ -7,13 +7,6 @@ from collections.abc import AsyncGenerator, Collection
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from api.access.documents import (
-    EXCLUDED_SCOPES_KEY,
-    POLICY_KEY,
-    POLICY_WITHOUT_GRANTS,
-    AccessUpdate,
-)
-from api.errors import SkepError
 from manager.access.core.documents import encode_all, encode_excluded_scopes, encode_object
 from manager.access.core.state import get_access_policy
 from manager.access.source import ACCESS_CHANGES
@@ -26,7 +19,14 @@ from manager.core.store.watch import WatchFilter
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.on_demand import wait_for_object
 from manager.store.replicated_store import ReplicatedStore, StoreWatch
-from process.notifier import Notifier
+from skep.api.access.documents import (
+    EXCLUDED_SCOPES_KEY,
+    POLICY_KEY,
+    POLICY_WITHOUT_GRANTS,
+    AccessUpdate,
+)
+from skep.api.errors import SkepError
+from skep.process.notifier import Notifier
 
 
 @dataclass(slots=True, eq=False)

@@ -8,13 +8,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.access.grants import NO_POLICY
-from api.access.identity import ANONYMOUS_USER
-from api.access.rights import Rights
-from api.access.unrestricted import UNRESTRICTED, Unrestricted
-from api.errors import NotFound
-from api.types.access import AccessPolicy, Grant
-from api.types.access_status import AccessChange, ScopeStatus
 from manager.access.admission.core.impact import list_impact
 from manager.access.admission.core.quota import compute_scope_usage
 from manager.access.admission.core.violations import list_violations
@@ -30,6 +23,13 @@ from manager.core.objects.access import ACCESS_SETTINGS_ID, AccessSettings
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.overview.core.finding import join_names
+from skep.api.access.grants import NO_POLICY
+from skep.api.access.identity import ANONYMOUS_USER
+from skep.api.access.rights import Rights
+from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
+from skep.api.errors import NotFound
+from skep.api.types.access import AccessPolicy, Grant
+from skep.api.types.access_status import AccessChange, ScopeStatus
 
 _MAX_WARNINGS: Final = 50
 

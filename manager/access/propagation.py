@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.engineless import has_engine
-from api.types.nodes import NodeState
 from manager.cluster.env import ClusterEnv
 from manager.core.objects.node import Node
 from manager.overview.core.finding import join_names
 from manager.trust.core.checks import list_older_nodes
+from skep.api.engineless import has_engine
+from skep.api.types.nodes import NodeState
 
 _TIMEOUT_S: Final = 2.0
 

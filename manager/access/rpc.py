@@ -6,12 +6,12 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import aclosing
 from typing import Final
 
-from api.access.documents import AccessUpdate
 from manager.access.feed import AccessFeed
 from manager.ports.outcomes import NotLeader
 from manager.rpc.auth import caller
 from protos.skep.v1 import access_pb2 as wire
-from transport.server import ServerCall
+from skep.api.access.documents import AccessUpdate
+from skep.transport.server import ServerCall
 
 # With the largest policy on top, a message stays below gRPC's limit of 4 MiB.
 _MESSAGE_BYTES: Final = 1 << 20

@@ -9,11 +9,6 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from api.access.control import AccessControl
-from api.access.request import AccessRequest, OwnedObject
-from api.audit.recorder import MANAGER, AuditEnv, AuditRecorder
-from api.http.enforcer import PolicyEnforcer
-from api.types.access import AccessPolicy, Credential, User
 from manager.access.core.state import get_access_policy
 from manager.core.objects.access import ACCESS_SETTINGS_ID
 from manager.core.store.errors import LaggedBehind
@@ -22,6 +17,11 @@ from manager.core.store.tables import ACCESS_SETTINGS, CREDENTIALS, USERS
 from manager.core.store.watch import WatchFilter
 from manager.ports.outcomes import NotDone, OutcomeUnknown
 from manager.store.replicated_store import ReplicatedStore
+from skep.api.access.control import AccessControl
+from skep.api.access.request import AccessRequest, OwnedObject
+from skep.api.audit.recorder import MANAGER, AuditEnv, AuditRecorder
+from skep.api.http.enforcer import PolicyEnforcer
+from skep.api.types.access import AccessPolicy, Credential, User
 
 ACCESS_CHANGES: Final = (WatchFilter(ACCESS_SETTINGS), WatchFilter(USERS), WatchFilter(CREDENTIALS))
 

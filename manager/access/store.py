@@ -5,10 +5,6 @@ from __future__ import annotations
 import dataclasses
 from typing import Any, Final, TypeVar
 
-from api.access.operation import Operation, Resource
-from api.access.rights import Rights
-from api.access.unrestricted import UNRESTRICTED, Unrestricted
-from api.errors import SkepError
 from manager.access.admission.changes import admit_changes
 from manager.access.checked_store import CheckedStore
 from manager.access.core.redaction import hide_service_names
@@ -19,6 +15,10 @@ from manager.core.store.query import View
 from manager.core.store.tables import CONFIGS, SECRETS, SYNC_PROBLEMS, Table
 from manager.core.store.transaction import Transaction
 from manager.store.interface import Store
+from skep.api.access.operation import Operation, Resource
+from skep.api.access.rights import Rights
+from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
+from skep.api.errors import SkepError
 
 R = TypeVar("R")
 

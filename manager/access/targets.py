@@ -6,8 +6,6 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from api.access.request import AccessRequest, OwnedObject
-from api.access.unrestricted import UNRESTRICTED
 from manager.access.core.view import list_shared_names
 from manager.claims.operations import resolve_claims
 from manager.cluster.refs import resolve
@@ -20,6 +18,8 @@ from manager.core.store.tables import CONFIGS, NETWORKS, NODES, SECRETS, Table
 from manager.secrets.core.history import list_versions
 from manager.secrets.core.names import get_original_name
 from manager.tunnel.core.references import require_exec_task, require_task
+from skep.api.access.request import AccessRequest, OwnedObject
+from skep.api.access.unrestricted import UNRESTRICTED
 
 _OPERATIONS_ON_NAMES: Final = frozenset(
     {"SecretVersions", "SecretUsage", "ConfigVersions", "ConfigUsage"}

@@ -20,8 +20,8 @@ import msgspec
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from api.errors import InvalidArgument
 from manager.ports.backups import BackupHeader
+from skep.api.errors import InvalidArgument
 
 CHUNK_BYTES = 4 << 20
 _MAGIC = b"skep-backup 1 "

@@ -16,7 +16,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from manager.ports.cipher import DecryptionFailed
-from pki.keyring import Keyring
+from skep.pki.keyring import Keyring
 
 _VERSION = 1
 _HEADER = struct.Struct(">BI")

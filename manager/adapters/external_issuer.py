@@ -17,13 +17,13 @@ import msgspec
 from cryptography import x509
 from msgspec import Struct, field
 
-from api.errors import Unavailable
-from api.outbound.core.senders import OutboundResponse
-from api.outbound.timeouts import SHORT_CALL_TIMEOUT_S
-from api.outbound.tls import create_client_context
-from api.types.swarm import ExternalCA
 from manager.core.objects.cluster import RootCA
-from pki.certificates import (
+from skep.api.errors import Unavailable
+from skep.api.outbound.core.senders import OutboundResponse
+from skep.api.outbound.timeouts import SHORT_CALL_TIMEOUT_S
+from skep.api.outbound.tls import create_client_context
+from skep.api.types.swarm import ExternalCA
+from skep.pki.certificates import (
     CertificateRole,
     Identity,
     is_ca,
@@ -33,9 +33,9 @@ from pki.certificates import (
     to_pem,
     verify_csr,
 )
-from pki.channels import Credentials
-from pki.errors import BadCertificate
-from pki.ssl_context import load_credentials
+from skep.pki.channels import Credentials
+from skep.pki.errors import BadCertificate
+from skep.pki.ssl_context import load_credentials
 
 _CROSS_SIGN_PROFILE = "CA"
 _MAX_REASON_LENGTH = 500

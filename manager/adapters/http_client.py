@@ -10,12 +10,12 @@ from functools import lru_cache
 
 import aiohttp
 
-from api.exact_url import exact_url
-from api.outbound.core.senders import OutboundResponse
-from api.outbound.session import NETWORK_ERRORS, OutboundSession, ProxyUse, describe_failure
-from api.outbound.tls import create_client_context
 from manager.core.credentials import NO_CREDENTIALS, HttpCredentials
-from process.streams import read_within_limit
+from skep.api.exact_url import exact_url
+from skep.api.outbound.core.senders import OutboundResponse
+from skep.api.outbound.session import NETWORK_ERRORS, OutboundSession, ProxyUse, describe_failure
+from skep.api.outbound.tls import create_client_context
+from skep.process.streams import read_within_limit
 
 _MAX_RESPONSE_BYTES = 1 << 20
 

@@ -15,10 +15,10 @@ from urllib.parse import urlencode
 import msgspec
 from msgspec import Raw, Struct, field
 
-from api.errors import InvalidArgument, Unavailable
-from api.outbound.core.senders import OutboundResponse, describe_foreign, is_foreign
-from api.outbound.timeouts import CALL_TIMEOUT_S
 from manager.core.credentials import NO_CREDENTIALS, HttpCredentials
+from skep.api.errors import InvalidArgument, Unavailable
+from skep.api.outbound.core.senders import OutboundResponse, describe_foreign, is_foreign
+from skep.api.outbound.timeouts import CALL_TIMEOUT_S
 
 _SUCCESS_STATUSES = range(200, 300)
 _RETRYABLE_STATUSES = frozenset({408, 429, 502, 503, 504})

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from http import HTTPStatus
 
-from api.oidc import ProviderUnavailable
-from api.outbound.session import ProxyUse
-from api.outbound.timeouts import SHORT_CALL_TIMEOUT_S
-from api.types.providers import Provider
 from manager.access.oidc.key_cache import KeyCache
 from manager.adapters.http_client import HttpRequestFailed, request
 from manager.core.credentials import HttpCredentials
-from process.clock import Clock
+from skep.api.oidc import ProviderUnavailable
+from skep.api.outbound.session import ProxyUse
+from skep.api.outbound.timeouts import SHORT_CALL_TIMEOUT_S
+from skep.api.types.providers import Provider
+from skep.process.clock import Clock
 
 
 def create_verifier(clock: Clock) -> KeyCache:

@@ -6,15 +6,15 @@ import asyncio
 from collections.abc import Sequence
 from pathlib import Path
 
-from api.references import Reference
-from api.types.signers import Signer
 from manager.ports.image_verifier import SignedImage
-from process.clock import Clock
-from registry.client import HttpRegistry
-from registry.config_file import RegistryConfig, read_registry_config
-from registry.credentials import parse_credentials
-from signatures.registry_repository import RegistryRepository
-from signatures.verifier import Verifier
+from skep.api.references import Reference
+from skep.api.types.signers import Signer
+from skep.process.clock import Clock
+from skep.registry.client import HttpRegistry
+from skep.registry.config_file import RegistryConfig, read_registry_config
+from skep.registry.credentials import parse_credentials
+from skep.signatures.registry_repository import RegistryRepository
+from skep.signatures.verifier import Verifier
 
 
 class RegistryImageVerifier:

@@ -13,10 +13,10 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.asymmetric.types import CertificatePublicKeyTypes
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from api.cluster_errors import InvalidSpec
 from manager.core.ca.signer import SigningCa
 from manager.ports.issuer import RootKeyPair
-from pki.certificates import (
+from skep.api.cluster_errors import InvalidSpec
+from skep.pki.certificates import (
     CertificateRole,
     Identity,
     build_key_usage,
@@ -30,9 +30,9 @@ from pki.certificates import (
     to_pem,
     verify_csr,
 )
-from pki.errors import BadCertificate
-from pki.keys import key_to_pem, new_key
-from pki.tokens import new_join_token, root_digest
+from skep.pki.errors import BadCertificate
+from skep.pki.keys import key_to_pem, new_key
+from skep.pki.tokens import new_join_token, root_digest
 
 log = structlog.get_logger(__name__)
 

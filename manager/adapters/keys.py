@@ -16,9 +16,9 @@ import hmac
 from collections.abc import Callable
 from pathlib import Path
 
-from api.swarm_errors import InvalidUnlockKey, SwarmLocked, SwarmNotLocked
 from manager.core.ca.unlock_rate import NO_FAILURES, UnlockBackoff
-from pki.keyring import (
+from skep.api.swarm_errors import InvalidUnlockKey, SwarmLocked, SwarmNotLocked
+from skep.pki.keyring import (
     KEY_FILE,
     KeyFile,
     Keyring,
@@ -28,7 +28,7 @@ from pki.keyring import (
     unwrap,
     wrap,
 )
-from process.atomic_files import replace_file
+from skep.process.atomic_files import replace_file
 
 
 class Keys:

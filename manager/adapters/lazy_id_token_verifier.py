@@ -6,8 +6,8 @@ import asyncio
 import importlib
 from typing import TYPE_CHECKING, Any
 
-from api.types.providers import Provider
-from process.clock import Clock
+from skep.api.types.providers import Provider
+from skep.process.clock import Clock
 
 if TYPE_CHECKING:
     from manager.access.oidc.core.tokens import IdToken

@@ -7,7 +7,7 @@ import importlib
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from process.clock import Clock
+from skep.process.clock import Clock
 
 if TYPE_CHECKING:
     from manager.adapters.image_verifier import RegistryImageVerifier

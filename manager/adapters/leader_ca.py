@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from pki.channels import Credentials
-from pki.manager_channel import open_manager_channel
 from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest, IssueNodeCertificateResponse
-from transport.channel import Stub
+from skep.pki.channels import Credentials
+from skep.pki.manager_channel import open_manager_channel
+from skep.transport.channel import Stub
 
 _TIMEOUT_S = 12.0  # shorter than the requesting node's timeout, so that it gets our error
 

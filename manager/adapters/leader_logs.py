@@ -6,17 +6,17 @@ import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping
 from contextlib import aclosing
 
-from api.errors import Unavailable
-from api.frames import Stream, pack_frame
-from api.swarm_errors import NoLeader
-from api.types.logs import LogOptions, LogPosition
 from manager.core.logs.selection import LogSelector
 from manager.loops.log_broker import LogBroker
 from manager.loops.log_subscription import LogChunk
-from process.backoff import Backoff
 from protos.log_options import positions_from_wire, positions_to_wire, to_wire
 from protos.skep.v1.logs_pb2 import LogsRequest
-from transport.channel import Channel, Stub
+from skep.api.errors import Unavailable
+from skep.api.frames import Stream, pack_frame
+from skep.api.swarm_errors import NoLeader
+from skep.api.types.logs import LogOptions, LogPosition
+from skep.process.backoff import Backoff
+from skep.transport.channel import Channel, Stub
 
 # How long a reader in follow mode waits for a new leader.
 _LEADER_TIMEOUT_S = 20.0

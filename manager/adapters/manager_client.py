@@ -7,9 +7,6 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
-from api.access.principal import encode_principal
-from api.errors import SkepError
-from api.http.principals import build_author_header
 from manager.core.member import RaftMember
 from manager.core.store.state import FIRST_SCHEMA
 from manager.ports.leadership import ApiRequest, ApiResponse
@@ -18,7 +15,10 @@ from manager.ports.outcomes import NotDone, OutcomeUnknown, Unreachable
 from manager.rpc.membership import from_wire
 from protos.skep.v1.control_pb2 import Header, HttpRequest, StatusRequest, StatusResponse
 from protos.skep.v1.membership_pb2 import ListRequest
-from transport.channel import Channel, NotConnected, Stub
+from skep.api.access.principal import encode_principal
+from skep.api.errors import SkepError
+from skep.api.http.principals import build_author_header
+from skep.transport.channel import Channel, NotConnected, Stub
 
 # A leader that takes longer than this to accept a connection will soon lose leadership anyway.
 _CONNECT_TIMEOUT_S = 2.0

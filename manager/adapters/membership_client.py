@@ -9,7 +9,7 @@ from manager.core.store.migrate import SCHEMA
 from manager.ports.members import RaftMember
 from manager.rpc.membership import from_wire
 from protos.skep.v1.membership_pb2 import JoinRequest, LeaveRequest, ListRequest
-from transport.channel import Channel, Stub
+from skep.transport.channel import Channel, Stub
 
 _TIMEOUT_S = 10.0
 

@@ -21,7 +21,7 @@ from manager.adapters.raft_mark import CommitMark
 from manager.adapters.raft_records import RecordCodec, SnapshotRecord, StateRecord
 from manager.core.raft.messages import Entry, EntryId
 from manager.ports.raft_storage import StoredSnapshot, WriteBatch
-from process.sqlite import OpenMode, open_database
+from skep.process.sqlite import OpenMode, open_database
 
 _INSERT_ENTRY = "INSERT INTO log (position, term, kind, payload, checksum) VALUES (?, ?, ?, ?, ?)"
 _UPDATE_STATE = "UPDATE state SET payload = ?, checksum = ? WHERE id = 1"

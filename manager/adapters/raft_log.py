@@ -24,7 +24,7 @@ from manager.adapters.serial_executor import SerialExecutor
 from manager.core.raft.messages import EntryId
 from manager.ports.cipher import Cipher, DecryptionFailed
 from manager.ports.raft_storage import LogDamaged, LogFailed, StoredLog, StoredSnapshot, WriteBatch
-from process.tasks import finish_in_thread
+from skep.process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
 

@@ -22,8 +22,8 @@ from manager.adapters.raft_records import CorruptRecord, RecordCodec, StateRecor
 from manager.core.raft.messages import Entry, EntryId
 from manager.ports.cipher import DecryptionFailed
 from manager.ports.raft_storage import LogDamaged, LogFailed, StoredLog, StoredSnapshot
-from process.atomic_files import fsync_paths
-from process.lazy_imports import lazy_imports
+from skep.process.atomic_files import fsync_paths
+from skep.process.lazy_imports import lazy_imports
 
 with lazy_imports():
     from manager.adapters import raft_tables

@@ -10,9 +10,9 @@ from typing import NoReturn
 
 from manager.core.raft.messages import Message
 from manager.rpc.raft_wire import size_of, to_wire
-from process.progress_timeout import timeout_without_progress
 from protos.skep.v1.raft_pb2 import Greeting, StepRequest
-from transport.channel import Channel, ClientCall, Stub
+from skep.process.progress_timeout import timeout_without_progress
+from skep.transport.channel import Channel, ClientCall, Stub
 
 _MAX_QUEUE_BYTES = 16 << 20
 _MAX_QUEUE_MESSAGES = 4096

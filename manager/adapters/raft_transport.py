@@ -14,7 +14,6 @@ from collections.abc import AsyncIterator, Callable, Mapping
 
 import structlog
 
-from api.errors import SkepError
 from manager.adapters.raft_stream import (
     Outbox,
     StreamEnded,
@@ -26,10 +25,11 @@ from manager.core.raft.messages import Message, MessageKind
 from manager.ports.raft_storage import LogDamaged
 from manager.ports.transport import LinkSample, MemberRemoved, SnapshotNotSent, TransportEvents
 from manager.rpc.raft_wire import to_wire
-from process.backoff import Backoff
-from process.tasks import wait_first
 from protos.skep.v1.raft_pb2 import Greeting, SnapshotChunk
-from transport.channel import Channel, Stub
+from skep.api.errors import SkepError
+from skep.process.backoff import Backoff
+from skep.process.tasks import wait_first
+from skep.transport.channel import Channel, Stub
 
 log = structlog.get_logger(__name__)
 

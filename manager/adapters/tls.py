@@ -5,9 +5,9 @@ from __future__ import annotations
 import ssl
 from dataclasses import replace
 
-from pki.channels import Credentials
-from pki.ssl_context import create_cluster_context, load_credentials
-from pki.trust import TrustStore
+from skep.pki.channels import Credentials
+from skep.pki.ssl_context import create_cluster_context, load_credentials
+from skep.pki.trust import TrustStore
 
 
 class ServerTLS:

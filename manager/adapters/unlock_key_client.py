@@ -7,10 +7,10 @@ from collections.abc import Callable
 
 import structlog
 
-from api.errors import SkepError
 from manager.ports.members import RaftMembers
 from protos.skep.v1.ca_pb2 import AdoptUnlockKeyRequest
-from transport.channel import Channel, Stub
+from skep.api.errors import SkepError
+from skep.transport.channel import Channel, Stub
 
 log = structlog.get_logger(__name__)
 

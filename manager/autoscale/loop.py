@@ -10,8 +10,6 @@ from typing import Final
 
 import structlog
 
-from api.types.autoscale import ScalingDecision
-from api.types.gateway import GatewayReport
 from manager.autoscale.core.autoscaler import Autoscaler, Evaluation
 from manager.autoscale.core.count import can_store_decisions, with_decision
 from manager.autoscale.core.policy import MAX_LABEL, AutoscalePolicy, get_policy
@@ -34,8 +32,10 @@ from manager.loops.isolation import isolate
 from manager.ports.metrics_provider import MetricsProvider
 from manager.stats.core.store import StatsStore
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
-from process.times import to_api_time
+from skep.api.types.autoscale import ScalingDecision
+from skep.api.types.gateway import GatewayReport
+from skep.process.clock import Clock
+from skep.process.times import to_api_time
 
 log = structlog.get_logger(__name__)
 

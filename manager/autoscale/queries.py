@@ -8,16 +8,16 @@ from typing import Final
 
 import structlog
 
-from api.errors import SkepError
-from api.types.autoscale import Metric
 from manager.autoscale.core.policy import AutoscalePolicy
 from manager.autoscale.core.reading import Reading, read_query_value
 from manager.core.secret_labels import read_credentials
 from manager.ports.metrics_provider import MetricsProvider
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
-from process.printable import sanitize_line
-from process.tasks import cancel
+from skep.api.errors import SkepError
+from skep.api.types.autoscale import Metric
+from skep.process.clock import Clock
+from skep.process.printable import sanitize_line
+from skep.process.tasks import cancel
 
 log = structlog.get_logger(__name__)
 

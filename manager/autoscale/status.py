@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-from api.errors import NotFound
-from api.types.autoscale import AutoscalerStatus
-from api.types.tasks import TaskState
 from manager.autoscale.core.admission import describe_fault
 from manager.autoscale.core.autoscaler import Evaluation
 from manager.autoscale.core.count import can_store_decisions
@@ -14,6 +11,9 @@ from manager.cluster.services.refs import resolve_service
 from manager.core.objects.service import Service
 from manager.core.orchestrator.replicated import get_replicas
 from manager.core.store.query import View
+from skep.api.errors import NotFound
+from skep.api.types.autoscale import AutoscalerStatus
+from skep.api.types.tasks import TaskState
 
 
 class NotAutoscaled(NotFound):

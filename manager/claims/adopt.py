@@ -2,12 +2,6 @@
 
 from __future__ import annotations
 
-from api.access.rights import Rights
-from api.access.unrestricted import UNRESTRICTED, Unrestricted
-from api.errors import Conflict, InvalidArgument, NotFound
-from api.types.claims import ClaimStatus
-from api.types.services import ServiceSpec
-from api.types.tasks import TaskState
 from manager.claims.core.adoption import (
     list_mounting_tasks,
     list_nodes_in_use,
@@ -37,6 +31,12 @@ from manager.core.orchestrator.apply_actions import apply_action
 from manager.core.store.tables import NODES
 from manager.core.store.transaction import Transaction
 from manager.inventory.core.locations import has_volume
+from skep.api.access.rights import Rights
+from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
+from skep.api.errors import Conflict, InvalidArgument, NotFound
+from skep.api.types.claims import ClaimStatus
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskState
 
 
 async def adopt(env: ClusterEnv, name: str, node_ref: str = "") -> list[ClaimStatus]:

@@ -6,9 +6,6 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from api.errors import Conflict, NotFound
-from api.types.claims import ClaimState, ClaimStatus
-from api.types.tasks import TaskState
 from manager.claims.core.binding import has_container, store_claim
 from manager.claims.core.homes import (
     State,
@@ -35,6 +32,9 @@ from manager.core.store.additions import FIELDS
 from manager.core.store.query import View
 from manager.core.store.tables import NODES, slot_key
 from manager.core.store.transaction import Transaction
+from skep.api.errors import Conflict, NotFound
+from skep.api.types.claims import ClaimState, ClaimStatus
+from skep.api.types.tasks import TaskState
 
 _MAX_SLOT_DIGITS = 9
 

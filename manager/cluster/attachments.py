@@ -7,12 +7,6 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from api.addresses import AddressOutside, Subnet, get_ip_version
-from api.cluster_errors import FailedPrecondition
-from api.errors import Forbidden, Unavailable
-from api.ids import new_object_id
-from api.types.cluster_networks import NetworkAttachmentConfig
-from api.types.tasks import NetworkAttachmentSpec, RuntimeType, TaskSpec, TaskState, TaskStatus
 from manager.cluster.refs import resolve
 from manager.core.objects.network import Network
 from manager.core.objects.task import Task
@@ -21,8 +15,14 @@ from manager.core.store.tables import NETWORKS, TASKS
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
-from process.times import to_api_time
+from skep.api.addresses import AddressOutside, Subnet, get_ip_version
+from skep.api.cluster_errors import FailedPrecondition
+from skep.api.errors import Forbidden, Unavailable
+from skep.api.ids import new_object_id
+from skep.api.types.cluster_networks import NetworkAttachmentConfig
+from skep.api.types.tasks import NetworkAttachmentSpec, RuntimeType, TaskSpec, TaskState, TaskStatus
+from skep.process.clock import Clock
+from skep.process.times import to_api_time
 
 _ALLOCATION_TIMEOUT_S = 10.0
 

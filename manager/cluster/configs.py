@@ -5,14 +5,14 @@ The API returns the data of a config, unlike that of a secret.
 
 from __future__ import annotations
 
-from api.types.configs import Config as ApiConfig
-from api.types.configs import ConfigSpec
-from api.types.objects import ObjectVersion
 from manager.cluster.secrets_and_configs import SecretOrConfigKind
 from manager.core.objects.config import Config
 from manager.core.store.tables import CONFIGS
 from manager.core.validate.secrets import check_config_spec
-from process.times import to_api_time
+from skep.api.types.configs import Config as ApiConfig
+from skep.api.types.configs import ConfigSpec
+from skep.api.types.objects import ObjectVersion
+from skep.process.times import to_api_time
 
 
 def _to_api(config: Config) -> ApiConfig:

@@ -6,7 +6,6 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from api.access.unrestricted import Unrestricted
 from manager.autoscale.core.autoscaler import Evaluation
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.health.core.reports import HealthReports
@@ -20,9 +19,10 @@ from manager.ports.members import RaftMembers
 from manager.ports.vault import FieldSource
 from manager.stats.core.store import StatsStore
 from manager.store.interface import Store
+from skep.api.access.unrestricted import Unrestricted
 
 if TYPE_CHECKING:
-    from api.access.rights import Rights
+    from skep.api.access.rights import Rights
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,6 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from api.errors import Unavailable
 from manager.cluster.manager_env import ManagerEnv
 from manager.core.object_events import ObjectEvent
 from manager.core.objects.owners import get_owner
@@ -32,6 +31,7 @@ from manager.core.store.tables import (
 )
 from manager.core.store.watch import WatchFilter
 from manager.events.core.changes import to_object_events
+from skep.api.errors import Unavailable
 
 EVENT_TABLES = (
     ACCESS_SETTINGS,

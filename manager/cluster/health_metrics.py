@@ -13,8 +13,8 @@ from manager.core.member import RaftMember
 from manager.core.orchestrator.view import is_up
 from manager.core.store.query import View
 from manager.ports.metrics import Gauge
-from pki.certificates import load_certificate
-from pki.errors import BadCertificate
+from skep.pki.certificates import load_certificate
+from skep.pki.errors import BadCertificate
 
 
 class _ValidityPeriod(NamedTuple):

@@ -11,7 +11,7 @@ from manager.ports.manager_status import StatusSource
 from manager.ports.members import RaftMembers
 from manager.ports.metrics import Gauge, Metrics
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
+from skep.process.clock import Clock
 
 
 @dataclass(frozen=True, slots=True)

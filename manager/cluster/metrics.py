@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable
 
-from api.types.tasks import TaskState
 from manager.cluster.health_metrics import (
     build_ca_gauges,
     build_down_node_gauge,
@@ -24,6 +23,7 @@ from manager.gateway.core.monitor import RolloutMonitor
 from manager.gateway.core.status import get_served_certificates
 from manager.ports.metrics import Gauge
 from manager.secrets.metrics import build_secret_gauges
+from skep.api.types.tasks import TaskState
 
 _FAILED_STATES = (TaskState.FAILED, TaskState.REJECTED)
 _LABELS = ("service",)

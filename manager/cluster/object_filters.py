@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
 
-from api.filters import Filters
+from skep.api.filters import Filters
 
 
 class NameFilters:

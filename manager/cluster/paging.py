@@ -6,9 +6,9 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from operator import attrgetter
 from typing import Final
 
-from api.paging import Page, PageRequest, select_page
 from manager.core.store.query import View
 from manager.core.store.tables import ID_BUCKET_CHARACTERS, T, Table
+from skep.api.paging import Page, PageRequest, select_page
 
 get_id: Final = attrgetter("id")
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from api.swarm_errors import ManagerNotReady
 from manager.cluster.manager_env import ManagerEnv
+from skep.api.swarm_errors import ManagerNotReady
 
 
 async def check_ready(env: ManagerEnv) -> None:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TypeVar
 
-from api.cluster_errors import AmbiguousRef
 from manager.core.objects.meta import StoredObject
 from manager.core.store.query import Rows
 from manager.core.store.tables import Table
+from skep.api.cluster_errors import AmbiguousRef
 
 T = TypeVar("T", bound=StoredObject)
 

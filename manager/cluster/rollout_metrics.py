@@ -11,13 +11,13 @@ from collections.abc import Iterator
 from datetime import datetime
 from typing import Final
 
-from api.types.rollouts import RolloutSide
 from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.rollout.reasons import is_halted
 from manager.core.rollout.results import CheckState
 from manager.core.store.query import View
 from manager.gateway.core.monitor import RolloutMetrics, RolloutMonitor, get_rollout_metrics
 from manager.ports.metrics import Gauge
+from skep.api.types.rollouts import RolloutSide
 
 _Sample = tuple[str, tuple[str, ...], float | None]
 """A gauge's name, its label values, and its value, which is None if unknown."""

@@ -7,14 +7,14 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.types.objects import ObjectVersion
-from api.types.secrets import Secret as ApiSecret
-from api.types.secrets import SecretSpec
 from manager.cluster.secrets_and_configs import SecretOrConfigKind
 from manager.core.objects.secret import Secret
 from manager.core.store.tables import SECRETS
 from manager.core.validate.secrets import check_secret_spec
-from process.times import to_api_time
+from skep.api.types.objects import ObjectVersion
+from skep.api.types.secrets import Secret as ApiSecret
+from skep.api.types.secrets import SecretSpec
+from skep.process.times import to_api_time
 
 
 def _to_api(secret: Secret) -> ApiSecret:

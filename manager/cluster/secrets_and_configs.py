@@ -13,14 +13,6 @@ from typing import Any, Generic, TypeAlias
 
 from msgspec.structs import replace
 
-from api.access.unrestricted import UNRESTRICTED
-from api.cluster_errors import OnlyLabelsChange, UsedByServices
-from api.filters import Filters
-from api.ids import new_object_id
-from api.paging import Page, PageRequest
-from api.types.configs import ConfigSpec
-from api.types.objects import ClusterObject, IDResponse
-from api.types.secrets import SecretSpec
 from manager.cluster.env import ClusterEnv
 from manager.cluster.object_filters import NameFilters
 from manager.cluster.paging import select_rows
@@ -45,6 +37,14 @@ from manager.secrets.core.takeover import check_older_versions
 from manager.secrets.core.versions import create_first_version, remove_version
 from manager.secrets.source_specs import complete_spec
 from manager.stacks.core.history import list_referring_revisions
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.cluster_errors import OnlyLabelsChange, UsedByServices
+from skep.api.filters import Filters
+from skep.api.ids import new_object_id
+from skep.api.paging import Page, PageRequest
+from skep.api.types.configs import ConfigSpec
+from skep.api.types.objects import ClusterObject, IDResponse
+from skep.api.types.secrets import SecretSpec
 
 Spec: TypeAlias = SecretSpec | ConfigSpec
 

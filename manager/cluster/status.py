@@ -7,10 +7,10 @@ import asyncio
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from api.errors import SkepError
 from manager.cluster.manager_env import ManagerEnv
 from manager.core.member import RaftMember
 from manager.ports.manager_status import RaftMemberStatus
+from skep.api.errors import SkepError
 
 
 class ManagerReport(Struct, frozen=True, kw_only=True):

@@ -13,7 +13,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from manager.core.raft.messages import Message, MessageKind, entries_size
-from process.bursts import BurstCoalescer
+from skep.process.bursts import BurstCoalescer
 
 _DELAY_S: Final = 0.02
 _PROPOSAL_WEIGHT: Final = 3  # a burst begins at 50 proposals a second

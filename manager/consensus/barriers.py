@@ -7,10 +7,10 @@ import heapq
 import itertools
 from collections.abc import Callable, Iterable
 
-from api.errors import Overloaded
-from api.swarm_errors import NoLeader
 from manager.core.raft.errors import ProposalDropped
 from manager.core.raft.ready import ReadState
+from skep.api.errors import Overloaded
+from skep.api.swarm_errors import NoLeader
 
 _Waiter = asyncio.Future[None]
 

@@ -6,7 +6,6 @@ from collections.abc import Iterable
 
 import structlog
 
-from api.errors import Conflict
 from manager.consensus.member_table import (
     MemberAddress,
     MemberTable,
@@ -29,6 +28,7 @@ from manager.core.raft.messages import (
     encode_conf_change,
 )
 from manager.ports.raft_storage import RaftStorage, StoredLog, StoredSnapshot, WriteBatch
+from skep.api.errors import Conflict
 
 log = structlog.get_logger(__name__)
 

@@ -33,8 +33,8 @@ from manager.ports.outcomes import NotDone, NotLeader
 from manager.ports.raft_storage import RaftStorage, StoredLog, StoredSnapshot
 from manager.ports.state_machine import StateMachine
 from manager.ports.transport import LinkSample, RaftTransport, SnapshotNotSent
-from process.clock import Clock
-from process.error_groups import unwrap_group
+from skep.process.clock import Clock
+from skep.process.error_groups import unwrap_group
 
 log = structlog.get_logger(__name__)
 

@@ -8,14 +8,14 @@ from dataclasses import dataclass
 
 import structlog
 
-from api.errors import Conflict, Forbidden, InvalidArgument
 from manager.consensus.applier import Applier
 from manager.consensus.member_table import MemberTable
 from manager.core.raft.messages import Message, MessageKind, SnapshotMeta
 from manager.core.raft.raft import Raft
 from manager.ports.raft_storage import RaftStorage, StoredSnapshot
 from manager.ports.transport import MemberRemoved, RaftTransport, WrongMember
-from process.clock import Clock
+from skep.api.errors import Conflict, Forbidden, InvalidArgument
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from manager.core.raft.messages import NONE
 from manager.core.raft.status import RaftRole
-from process.notifier import Notifier
+from skep.process.notifier import Notifier
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,8 +7,6 @@ from collections.abc import Callable, Sequence
 
 import structlog
 
-from api.cluster_errors import QuorumLoss
-from api.errors import Conflict, NotFound, Unavailable
 from manager.consensus.inbound import PeerReceiver
 from manager.consensus.leadership import LeaderTracker
 from manager.consensus.member_table import MemberAddress, MemberTable, encode_members
@@ -20,7 +18,9 @@ from manager.core.raft.raft import Raft
 from manager.core.raft.status import PeerStatus, ProgressState
 from manager.ports.members import RaftMember
 from manager.ports.outcomes import NotDone, NotLeader, OutcomeUnknown
-from process.clock import Clock
+from skep.api.cluster_errors import QuorumLoss
+from skep.api.errors import Conflict, NotFound, Unavailable
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

@@ -15,7 +15,7 @@ from manager.consensus.member_table import MemberTable, encode_member_table
 from manager.consensus.settings import ConsensusSettings
 from manager.core.raft.messages import EntryId, SnapshotMeta
 from manager.ports.raft_storage import RaftStorage, StoredSnapshot
-from process.time_slice import wait_for_turn
+from skep.process.time_slice import wait_for_turn
 
 log = structlog.get_logger(__name__)
 

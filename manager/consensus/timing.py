@@ -6,8 +6,8 @@ import math
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from api.raft_timing import DEFAULT_ELECTION_TICK, ROUND_TRIPS_PER_TIMEOUT, limit_ticks
 from manager.consensus.settings import ConsensusSettings
+from skep.api.raft_timing import DEFAULT_ELECTION_TICK, ROUND_TRIPS_PER_TIMEOUT, limit_ticks
 
 # A distant member, or a full queue on a link, must not delay a failover without a limit.
 _MAX_AUTOMATIC_TIMEOUT_S = 10.0

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from api.types.cluster_networks import ClusterNetwork
-from api.types.objects import ObjectVersion
 from manager.core.allocator.node_local import NODE_LOCAL_NETWORKS
 from manager.core.objects.network import Network
 from manager.core.objects.owners import get_owner
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
-from process.times import to_api_time
+from skep.api.types.cluster_networks import ClusterNetwork
+from skep.api.types.objects import ObjectVersion
+from skep.process.times import to_api_time
 
 
 def find_network(view: View | Transaction, network_id: str) -> Network | None:

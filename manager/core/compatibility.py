@@ -10,17 +10,17 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.compatibility import (
+from manager.core.objects.cluster import Cluster
+from manager.core.store.additions import FIELDS
+from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
+from skep.api.compatibility import (
     NEWEST_LEVEL,
     BehaviorChange,
     CompatibilityLevel,
     get_level_of_release,
 )
-from api.formats import MIN_RELEASE_BY_SCHEMA
-from manager.core.objects.cluster import Cluster
-from manager.core.store.additions import FIELDS
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
+from skep.api.formats import MIN_RELEASE_BY_SCHEMA
 
 LEVEL_SCHEMA: Final = FIELDS[Cluster]["compatibility_level"]
 

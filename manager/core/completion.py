@@ -6,11 +6,11 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.compose_labels import MAY_EXIT, is_on
-from api.types.tasks import NODE_RESTARTED, RestartCondition, TaskState, TaskStatus
-from api.wire_version import supported_version
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
+from skep.api.compose_labels import MAY_EXIT, is_on
+from skep.api.types.tasks import NODE_RESTARTED, RestartCondition, TaskState, TaskStatus
+from skep.api.wire_version import supported_version
 
 _REPORTS_SHUTDOWNS_VERSION: Final = 3
 _FIRST_REPORTS_NS: Final = 30 * 10**9

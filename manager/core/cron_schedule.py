@@ -13,13 +13,13 @@ from cronsim import CronSim, CronSimError
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.cluster_errors import InvalidSpec
-from api.label_values import unquote
-from api.types.services import ServiceSpec
-from api.types.tasks import TaskState
 from manager.core.cron_syntax import normalize_cron
 from manager.core.objects.service import JobRun, Service
 from manager.core.objects.task import Task
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.label_values import unquote
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskState
 
 LABEL: Final = "skep.schedule"
 _NS_PER_S: Final = 10**9

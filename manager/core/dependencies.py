@@ -9,9 +9,6 @@ from typing import Final
 
 from msgspec import Struct
 
-from api.cluster_errors import InvalidSpec
-from api.types.services import ServiceSpec
-from api.types.tasks import TaskState
 from manager.autoscale.core.count import is_scaled_automatically
 from manager.core.completion import has_completed
 from manager.core.cron_schedule import LABEL as SCHEDULE_LABEL
@@ -22,6 +19,9 @@ from manager.core.orchestrator.anchors import describe_awaited_node
 from manager.core.releases import has_started
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskState
 
 LABEL: Final = "skep.depends_on"
 _STACK_LABEL: Final = "com.docker.stack.namespace"

@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from api.types.cluster_networks import PortConfig
-from api.types.services import ServiceSpec
 from manager.core.ingress_labels import health_ports
 from manager.gateway.core.certificate_label import list_host_names
+from skep.api.types.cluster_networks import PortConfig
+from skep.api.types.services import ServiceSpec
 
 ANY_HOST_KEY: Final = "host"
 

@@ -15,16 +15,16 @@ from typing import Final, TypeAlias
 
 from msgspec import Struct
 
-from api.errors import Conflict
-from api.types.claims import VOLUME_LABEL, has_volume_label
-from api.types.configs import ConfigSpec
-from api.types.secrets import SecretSpec
-from api.types.services import ServiceSpec
-from api.types.swarm import SwarmSpec
 from manager.core import cron_schedule, dependencies
 from manager.core.rollout import policy
 from manager.gateway.core import criteria
-from vault.core.sources import uses_newer_settings
+from skep.api.errors import Conflict
+from skep.api.types.claims import VOLUME_LABEL, has_volume_label
+from skep.api.types.configs import ConfigSpec
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.swarm import SwarmSpec
+from skep.vault.core.sources import uses_newer_settings
 
 Spec: TypeAlias = ServiceSpec | SecretSpec | ConfigSpec | SwarmSpec
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from api.references import InvalidReference, parse_normalized
-from api.types.tasks import TaskSpec
+from skep.api.references import InvalidReference, parse_normalized
+from skep.api.types.tasks import TaskSpec
 
 
 def get_registry(template: TaskSpec) -> str:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from api.cluster_errors import InvalidSpec
-from api.types.cluster_networks import PortConfig
-from api.types.services import ServiceSpec
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.cluster_networks import PortConfig
+from skep.api.types.services import ServiceSpec
 
 POLICY_LABEL = "skep.ingress.policy"
 HEALTH_PORT_LABEL = "skep.ingress.health-port"

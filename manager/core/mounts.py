@@ -6,11 +6,11 @@ from typing import Final
 
 from msgspec import Struct
 
-from api.container_templates import TemplateContext, build_expander
-from api.errors import SkepError
-from api.templates.limits import Budget
-from api.types.containers import Mount
-from api.types.tasks import TaskSpec
+from skep.api.container_templates import TemplateContext, build_expander
+from skep.api.errors import SkepError
+from skep.api.templates.limits import Budget
+from skep.api.types.containers import Mount
+from skep.api.types.tasks import TaskSpec
 
 _PROBE_SLOTS: Final = (1, 2)
 _PROBE_VALUES: Final = ("a", "b")

@@ -14,10 +14,10 @@ from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
-from api.cluster_errors import InvalidSpec
-from api.types.swarm import SwarmSpec
 from manager.core.objects.cluster import Cluster, NetworkKey
 from manager.core.objects.network import Network
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.swarm import SwarmSpec
 
 KEYRING_SIZE = 3
 SECRET_BYTES = 32

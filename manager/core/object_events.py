@@ -11,13 +11,13 @@ from typing import Any
 
 from msgspec import Struct
 
-from api.types.services import ServiceSpec
 from manager.core.dispatcher.node_status import is_marked_overloaded
 from manager.core.objects.network import Network
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
+from skep.api.types.services import ServiceSpec
 
 _ACTIONS = {Action.CREATE: "create", Action.UPDATE: "update", Action.REMOVE: "remove"}
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from api.publish_address import LABEL, check_publish_address, get_subnets, is_supported_by
-from api.types.cluster_networks import PortConfig, PublishMode
-from api.types.services import ServiceSpec
 from manager.core.objects.network import Network
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
+from skep.api.publish_address import LABEL, check_publish_address, get_subnets, is_supported_by
+from skep.api.types.cluster_networks import PortConfig, PublishMode
+from skep.api.types.services import ServiceSpec
 
 
 def check_address_label(spec: ServiceSpec) -> None:

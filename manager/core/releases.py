@@ -14,8 +14,6 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from api.types.services import UpdateState
-from api.types.tasks import TaskSpec
 from manager.core.cron_schedule import LABEL as SCHEDULE_LABEL
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
@@ -23,6 +21,8 @@ from manager.core.store.additions import FIELDS
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.secrets.core.references import without_versions
+from skep.api.types.services import UpdateState
+from skep.api.types.tasks import TaskSpec
 
 _KEPT_RELEASES: Final = 12
 _DIGEST_LENGTH: Final = 16

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.task_labels import has_same_tasks
 from manager.core.objects.revision import Revision
 from manager.core.objects.service import Service
 from manager.core.store.additions import KINDS
 from manager.core.store.query import View
 from manager.core.store.tables import REVISIONS
 from manager.core.store.transaction import Transaction
+from skep.api.task_labels import has_same_tasks
 
 MAX_REVISIONS: Final = 10
 

@@ -8,9 +8,9 @@ from typing import TypeAlias
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.types.nodes import NodeRole
 from manager.core.member import RaftMember, can_remove_member
 from manager.core.objects.node import ManagerMember, Node
+from skep.api.types.nodes import NodeRole
 
 
 class UpdateNode(Struct, frozen=True):

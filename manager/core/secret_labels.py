@@ -9,14 +9,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final, TypeAlias
 
-from api.cluster_errors import InvalidSpec
-from api.errors import InvalidArgument
-from api.label_values import unquote
 from manager.core.credentials import NO_CREDENTIALS, HttpCredentials, parse_credentials
 from manager.core.objects.secret import NO_DATA_REASON, Secret
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.notifications.core.labels import parse_webhook_secret
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.errors import InvalidArgument
+from skep.api.label_values import unquote
 
 Labels: TypeAlias = Mapping[str, str]
 Validator: TypeAlias = Callable[[bytes, Labels], object]

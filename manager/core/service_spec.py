@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.types.cluster_networks import EndpointSpec, PortConfig, PublishMode, ResolutionMode
-from api.types.container_spec import ContainerSpec, DNSConfig
-from api.types.containers import BindOptions, Mount
-from api.types.resources import Limit, ResourceObject, ResourceRequirements
-from api.types.services import (
+from skep.api.types.cluster_networks import EndpointSpec, PortConfig, PublishMode, ResolutionMode
+from skep.api.types.container_spec import ContainerSpec, DNSConfig
+from skep.api.types.containers import BindOptions, Mount
+from skep.api.types.resources import Limit, ResourceObject, ResourceRequirements
+from skep.api.types.services import (
     FailureAction,
     GlobalService,
     ReplicatedJob,
@@ -18,7 +18,7 @@ from api.types.services import (
     UpdateConfig,
     UpdateOrder,
 )
-from api.types.tasks import Placement, RestartCondition, RestartPolicy, RuntimeType, TaskSpec
+from skep.api.types.tasks import Placement, RestartCondition, RestartPolicy, RuntimeType, TaskSpec
 
 _SECOND_NS = 1_000_000_000
 STOP_GRACE_PERIOD_NS = 10 * _SECOND_NS

@@ -7,15 +7,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from api.task_labels import has_same_task_labels
-from api.types.services import FailureAction, ServiceSpec, UpdateState
-from api.types.tasks import TaskSpec, TaskState
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.rollout.changes import active_rollout, stable_service
 from manager.core.store.query import View
 from manager.core.store.tables import TASKS
 from manager.core.store.transaction import Transaction
+from skep.api.task_labels import has_same_task_labels
+from skep.api.types.services import FailureAction, ServiceSpec, UpdateState
+from skep.api.types.tasks import TaskSpec, TaskState
 
 
 def specs_in_use(view: View | Transaction, service: Service) -> list[ServiceSpec]:

@@ -7,7 +7,7 @@ from typing import TypeVar
 import msgspec
 from msgspec.structs import replace
 
-from api.types.swarm import (
+from skep.api.types.swarm import (
     CAConfig,
     DispatcherConfig,
     OrchestrationConfig,

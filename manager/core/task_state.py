@@ -13,8 +13,8 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.types.tasks import TaskState, TaskStatus
 from manager.core.objects.task import Task
+from skep.api.types.tasks import TaskState, TaskStatus
 
 _TERMINAL = frozenset(
     (

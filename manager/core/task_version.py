@@ -7,12 +7,12 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.node_networks import NETWORK_DRIVERS_LABEL, is_node_local
-from api.task_labels import WIRE_VERSION_LABEL
-from api.types.secrets import SecretSpec
 from manager.core.objects.task import Task
 from manager.core.store.transaction import Transaction
-from vault.core.sources import is_leased
+from skep.api.node_networks import NETWORK_DRIVERS_LABEL, is_node_local
+from skep.api.task_labels import WIRE_VERSION_LABEL
+from skep.api.types.secrets import SecretSpec
+from skep.vault.core.sources import is_leased
 
 _SECRET_KINDS: Final[Mapping[Callable[[SecretSpec], bool], int]] = {is_leased: 2}
 """Tests for the kinds of secrets that older nodes cannot use, with the wire version they need."""

@@ -8,7 +8,6 @@ from functools import partial
 import structlog
 from msgspec.structs import replace
 
-from api.types.nodes import DrainState
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.core.objects.volume import Volume
@@ -21,7 +20,8 @@ from manager.core.store.watch import WatchFilter
 from manager.drain.core.lifecycle import advance_drain
 from manager.loops.controller import NEVER, run_controller
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
+from skep.api.types.nodes import DrainState
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.errors import InvalidArgument
-from api.types.nodes import DrainRequest, DrainStatus
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
 from manager.core.store.tables import NODES
 from manager.core.store.transaction import Transaction
 from manager.drain.core.lifecycle import request_drain
 from manager.drain.core.status import describe_drain
+from skep.api.errors import InvalidArgument
+from skep.api.types.nodes import DrainRequest, DrainStatus
 
 _MAX_DEADLINE_NS: Final = 7 * 24 * 3600 * 10**9
 

@@ -5,11 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator, Sequence
 
-from api.compatibility import DRAIN_ORDER
-from api.types.drain_plans import DrainAction, DrainMove, DrainPlan
-from api.types.hazards import Hazard, HazardKind
-from api.types.nodes import DrainRequest
-from api.types.tasks import TaskState
 from manager.claims.core.placement import pin_to_claim
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
@@ -22,6 +17,11 @@ from manager.drain.operations import check_request
 from manager.drain.rehearsal import Outcome, rehearse_drain
 from manager.inventory.core.exposure import get_node_name, is_live
 from manager.inventory.core.hazards import foresee_idle_moves, foresee_moves
+from skep.api.compatibility import DRAIN_ORDER
+from skep.api.types.drain_plans import DrainAction, DrainMove, DrainPlan
+from skep.api.types.hazards import Hazard, HazardKind
+from skep.api.types.nodes import DrainRequest
+from skep.api.types.tasks import TaskState
 
 
 async def plan_drain(env: ClusterEnv, refs: Sequence[str], request: DrainRequest) -> DrainPlan:

@@ -12,8 +12,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.types.nodes import DrainRequest, DrainState, NodeState, NodeStatus
-from api.types.tasks import ContainerStatus, TaskState, TaskStatus
 from manager.claims.core.placement import pin_to_claim
 from manager.core.allocator.tasks import allocate_task
 from manager.core.dispatcher.node_status import LEADER_CHANGED_MESSAGE
@@ -31,6 +29,8 @@ from manager.drain.core.lifecycle import advance_drain, request_drain
 from manager.drain.loop import is_draining
 from manager.loops.schedule import build_decisions_change, create_scheduler
 from manager.loops.service_views import build_service_view
+from skep.api.types.nodes import DrainRequest, DrainState, NodeState, NodeStatus
+from skep.api.types.tasks import ContainerStatus, TaskState, TaskStatus
 
 _ROUND_NS: Final = 1_000_000
 _MAX_ROUNDS: Final = 5_000

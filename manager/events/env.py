@@ -6,9 +6,9 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
 from protos.skep.v1.tunnel_pb2 import RequestHead
 from protos.tunnel import TunnelStream
+from skep.process.clock import Clock
 
 
 @dataclass(frozen=True, slots=True)

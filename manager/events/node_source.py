@@ -9,19 +9,19 @@ from http import HTTPStatus
 
 import msgspec
 
-from api.access.principal import encode_principal
-from api.errors import Conflict, SkepError, Unavailable
-from api.types.cluster_events import KEEPALIVE_S, ClusterEvent, ContainerEventBatch
-from api.types.nodes import NodeState
 from manager.core.objects.node import Node
 from manager.events.core.containers import convert_batch
 from manager.events.core.query import StreamQuery
 from manager.events.core.updates import GapAction, Update, build_gap
 from manager.events.env import EventsEnv
-from process.backoff import Backoff
-from process.times import to_api_time
 from protos.skep.v1.tunnel_pb2 import RequestHead
 from protos.tunnel import StreamBroken, TunnelStream
+from skep.api.access.principal import encode_principal
+from skep.api.errors import Conflict, SkepError, Unavailable
+from skep.api.types.cluster_events import KEEPALIVE_S, ClusterEvent, ContainerEventBatch
+from skep.api.types.nodes import NodeState
+from skep.process.backoff import Backoff
+from skep.process.times import to_api_time
 
 _BACKOFF = Backoff(initial_s=0.2, max_s=5.0)
 _SILENCE_TIMEOUT_S = 3 * KEEPALIVE_S

@@ -10,9 +10,6 @@ from itertools import islice
 
 import msgspec
 
-from api.engineless import has_engine
-from api.errors import InvalidArgument
-from api.types.cluster_events import BOOKMARK, KEEPALIVE_S, ClusterEvent
 from manager.cluster.swarm.cluster_object import get_cluster
 from manager.core.objects.node import Node
 from manager.events.core.cursor import Cursor, CursorTracker, EventPosition, parse_cursor, to_key
@@ -21,7 +18,10 @@ from manager.events.core.updates import Update, apply_updates, build_gap, get_no
 from manager.events.env import EventsEnv
 from manager.events.log_source import find_position, list_node_removals, read_log
 from manager.events.node_source import read_node
-from process.tasks import cancel
+from skep.api.engineless import has_engine
+from skep.api.errors import InvalidArgument
+from skep.api.types.cluster_events import BOOKMARK, KEEPALIVE_S, ClusterEvent
+from skep.process.tasks import cancel
 
 _LOG = "log"  # the name of a source; the others are node ids
 _MAX_QUEUED_BATCHES = 16

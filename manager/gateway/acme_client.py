@@ -17,12 +17,12 @@ from josepy.json_util import field
 from josepy.jwa import ES256
 from josepy.jwk import JWKEC
 
-from api.outbound.core.senders import OutboundResponse, describe_foreign, is_foreign
-from api.outbound.requests_session import create_session, describe_root_cause
-from api.outbound.timeouts import ACME_TIMEOUT_S
-from api.outbound.tls import create_client_context
 from manager.gateway.core.acme_settings import CA, AcmeSettings
 from manager.gateway.core.orders import AcmeError, OrderProgress, OrderStatus, RenewalInfo
+from skep.api.outbound.core.senders import OutboundResponse, describe_foreign, is_foreign
+from skep.api.outbound.requests_session import create_session, describe_root_cause
+from skep.api.outbound.timeouts import ACME_TIMEOUT_S
+from skep.api.outbound.tls import create_client_context
 
 _ERROR_PREFIXES = ("urn:ietf:params:acme:error:", "urn:acme:error:")
 # After these errors the same request may succeed, so the order is kept.

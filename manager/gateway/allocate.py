@@ -8,8 +8,6 @@ from functools import partial
 import structlog
 from msgspec.structs import replace
 
-from api.errors import SkepError
-from api.types.gateway import PORT_LABEL, gateway_id
 from manager.core.allocator.allocation import Allocation
 from manager.core.dispatcher.network_members import is_member
 from manager.core.objects.network import Network
@@ -22,8 +20,10 @@ from manager.core.store.command import Action
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.networks import GatewayNetworks
-from process.clock import Clock
-from process.time_slice import TimeSlice
+from skep.api.errors import SkepError
+from skep.api.types.gateway import PORT_LABEL, gateway_id
+from skep.process.clock import Clock
+from skep.process.time_slice import TimeSlice
 
 log = structlog.get_logger(__name__)
 

@@ -12,12 +12,12 @@ from functools import partial
 
 import structlog
 
-from api.errors import Unavailable
 from manager.core.rollout.changes import apply_verdict
 from manager.core.rollout.machine import Verdict, may_fail_on_checks
 from manager.gateway.core.reports import GatewayReports, NodeCounts
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
+from skep.api.errors import Unavailable
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

@@ -11,8 +11,6 @@ from typing import TypeVar
 import structlog
 from msgspec.structs import replace
 
-from api.cluster_errors import InvalidSpec
-from api.errors import Unavailable
 from manager.core.objects.certificate import ACCOUNT_ID, Certificate, PendingOrder, certificate_id
 from manager.core.objects.service import Service
 from manager.core.store.additions import KINDS
@@ -30,8 +28,10 @@ from manager.gateway.core.certificates import are_gateways_attached, get_acme_se
 from manager.gateway.core.orders import AcmeError, OrderStatus, OrderStep, RenewalInfo
 from manager.loops.controller import NEVER, run_controller
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
-from process.tasks import cancel, race
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.errors import Unavailable
+from skep.process.clock import Clock
+from skep.process.tasks import cancel, race
 
 log = structlog.get_logger(__name__)
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from api.types.gateway import streams_marker
 from manager.gateway.core.drain import DrainPolicy, compute_drain_policy
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
+from skep.api.types.gateway import streams_marker
+from skep.process.clock import Clock
 
 _POLL_S: Final = 0.05
 

@@ -6,7 +6,6 @@ from functools import partial
 
 import structlog
 
-from api.errors import Unavailable
 from manager.core.objects.rollout import Rollout
 from manager.core.rollout.history import store_metrics
 from manager.core.store.apply import StoreEvent
@@ -16,7 +15,8 @@ from manager.core.store.watch import WatchFilter
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.loops.controller import NEVER, run_controller
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
+from skep.api.errors import Unavailable
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

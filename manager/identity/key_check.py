@@ -10,7 +10,6 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Final
 
-from api.cluster_errors import InvalidSpec
 from manager.core.objects.signing_key import SigningKey
 from manager.core.store.query import View
 from manager.gateway.core.ca_labels import get_swarm_labels
@@ -19,10 +18,11 @@ from manager.identity.tokens import issue_token
 from manager.secrets.vault.core.settings import load_settings
 from manager.secrets.vault.reader import create_client
 from manager.store.replicated_store import ReplicatedStore
-from vault.core.hints import UNKNOWN_KEY_HINT, is_unknown_key
-from vault.core.settings import ADDRESS, VaultSettings
-from vault.core.sources import parse_source
-from vault.errors import VaultRefused, VaultUnavailable
+from skep.api.cluster_errors import InvalidSpec
+from skep.vault.core.hints import UNKNOWN_KEY_HINT, is_unknown_key
+from skep.vault.core.settings import ADDRESS, VaultSettings
+from skep.vault.core.sources import parse_source
+from skep.vault.errors import VaultRefused, VaultUnavailable
 
 _REQUEST: Final = TokenRequest({"sub": "key-check", "kind": "key-check"}, "skep-key-check")
 _MAX_SECRET_ROLES: Final = 3

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from api.types.identity import SigningKeyState, SigningKeyStatus
 from manager.core.features import IDENTITY, FeatureUnavailable
 from manager.core.objects.signing_key import SigningKey
 from manager.core.store.transaction import Transaction
@@ -10,6 +9,7 @@ from manager.identity.core.documents import describe_keys
 from manager.identity.core.keyring import find_key, publish_key, rotate_keys
 from manager.identity.signing import generate_key
 from manager.store.interface import Store
+from skep.api.types.identity import SigningKeyState, SigningKeyStatus
 
 
 async def ensure_active_key(store: Store) -> SigningKey:

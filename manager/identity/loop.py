@@ -25,7 +25,7 @@ from manager.identity.core.keyring import (
 from manager.identity.signing import generate_key
 from manager.loops.controller import NEVER, run_controller
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

@@ -6,16 +6,16 @@ from collections.abc import Awaitable, Callable
 
 import msgspec
 
-from api.cluster_errors import InvalidSpec
-from api.errors import InvalidArgument
-from api.identity_labels import VAULT_AUDIENCE
 from manager.identity.core.audiences import authorize_token, has_leased_secret
 from manager.identity.tokens import issue_token
 from manager.rpc.auth import caller
 from manager.secrets.vault.core.settings import load_settings
 from manager.store.replicated_store import ReplicatedStore
 from protos.skep.v1.identity_pb2 import IssueTokenRequest, IssueTokenResponse
-from transport.server import ServerCall
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.errors import InvalidArgument
+from skep.api.identity_labels import VAULT_AUDIENCE
+from skep.transport.server import ServerCall
 
 
 class IdentityService:

@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
-from api.ids import new_object_id
 from manager.core.objects.signing_key import SigningKey
 from manager.identity.core.documents import ALGORITHM
+from skep.api.ids import new_object_id
 
 if TYPE_CHECKING:
     from joserfc.jwk import RSAKey

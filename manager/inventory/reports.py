@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
-from api.errors import InvalidArgument
-from api.types.node_volumes import MAX_TEXT_LENGTH, InventoryReply, InventoryReport, build_report
 from manager.inventory.core.changes import build_reply, plan_changes
 from manager.store.interface import Store
+from skep.api.errors import InvalidArgument
+from skep.api.types.node_volumes import (
+    MAX_TEXT_LENGTH,
+    InventoryReply,
+    InventoryReport,
+    build_report,
+)
 
 
 async def store_report(store: Store, node_id: str, report: InventoryReport) -> InventoryReply:

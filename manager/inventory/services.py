@@ -5,8 +5,6 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from api.types.node_volumes import VolumeStorage
-from api.types.service_volumes import ServiceVolume, ServiceVolumes, VolumePlacement
 from manager.claims.core.homes import get_service_user, has_home, list_followed_claims
 from manager.claims.core.placement import get_hostname
 from manager.cluster.env import ClusterEnv
@@ -19,6 +17,8 @@ from manager.inventory.core.exposure import get_node_name
 from manager.inventory.core.hazards import list_service_hazards
 from manager.inventory.core.locations import locate_volume
 from manager.inventory.core.mounts import VolumeMount, list_service_mounts
+from skep.api.types.node_volumes import VolumeStorage
+from skep.api.types.service_volumes import ServiceVolume, ServiceVolumes, VolumePlacement
 
 _MAX_SLOTS: Final = 20
 _MAX_NODES: Final = 5

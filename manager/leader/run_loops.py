@@ -8,9 +8,9 @@ from typing import Protocol
 
 import structlog
 
-from api.errors import Unavailable
-from process.clock import Clock
-from process.lazy_imports import InstallationChanged
+from skep.api.errors import Unavailable
+from skep.process.clock import Clock
+from skep.process.lazy_imports import InstallationChanged
 
 log = structlog.get_logger(__name__)
 

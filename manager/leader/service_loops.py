@@ -43,8 +43,8 @@ from manager.secrets.generate.core.settings import is_generated
 from manager.secrets.retention_loop import RetentionLoop
 from manager.store.replicated_store import ReplicatedStore
 from manager.tunnel.tunnels import OpenStream
-from process.clock import Clock
-from process.lazy_imports import lazy_imports, load
+from skep.process.clock import Clock
+from skep.process.lazy_imports import lazy_imports, load
 
 with lazy_imports():
     from manager.access.logins import loop as credential_loop

@@ -47,8 +47,8 @@ from manager.store.replicated_store import ReplicatedStore
 from manager.trust.standby import run_verifier_standby
 from manager.tunnel.broker import NodeBroker
 from manager.tunnel.tunnels import OpenStream
-from process.clock import Clock
-from process.lazy_imports import lazy_imports, load
+from skep.process.clock import Clock
+from skep.process.lazy_imports import lazy_imports, load
 
 with lazy_imports():
     from manager.secrets.drivers import loop as driver_loop

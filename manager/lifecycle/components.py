@@ -11,8 +11,6 @@ from typing import TYPE_CHECKING
 
 from starlette.types import ASGIApp
 
-from api.errors import Conflict, SkepError, Unavailable
-from api.http.enforcer import PolicyEnforcer
 from manager.access.source import follow_access_changes
 from manager.adapters.lazy_image_verifier import LazyImageVerifier
 from manager.adapters.manager_client import ManagerClient
@@ -37,10 +35,12 @@ from manager.startup.options import ManagerOptions
 from manager.startup.state_directory import StateDirectory
 from manager.store.raft_config import watch_raft_config
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
-from process.lazy_imports import lazy_imports
-from process.tasks import finish_in_thread, wait_first
-from transport.channel import Channel
+from skep.api.errors import Conflict, SkepError, Unavailable
+from skep.api.http.enforcer import PolicyEnforcer
+from skep.process.clock import Clock
+from skep.process.lazy_imports import lazy_imports
+from skep.process.tasks import finish_in_thread, wait_first
+from skep.transport.channel import Channel
 
 with lazy_imports():
     from manager.standalone import removal as standalone_removal

@@ -10,9 +10,6 @@ from typing import TYPE_CHECKING
 from msgspec import Struct
 from starlette.types import ASGIApp
 
-from api.access.control import AccessControl
-from api.http.listeners import ListenerAccess, listen
-from api.http.server_tls import GetAuthority
 from manager.lifecycle.components import ManagerComponents
 from manager.server.listeners import (
     SwitchableApp,
@@ -24,9 +21,12 @@ from manager.startup.autolock import Unlocker
 from manager.startup.gc_tuning import tuned_gc
 from manager.startup.options import InitConfig, ManagerOptions
 from manager.startup.state_directory import StateDirectory
-from process.clock import Clock
-from process.lazy_imports import lazy_imports
-from process.tasks import wait_first
+from skep.api.access.control import AccessControl
+from skep.api.http.listeners import ListenerAccess, listen
+from skep.api.http.server_tls import GetAuthority
+from skep.process.clock import Clock
+from skep.process.lazy_imports import lazy_imports
+from skep.process.tasks import wait_first
 
 with lazy_imports():
     from manager.standalone import api as standalone_api
@@ -140,7 +140,7 @@ def _create_network_app(
     app = standalone_api.DockerApiApp(api, is_locked, access)
     if not options.has_dashboard:
         return app
-    from dashboard.hosted.app import HostedDashboard  # noqa: PLC0415 - off by default
+    from skep.dashboard.hosted.app import HostedDashboard  # noqa: PLC0415 - off by default
 
     return HostedDashboard(app, has_policy=lambda: get_authority() is not None, is_locked=is_locked)
 

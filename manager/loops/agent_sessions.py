@@ -9,10 +9,6 @@ from functools import partial
 
 import structlog
 
-from api.errors import NotFound, SkepError
-from api.ids import new_object_id
-from api.types.usage import UsageReport
-from api.wire_version import supported_version
 from manager.access.core.state import get_access_policy
 from manager.core.compatibility import get_level
 from manager.core.dispatcher.node_status import (
@@ -49,10 +45,14 @@ from manager.overload.monitor import LoadMonitor
 from manager.ports.outcomes import NotLeader
 from manager.stats.core.store import StatsStore
 from manager.store.replicated_store import ReplicatedStore
-from process.batches import iter_batches
-from process.clock import Clock
-from process.error_groups import first_error
-from process.feed import Feed
+from skep.api.errors import NotFound, SkepError
+from skep.api.ids import new_object_id
+from skep.api.types.usage import UsageReport
+from skep.api.wire_version import supported_version
+from skep.process.batches import iter_batches
+from skep.process.clock import Clock
+from skep.process.error_groups import first_error
+from skep.process.feed import Feed
 
 log = structlog.get_logger(__name__)
 

@@ -7,9 +7,6 @@ from collections.abc import Callable, Iterable, Iterator
 import structlog
 from msgspec.structs import replace
 
-from api.errors import SkepError
-from api.types.cluster_networks import Endpoint
-from api.types.tasks import TaskState
 from manager.core.allocator.addresses import AddressesExhausted
 from manager.core.allocator.allocation import Allocation, has_same_allocations, holds_addresses
 from manager.core.allocator.tasks import allocate_task, has_addresses, needs_addresses
@@ -27,8 +24,11 @@ from manager.core.store.watch import WatchFilter
 from manager.gateway.allocate import GatewayAllocator
 from manager.loops.controller import NEVER, run_controller
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
-from process.time_slice import TimeSlice
+from skep.api.errors import SkepError
+from skep.api.types.cluster_networks import Endpoint
+from skep.api.types.tasks import TaskState
+from skep.process.clock import Clock
+from skep.process.time_slice import TimeSlice
 
 log = structlog.get_logger(__name__)
 

@@ -12,7 +12,6 @@ from functools import partial
 
 import structlog
 
-from api.errors import SkepError, Unavailable
 from manager.core.dispatcher.network_members import is_member
 from manager.core.objects.rollout import Analysis, Check, Rollout, RolloutState
 from manager.core.objects.service import Service
@@ -48,8 +47,9 @@ from manager.core.store.watch import WatchFilter
 from manager.loops.controller import NEVER, run_controller
 from manager.ports.metrics_provider import MetricsProvider
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
-from process.printable import sanitize_line
+from skep.api.errors import SkepError, Unavailable
+from skep.process.clock import Clock
+from skep.process.printable import sanitize_line
 
 log = structlog.get_logger(__name__)
 

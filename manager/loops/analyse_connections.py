@@ -7,7 +7,6 @@ from functools import partial
 
 import structlog
 
-from api.errors import Unavailable
 from manager.core.objects.rollout import Analysis, Rollout
 from manager.core.rollout.changes import apply_verdict, split_canary_and_stable
 from manager.core.rollout.connections import (
@@ -24,7 +23,8 @@ from manager.core.store.tables import ROLLOUTS
 from manager.core.store.watch import WatchFilter
 from manager.loops.controller import NEVER, run_controller
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
+from skep.api.errors import Unavailable
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

@@ -16,9 +16,9 @@ from manager.core.store.errors import LaggedBehind
 from manager.core.store.query import View
 from manager.core.store.watch import WatchFilter
 from manager.store.replicated_store import ReplicatedStore, StoreWatch
-from process.clock import Clock
-from process.tasks import wait_first
-from process.time_slice import TimeSlice, wait_for_turn
+from skep.process.clock import Clock
+from skep.process.tasks import wait_first
+from skep.process.time_slice import TimeSlice, wait_for_turn
 
 log = structlog.get_logger(__name__)
 

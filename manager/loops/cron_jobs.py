@@ -7,8 +7,6 @@ from collections.abc import Callable
 import structlog
 from msgspec.structs import replace
 
-from api.cluster_errors import InvalidSpec
-from api.types.services import UpdateState, UpdateStatus
 from manager.core.cron_schedule import (
     CronSchedule,
     apply_overlap_policy,
@@ -26,8 +24,10 @@ from manager.loops.controller import NEVER, run_controller
 from manager.loops.delay_queue import DelayQueue
 from manager.loops.isolation import RETRY_S, isolate
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
-from process.times import to_api_time
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.services import UpdateState, UpdateStatus
+from skep.process.clock import Clock
+from skep.process.times import to_api_time
 
 log = structlog.get_logger(__name__)
 

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 
-from api.types.tasks import TaskStatus
-from api.wire_version import supported_version
 from manager.claims.core.binding import record_status
 from manager.core.completion import correct_completion
 from manager.core.dispatcher.assign import AssignmentChange, NodeAssignments, must_notify_node
@@ -21,8 +19,10 @@ from manager.loops.agent_sessions import AgentSessions
 from manager.loops.controller import run_controller
 from manager.secrets.drivers.core.values import DriverValues
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
-from process.feed import Feed
+from skep.api.types.tasks import TaskStatus
+from skep.api.wire_version import supported_version
+from skep.process.clock import Clock
+from skep.process.feed import Feed
 
 _CHUNK_SIZE = 100
 

@@ -24,8 +24,8 @@ from manager.loops.isolation import isolate
 from manager.loops.orchestrate import is_equivalent_for_tasks
 from manager.overload.core.cluster_size import get_return_time_s
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
-from process.time_slice import TimeSlice
+from skep.process.clock import Clock
+from skep.process.time_slice import TimeSlice
 
 log = structlog.get_logger(__name__)
 

@@ -18,7 +18,7 @@ from manager.core.store.watch import WatchFilter
 from manager.loops.controller import NEVER, run_controller
 from manager.ports.issuer import Issuer
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
+from skep.process.clock import Clock
 
 # The wall clock may jump while the loop sleeps.
 _MAX_SLEEP_S: Final = 60.0

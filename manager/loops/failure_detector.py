@@ -29,7 +29,7 @@ from manager.overload.core.evictions import EvictionQueue
 from manager.overload.core.lag import LagMeter
 from manager.overload.core.node_clock import NodeClock
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

@@ -9,10 +9,6 @@ from ipaddress import ip_network
 import structlog
 from msgspec.structs import replace
 
-from api.addresses import overlaps
-from api.errors import Unavailable
-from api.subnet_choice import summarize_subnets
-from api.types.host_networks import MAX_HOST_NETWORKS, HostNetworks
 from manager.core.allocator.host_networks import find_block, list_node_addresses
 from manager.core.objects.node import Node
 from manager.core.store.additions import FIELDS
@@ -20,7 +16,11 @@ from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
 from manager.core.store.transaction import Transaction
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
+from skep.api.addresses import overlaps
+from skep.api.errors import Unavailable
+from skep.api.subnet_choice import summarize_subnets
+from skep.api.types.host_networks import MAX_HOST_NETWORKS, HostNetworks
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

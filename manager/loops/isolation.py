@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 import structlog
 
-from api.errors import Unavailable
+from skep.api.errors import Unavailable
 
 log = structlog.get_logger(__name__)
 

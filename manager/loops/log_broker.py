@@ -15,10 +15,6 @@ from types import MappingProxyType
 import structlog
 from msgspec.structs import replace
 
-from api.errors import NotFound
-from api.frames import Stream, pack_frame
-from api.ids import new_object_id
-from api.types.logs import LogOptions, LogPosition
 from manager.core.logs.merge import Source
 from manager.core.logs.selection import LogSelector
 from manager.core.objects.task import Task
@@ -33,7 +29,11 @@ from manager.ports.outcomes import NotLeader
 from manager.store.replicated_store import ReplicatedStore
 from manager.tunnel.broker import NodeBroker
 from manager.tunnel.core.orders import SubscriptionMessage
-from process.clock import Clock
+from skep.api.errors import NotFound
+from skep.api.frames import Stream, pack_frame
+from skep.api.ids import new_object_id
+from skep.api.types.logs import LogOptions, LogPosition
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

@@ -7,12 +7,12 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from api.types.logs import LogOptions, LogPosition
 from manager.core.logs.lines import LineSplitter
 from manager.core.logs.merge import LogMerge, Source
 from manager.core.logs.selection import LogSelector, describe_incomplete_log
 from manager.core.objects.task import Task
-from process.notifier import Notifier
+from skep.api.types.logs import LogOptions, LogPosition
+from skep.process.notifier import Notifier
 
 STALL_TIMEOUT_S = 60.0
 """How long a reader may read nothing, and how long a finite log waits for a silent node."""

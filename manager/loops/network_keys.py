@@ -21,7 +21,7 @@ from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
 from manager.loops.controller import NEVER, run_controller
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

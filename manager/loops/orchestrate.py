@@ -12,9 +12,6 @@ from functools import partial
 import structlog
 from msgspec.structs import replace
 
-from api.errors import Unavailable
-from api.ids import new_object_id
-from api.types.tasks import TaskState
 from manager.claims.core.homes import list_claim_services
 from manager.core.dependencies import Dependents
 from manager.core.dispatcher.network_members import is_target
@@ -63,8 +60,11 @@ from manager.loops.service_views import (
 )
 from manager.loops.task_triggers import TaskTriggers
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
-from process.time_slice import TimeSlice
+from skep.api.errors import Unavailable
+from skep.api.ids import new_object_id
+from skep.api.types.tasks import TaskState
+from skep.process.clock import Clock
+from skep.process.time_slice import TimeSlice
 
 log = structlog.get_logger(__name__)
 

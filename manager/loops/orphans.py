@@ -7,7 +7,6 @@ from collections.abc import Callable
 import structlog
 from msgspec.structs import replace
 
-from api.types.tasks import TaskState
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.core.orchestrator.view import is_up
@@ -21,8 +20,9 @@ from manager.core.task_state import apply_status
 from manager.loops.controller import NEVER, run_controller
 from manager.loops.isolation import RETRY_S, isolate
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
-from process.times import to_api_time
+from skep.api.types.tasks import TaskState
+from skep.process.clock import Clock
+from skep.process.times import to_api_time
 
 log = structlog.get_logger(__name__)
 

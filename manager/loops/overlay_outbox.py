@@ -7,12 +7,12 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
-from api.types.overlay import OverlayUpdate
 from manager.core.dispatcher.overlay_assignments import OverlayAssignments
 from manager.core.dispatcher.overlay_networks import OverlayNetworks
 from manager.core.store.query import View
-from process.feed import Feed
-from process.notifier import Notifier
+from skep.api.types.overlay import OverlayUpdate
+from skep.process.feed import Feed
+from skep.process.notifier import Notifier
 
 _MAX_UNCONFIRMED: Final = 16
 _NO_TASKS: Final[frozenset[str]] = frozenset()

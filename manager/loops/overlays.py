@@ -15,8 +15,6 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 from itertools import chain
 
-from api.types.access import AccessScope
-from api.types.overlay import OverlayUpdate
 from manager.core.allocator.tasks import has_addresses
 from manager.core.dispatcher.node_status import is_awaited, is_paused, is_unreachable
 from manager.core.dispatcher.outdated_nodes import LINGER_S, is_outdated, may_linger, may_route_to
@@ -59,11 +57,13 @@ from manager.loops.agent_sessions import AgentSessions, NoSession
 from manager.loops.controller import NEVER, run_controller
 from manager.loops.overlay_outbox import OpenRounds, Outbox, OutboxEnv
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
-from process.feed import Feed
-from process.notifier import Notifier
-from process.tasks import race, wait_first
-from process.time_slice import TimeSlice
+from skep.api.types.access import AccessScope
+from skep.api.types.overlay import OverlayUpdate
+from skep.process.clock import Clock
+from skep.process.feed import Feed
+from skep.process.notifier import Notifier
+from skep.process.tasks import race, wait_first
+from skep.process.time_slice import TimeSlice
 
 # Allowance for a committed change to reach this loop.
 _QUEUE_DELAY_S = 0.01

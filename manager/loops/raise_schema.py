@@ -10,14 +10,14 @@ from functools import partial
 
 import structlog
 
-from api.errors import Unavailable
 from manager.core.compatibility import raise_schema_and_keep_level
 from manager.core.member import RaftMember
 from manager.core.store.migrate import SCHEMA
 from manager.ports.manager_status import StatusSource
 from manager.ports.members import RaftMembers
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
+from skep.api.errors import Unavailable
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

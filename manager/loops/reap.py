@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from api.types.tasks import TaskState
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
@@ -28,8 +27,9 @@ from manager.loops.isolation import RETRY_S, isolate
 from manager.loops.service_views import get_history_limit, get_service, list_slot_tasks
 from manager.overload.core.cluster_size import get_return_time_s
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
-from process.time_slice import TimeSlice
+from skep.api.types.tasks import TaskState
+from skep.process.clock import Clock
+from skep.process.time_slice import TimeSlice
 
 # Deletion is not urgent, so terminated tasks are batched for this long.
 _DELAY_S = 0.1

@@ -8,9 +8,6 @@ from contextlib import suppress
 
 import structlog
 
-from api.cluster_errors import QuorumLoss
-from api.errors import Conflict, Unavailable
-from api.types.nodes import NodeRole
 from manager.core.member import RaftMember
 from manager.core.objects.node import Node
 from manager.core.roles import (
@@ -28,6 +25,9 @@ from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
 from manager.ports.members import RaftMembers
 from manager.store.replicated_store import ReplicatedStore
+from skep.api.cluster_errors import QuorumLoss
+from skep.api.errors import Conflict, Unavailable
+from skep.api.types.nodes import NodeRole
 
 log = structlog.get_logger(__name__)
 

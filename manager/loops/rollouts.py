@@ -8,8 +8,6 @@ from functools import partial
 import structlog
 from msgspec.structs import replace
 
-from api.errors import Unavailable
-from api.types.tasks import TaskState
 from manager.access.core.placement import restrict_nodes
 from manager.core.dispatcher.network_members import is_target
 from manager.core.objects.node import Node
@@ -34,7 +32,9 @@ from manager.loops.controller import NEVER, run_controller
 from manager.loops.delay_queue import DelayQueue
 from manager.loops.orchestrate import is_equivalent_for_tasks
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
+from skep.api.errors import Unavailable
+from skep.api.types.tasks import TaskState
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

@@ -23,8 +23,8 @@ from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
 from manager.ports.issuer import Issuer
 from manager.store.replicated_store import ReplicatedStore
-from pki.tls_info import tls_info
-from process.batches import iter_batches
+from skep.pki.tls_info import tls_info
+from skep.process.batches import iter_batches
 
 log = structlog.get_logger(__name__)
 

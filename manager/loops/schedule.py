@@ -8,7 +8,6 @@ from itertools import chain, islice
 import structlog
 from msgspec.structs import replace
 
-from api.types.tasks import TaskState, TaskStatus
 from manager.access.core.placement import get_task_constraints
 from manager.access.core.state import get_access_policy
 from manager.claims.core.binding import reserve_node
@@ -41,10 +40,11 @@ from manager.core.store.watch import WatchFilter
 from manager.inventory.core.preference import list_data_nodes
 from manager.loops.controller import NEVER, run_controller
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
-from process.lazy_imports import lazy_imports
-from process.time_slice import TimeSlice
-from process.times import to_api_time
+from skep.api.types.tasks import TaskState, TaskStatus
+from skep.process.clock import Clock
+from skep.process.lazy_imports import lazy_imports
+from skep.process.time_slice import TimeSlice
+from skep.process.times import to_api_time
 
 with lazy_imports():
     from manager.volumes.core import placement as volume_placement

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from api.compatibility import DRAIN_ORDER
 from manager.access.core.placement import find_scope, restrict_nodes
 from manager.claims.core.homes import has_claims
 from manager.claims.core.labels import is_stateful
@@ -34,6 +33,7 @@ from manager.core.store.query import Rows, View
 from manager.core.store.tables import slot_key
 from manager.drain.core.lifecycle import is_moving_tasks
 from manager.stacks.core.history import has_new_defaults
+from skep.api.compatibility import DRAIN_ORDER
 
 DEFAULT_HISTORY_LIMIT = 5
 """The default of `--task-history-limit`: terminated tasks kept for each replica."""

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-from api.change_mode import is_reloadable
-from api.types.services import UpdateState
-from api.types.tasks import LEASE_ENDING, TaskState
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.draft import get_slot_key
@@ -17,6 +14,9 @@ from manager.loops.service_views import (
     should_rebalance,
 )
 from manager.secrets.reload.core.progress import get_ready_ns
+from skep.api.change_mode import is_reloadable
+from skep.api.types.services import UpdateState
+from skep.api.types.tasks import LEASE_ENDING, TaskState
 
 _FINISHED_STATES = frozenset({UpdateState.COMPLETED.value, UpdateState.ROLLBACK_COMPLETED.value})
 

@@ -9,7 +9,6 @@ import asyncio
 
 import structlog
 
-from api.errors import Unavailable
 from manager.core.store.apply import StoreEvent
 from manager.core.store.query import View
 from manager.core.store.tables import ROLLOUTS
@@ -17,7 +16,8 @@ from manager.core.store.watch import WatchFilter
 from manager.loops.controller import NEVER, run_controller
 from manager.ports.metrics_provider import MetricsProvider
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
+from skep.api.errors import Unavailable
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

@@ -8,8 +8,6 @@ from typing import Final
 
 import structlog
 
-from api.errors import SkepError, Unavailable
-from api.types.rollouts import RolloutResult
 from manager.core.objects.rollout import Notification
 from manager.core.secret_labels import read_credentials
 from manager.notifications.core import labels
@@ -17,8 +15,10 @@ from manager.notifications.core.messages import choose_format, render
 from manager.notifications.core.queue import finish_notification
 from manager.ports.metrics_provider import MetricsProvider
 from manager.store.replicated_store import ReplicatedStore
-from process.backoff import Backoff
-from process.clock import Clock
+from skep.api.errors import SkepError, Unavailable
+from skep.api.types.rollouts import RolloutResult
+from skep.process.backoff import Backoff
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 from dataclasses import dataclass
 
-from api.errors import Overloaded
 from manager.overload.core.retry_hints import RetryHints
-from process.clock import Clock
-from process.time_slice import TimeSlice
+from skep.api.errors import Overloaded
+from skep.process.clock import Clock
+from skep.process.time_slice import TimeSlice
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

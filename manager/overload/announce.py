@@ -9,7 +9,7 @@ from manager.core.dispatcher.node_status import mark_overloaded
 from manager.core.store.transaction import Transaction
 from manager.overload.core.lag import LagMeter
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
+from skep.process.clock import Clock
 
 _INTERVAL_S: Final = 2.0
 

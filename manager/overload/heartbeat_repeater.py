@@ -20,7 +20,7 @@ import uvloop
 
 from manager.core.raft.messages import Message, MessageKind
 from manager.ports.transport import LinkSample, RaftTransport, TransportEvents
-from process.tasks import finish_in_thread, wait_first
+from skep.process.tasks import finish_in_thread, wait_first
 
 # By default, Raft sends a heartbeat every 0.1 s, and a follower campaigns after 0.7 s without one.
 _CHECK_INTERVAL_S: Final = 0.1

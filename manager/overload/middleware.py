@@ -9,11 +9,11 @@ from typing import Final
 
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from api.access.table import find_operation
-from api.http.hijack import get_connection
 from manager.overload.admission import AdmissionQueue
 from manager.overload.core.lanes import Lane, choose_lane
 from manager.overload.monitor import MAX_REQUESTS, LoadMonitor
+from skep.api.access.table import find_operation
+from skep.api.http.hijack import get_connection
 
 _LANE_KEY: Final = "lane"
 _SLOW_READER_S: Final = 2.0

@@ -12,7 +12,7 @@ from manager.overload.admission import AdmissionQueue, QueueLimits
 from manager.overload.core.lag import LagMeter
 from manager.overload.core.lanes import Lane
 from manager.ports.metrics import Gauge
-from process.clock import Clock
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

@@ -9,8 +9,6 @@ from contextlib import contextmanager
 import structlog
 from msgspec.structs import replace
 
-from api.access.unrestricted import UNRESTRICTED
-from api.types.overview import Overview
 from manager.access.core.state import get_access_policy
 from manager.autoscale.status import list_autoscalers
 from manager.cluster.env import ClusterEnv
@@ -22,6 +20,8 @@ from manager.overview.core.overview import Observations, build_overview
 from manager.relay.cut_off import explain_cut_off
 from manager.summaries.index_cache import TaskIndexCache
 from manager.trust.admission import list_mirrors
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.types.overview import Overview
 
 log = structlog.get_logger(__name__)
 

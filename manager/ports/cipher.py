@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from api.errors import Internal
+from skep.api.errors import Internal
 
 
 class DecryptionFailed(Internal):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Protocol
 
-from api.types.providers import Provider
+from skep.api.types.providers import Provider
 
 if TYPE_CHECKING:
     from manager.access.oidc.core.tokens import IdToken

@@ -7,8 +7,8 @@ from typing import Protocol
 
 from msgspec import Struct
 
-from api.references import Reference
-from api.types.signers import Signer
+from skep.api.references import Reference
+from skep.api.types.signers import Signer
 
 
 class SignedImage(Struct, frozen=True):

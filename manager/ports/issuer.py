@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from api.types.swarm import ExternalCA
 from manager.core.ca.signer import SigningCa
 from manager.core.objects.cluster import RootCA
-from pki.certificates import Identity
+from skep.api.types.swarm import ExternalCA
+from skep.pki.certificates import Identity
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Protocol
 
-from api.access.principal import SYSTEM, Principal
+from skep.api.access.principal import SYSTEM, Principal
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from typing import Protocol
 
-from api.types.logs import LogOptions
 from manager.core.logs.selection import LogSelector
+from skep.api.types.logs import LogOptions
 
 
 class ClusterLogs(Protocol):

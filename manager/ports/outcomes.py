@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from api.errors import Unavailable
+from skep.api.errors import Unavailable
 
 
 class NotDone(Unavailable):

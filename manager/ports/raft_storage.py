@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from api.errors import Internal
 from manager.core.raft.messages import Entry, EntryId, HardState, SnapshotMeta
+from skep.api.errors import Internal
 
 
 class LogFailed(Internal):

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Mapping
 from typing import NamedTuple, Protocol
 
-from api.errors import Conflict, Forbidden, Unavailable
 from manager.core.raft.messages import Message
+from skep.api.errors import Conflict, Forbidden, Unavailable
 
 
 class MemberRemoved(Forbidden):

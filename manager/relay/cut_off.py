@@ -8,14 +8,14 @@ from typing import Final
 
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from api.access.principal import PrincipalKind
-from api.cluster_errors import rpc_text
-from api.errors import Unavailable
-from api.http.principals import get_principal
-from api.swarm_errors import NoLeader
 from manager.cluster.manager_env import ManagerEnv
 from manager.core.member import RaftMember
 from manager.store.replicated_store import ReplicatedStore
+from skep.api.access.principal import PrincipalKind
+from skep.api.cluster_errors import rpc_text
+from skep.api.errors import Unavailable
+from skep.api.http.principals import get_principal
+from skep.api.swarm_errors import NoLeader
 
 # With the wait for a leader, the client has its error within five seconds.
 _ASK_TIMEOUT_S: Final = 0.7

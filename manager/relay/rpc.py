@@ -12,15 +12,15 @@ from typing import Final
 import structlog
 from google.protobuf.message import DecodeError
 
-from api.errors import SkepError, Unavailable
 from manager.core.dispatcher.session_info import WeightedPeer
 from manager.ports.leadership import Leadership
 from manager.rpc.auth import caller
-from process.tasks import cancel, wait_first
 from protos.skep.v1.relay_pb2 import RelayRequest, RelayResponse
-from transport.connection import describe_os_error
-from transport.dial import open_tcp_socket
-from transport.server import ServerCall
+from skep.api.errors import SkepError, Unavailable
+from skep.process.tasks import cancel, wait_first
+from skep.transport.connection import describe_os_error
+from skep.transport.dial import open_tcp_socket
+from skep.transport.server import ServerCall
 
 log = structlog.get_logger(__name__)
 

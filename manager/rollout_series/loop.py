@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from api.types.connections import ConnectionCount, ConnectionCounts
 from manager.core.objects.rollout import Rollout
 from manager.core.rollout.changes import split_canary_and_stable
 from manager.core.store.apply import StoreEvent
@@ -27,7 +26,8 @@ from manager.rollout_series.core.recorder import (
     build_connection_source,
 )
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
+from skep.api.types.connections import ConnectionCount, ConnectionCounts
+from skep.process.clock import Clock
 
 MAX_FINISHED_SERIES: Final = 50
 

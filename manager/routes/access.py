@@ -9,14 +9,14 @@ from typing import Annotated
 
 from fastapi import APIRouter, Request
 
-from api.http.bodies import JsonResponse
-from api.http.enforcer import PolicyEnforcer
-from api.http.openapi import describe
-from api.http.principals import annotate, get_rights
-from api.types.access import AccessPolicy, Grant
-from api.types.access_status import AccessChange, ScopeStatus
 from manager.routes.arguments import Query, body
 from manager.routes.envs import FORCE_QUERY, Cluster
+from skep.api.http.bodies import JsonResponse
+from skep.api.http.enforcer import PolicyEnforcer
+from skep.api.http.openapi import describe
+from skep.api.http.principals import annotate, get_rights
+from skep.api.types.access import AccessPolicy, Grant
+from skep.api.types.access_status import AccessChange, ScopeStatus
 
 # ruff: noqa: PLC0415 - see above
 

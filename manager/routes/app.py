@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-from api.access.control import AccessControl
-from api.access.failures import FailureLimiter
-from api.http.fastapi_app import FastApiApp
 from manager.core.objects.rollout import Rollout
 from manager.core.store.additions import FIELDS
 from manager.overload.middleware import RequestLimit, RequestPacer
@@ -13,7 +10,10 @@ from manager.ports.leadership import LeaderClient, Leadership
 from manager.routes.feature_gate import FeatureGate
 from manager.routes.leader_proxy import LeaderProxy
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import SystemClock
+from skep.api.access.control import AccessControl
+from skep.api.access.failures import FailureLimiter
+from skep.api.http.fastapi_app import FastApiApp
+from skep.process.clock import SystemClock
 
 
 class ManagerHttpApi(FastApiApp):

@@ -6,8 +6,8 @@ from typing import Annotated, Any
 
 from fastapi import Depends
 
-from api.http.bodies import build_body_reader
-from api.http.query import Arguments, parse_query
+from skep.api.http.bodies import build_body_reader
+from skep.api.http.query import Arguments, parse_query
 
 Query = Annotated[Arguments, Depends(parse_query)]
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from fastapi import APIRouter, Request
 
-from api.audit.recorder import SEARCH_PARAMETERS, AuditRecorder
-from api.http.bodies import JsonResponse, while_connected
-from api.http.openapi import describe
-from api.http.principals import get_rights
-from api.types.audit import AuditPage
 from manager.routes.arguments import Query
 from manager.routes.envs import Cluster, Events, LocalApi
+from skep.api.audit.recorder import SEARCH_PARAMETERS, AuditRecorder
+from skep.api.http.bodies import JsonResponse, while_connected
+from skep.api.http.openapi import describe
+from skep.api.http.principals import get_rights
+from skep.api.types.audit import AuditPage
 
 router = APIRouter()
 
@@ -22,8 +22,8 @@ async def get_cluster_audit(
     request: Request, arguments: Query, cluster: Cluster, events: Events, call_locally: LocalApi
 ) -> JsonResponse:
     """Search the audit logs of all managers and nodes. Warnings name those that did not respond."""
-    from api.audit.search import parse_query  # noqa: PLC0415 - off in most clusters
     from manager.access import audit  # noqa: PLC0415
+    from skep.api.audit.search import parse_query  # noqa: PLC0415 - off in most clusters
 
     query = audit.restrict_query(parse_query(arguments), get_rights(request.scope))
     env = audit.AuditSearchEnv(

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from fastapi import APIRouter
 
-from api.http.bodies import JsonResponse
-from api.http.openapi import describe
-from api.types.autoscale import AutoscalerStatus
 from manager.autoscale.status import inspect_autoscaler, list_autoscalers
 from manager.routes.envs import Cluster
+from skep.api.http.bodies import JsonResponse
+from skep.api.http.openapi import describe
+from skep.api.types.autoscale import AutoscalerStatus
 
 router = APIRouter()
 

@@ -6,14 +6,14 @@ from urllib.parse import quote
 
 from fastapi import APIRouter, Response
 
-from api.errors import InvalidArgument
-from api.http.bodies import EmptyResponse, JsonResponse
-from api.http.openapi import describe
-from api.types.claims import WARNING_HEADER, ClaimStatus
 from manager.claims.adopt import adopt
 from manager.claims.operations import list_claims, move_claim, release_claim
 from manager.routes.arguments import Query
 from manager.routes.envs import Cluster
+from skep.api.errors import InvalidArgument
+from skep.api.http.bodies import EmptyResponse, JsonResponse
+from skep.api.http.openapi import describe
+from skep.api.types.claims import WARNING_HEADER, ClaimStatus
 
 router = APIRouter()
 

@@ -6,9 +6,6 @@ from typing import Annotated
 
 from fastapi import APIRouter, Request
 
-from api.compatibility import Compatibility
-from api.http.bodies import JsonResponse, StreamResponse
-from api.http.openapi import describe
 from manager.cluster.backup import back_up
 from manager.cluster.events import stream_events
 from manager.cluster.status import ClusterStatus, get_cluster_status
@@ -17,6 +14,9 @@ from manager.core.compatibility import get_level
 from manager.core.object_events import ObjectEvent
 from manager.routes.arguments import body
 from manager.routes.envs import Cluster, Manager
+from skep.api.compatibility import Compatibility
+from skep.api.http.bodies import JsonResponse, StreamResponse
+from skep.api.http.openapi import describe
 
 router = APIRouter()
 

@@ -9,19 +9,19 @@ from typing import Annotated, Any
 
 from fastapi import Depends, Request
 
-from api.access.identity import UserIdentity, identify
-from api.access.operation import Operation, Reach
-from api.access.principal import PrincipalKind
-from api.access.request import AccessRequest
-from api.access.unrestricted import UNRESTRICTED
-from api.http.enforcer import PolicyEnforcer
-from api.http.principals import get_access_request, get_annotations, get_operation, get_rights
-from api.http.query import Arguments, parse_pairs
 from manager.cluster.env import ClusterEnv
 from manager.cluster.manager_env import ManagerEnv
 from manager.events.env import EventsEnv
 from manager.ports.leadership import ApiRequest, ApiResponse
 from manager.routes.local_call import serve_local
+from skep.api.access.identity import UserIdentity, identify
+from skep.api.access.operation import Operation, Reach
+from skep.api.access.principal import PrincipalKind
+from skep.api.access.request import AccessRequest
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.http.enforcer import PolicyEnforcer
+from skep.api.http.principals import get_access_request, get_annotations, get_operation, get_rights
+from skep.api.http.query import Arguments, parse_pairs
 
 FORCE_QUERY = {"force": (bool, "Proceed even if the sender is no administrator afterwards.")}
 """The parameter of each change of users, credentials, grants or the policy."""

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from fastapi import APIRouter, Request
 
-from api.http.bodies import StreamResponse
-from api.http.openapi import describe
-from api.http.principals import get_principal, get_rights
-from api.types.cluster_events import ClusterEvent
 from manager.events.core.filters import EventFilter
 from manager.events.core.query import StreamQuery
 from manager.events.stream import ClusterEventStream, find_start
 from manager.routes.arguments import Query
 from manager.routes.envs import Events
+from skep.api.http.bodies import StreamResponse
+from skep.api.http.openapi import describe
+from skep.api.http.principals import get_principal, get_rights
+from skep.api.types.cluster_events import ClusterEvent
 
 router = APIRouter()
 

@@ -9,17 +9,17 @@ from typing import Any, Final
 from starlette.requests import Request
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from api.http.bodies import build_json_decoder, read_body, replay_body
-from api.types.configs import ConfigSpec
-from api.types.contents import ContentVersion
-from api.types.secrets import SecretSpec
-from api.types.services import ServiceSpec
-from api.types.swarm import SwarmSpec
 from manager.core.features import FEATURES, FeatureUnavailable, WriteRequest, find_missing_feature
 from manager.core.store.query import View
 from manager.ports.leadership import Leadership
 from manager.routes.leader_proxy import READ_METHODS
 from manager.store.replicated_store import ReplicatedStore
+from skep.api.http.bodies import build_json_decoder, read_body, replay_body
+from skep.api.types.configs import ConfigSpec
+from skep.api.types.contents import ContentVersion
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.swarm import SwarmSpec
 
 _DECODERS: Final[dict[str, Callable[[bytes], Any]]] = {
     "services": build_json_decoder(ServiceSpec),

@@ -6,11 +6,11 @@ import asyncio
 
 from fastapi import APIRouter
 
-from api.http.bodies import JsonResponse
-from api.http.openapi import describe
-from api.types.gateway_status import GatewayStatus
 from manager.gateway.core.status import build_gateway_status
 from manager.routes.envs import Cluster, Manager
+from skep.api.http.bodies import JsonResponse
+from skep.api.http.openapi import describe
+from skep.api.types.gateway_status import GatewayStatus
 
 router = APIRouter()
 

@@ -7,16 +7,16 @@ from typing import Final
 from fastapi import APIRouter, Request
 from starlette.responses import Response
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import PermissionDenied
-from api.http.bodies import JsonResponse
-from api.http.openapi import describe
 from manager.cluster.metrics import render_metrics
 from manager.cluster.readiness import check_ready
 from manager.ports.metrics import MEDIA_TYPE
 from manager.routes.envs import Cluster, Manager, restrict
 from manager.routes.stats import find_stats
 from manager.stats.metrics import render_usage_metrics
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import PermissionDenied
+from skep.api.http.bodies import JsonResponse
+from skep.api.http.openapi import describe
 
 router = APIRouter()
 

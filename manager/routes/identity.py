@@ -6,13 +6,13 @@ from typing import Any
 
 from fastapi import APIRouter
 
-from api.http.bodies import JsonResponse
-from api.http.openapi import describe
-from api.types.identity import SigningKeyStatus
 from manager.identity.core.documents import JWKS_PATH, build_discovery_document, build_key_set
 from manager.identity.keys import list_keys, rotate_key
 from manager.routes.arguments import Query
 from manager.routes.envs import Cluster
+from skep.api.http.bodies import JsonResponse
+from skep.api.http.openapi import describe
+from skep.api.types.identity import SigningKeyStatus
 
 router = APIRouter()
 

@@ -10,17 +10,17 @@ from http import HTTPStatus
 from starlette.requests import Request
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from api.access.control import PageNotFound
-from api.access.operation import Operation, Server
-from api.access.table import find_operation
-from api.errors import Conflict, NotFound, SkepError, Unavailable
-from api.http.bodies import EncodedJsonResponse, read_body, replay_body
-from api.http.principals import get_principal
-from api.swarm_errors import NoLeader
-from api.versions import format_version
 from manager.ports.leadership import ApiRequest, ApiResponse, LeaderClient, Leadership
 from manager.ports.outcomes import NotDone, NotLeader, OutcomeUnknown
-from process.progress_timeout import timeout_without_progress
+from skep.api.access.control import PageNotFound
+from skep.api.access.operation import Operation, Server
+from skep.api.access.table import find_operation
+from skep.api.errors import Conflict, NotFound, SkepError, Unavailable
+from skep.api.http.bodies import EncodedJsonResponse, read_body, replay_body
+from skep.api.http.principals import get_principal
+from skep.api.swarm_errors import NoLeader
+from skep.api.versions import format_version
+from skep.process.progress_timeout import timeout_without_progress
 
 # By default an election takes a second or two; a longer wait means that there is no quorum.
 LEADER_WAIT_S = 4.0

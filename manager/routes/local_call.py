@@ -6,9 +6,9 @@ import asyncio
 
 from starlette.types import ASGIApp, Message, Scope
 
-from api.http.principals import PRINCIPAL_KEY
 from manager.ports.leadership import ApiRequest, ApiResponse
 from manager.routes.leader_proxy import FORWARDED_KEY, ForwardedState
+from skep.api.http.principals import PRINCIPAL_KEY
 
 
 async def serve_forwarded(app: ASGIApp, request: ApiRequest) -> ApiResponse:

@@ -7,13 +7,13 @@ from typing import Annotated
 
 from fastapi import APIRouter, Request
 
-from api.access.control import AccessControl
-from api.http.app import Api
-from api.http.bodies import EmptyResponse, JsonResponse
-from api.http.fastapi_app import FastApiApp
-from api.swarm_errors import ManagerNotReady, SwarmLocked
-from api.types.swarm import SwarmUnlockRequest
 from manager.routes.arguments import body
+from skep.api.access.control import AccessControl
+from skep.api.http.app import Api
+from skep.api.http.bodies import EmptyResponse, JsonResponse
+from skep.api.http.fastapi_app import FastApiApp
+from skep.api.swarm_errors import ManagerNotReady, SwarmLocked
+from skep.api.types.swarm import SwarmUnlockRequest
 
 Unlock = Callable[[str], Awaitable[None]]
 

@@ -12,12 +12,14 @@ from typing import TYPE_CHECKING, Annotated
 
 from fastapi import APIRouter, Request
 
-from api.access.unrestricted import UNRESTRICTED
-from api.http.authentication import limit_failures
-from api.http.bodies import EmptyResponse, JsonResponse
-from api.http.openapi import describe
-from api.http.principals import annotate, get_access_request, get_principal, get_rights
-from api.types.logins import (
+from manager.routes.arguments import Query, body
+from manager.routes.envs import FORCE_QUERY, Cluster
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.http.authentication import limit_failures
+from skep.api.http.bodies import EmptyResponse, JsonResponse
+from skep.api.http.openapi import describe
+from skep.api.http.principals import annotate, get_access_request, get_principal, get_rights
+from skep.api.types.logins import (
     AccessChangeResponse,
     CredentialStatus,
     GroupChange,
@@ -29,8 +31,6 @@ from api.types.logins import (
     UserSpec,
     UserStatus,
 )
-from manager.routes.arguments import Query, body
-from manager.routes.envs import FORCE_QUERY, Cluster
 
 if TYPE_CHECKING:
     from manager.access.logins.core.tokens import Caller

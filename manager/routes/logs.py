@@ -5,12 +5,6 @@ from __future__ import annotations
 from fastapi import APIRouter, Request
 from starlette.responses import Response
 
-from api.http.bodies import StreamResponse
-from api.http.openapi import describe
-from api.http.query import Arguments
-from api.http.stream_type import stream_media_type
-from api.types.logs import LogOptions, StackLogLine
-from api.versions import get_api_version
 from manager.cluster.logs.read import (
     LogStream,
     parse_since_ns,
@@ -21,6 +15,12 @@ from manager.cluster.logs.read import (
 from manager.routes.arguments import Query
 from manager.routes.envs import Cluster
 from manager.stacks.logs import read_service_lines, read_stack_logs
+from skep.api.http.bodies import StreamResponse
+from skep.api.http.openapi import describe
+from skep.api.http.query import Arguments
+from skep.api.http.stream_type import stream_media_type
+from skep.api.types.logs import LogOptions, StackLogLine
+from skep.api.versions import get_api_version
 
 router = APIRouter()
 

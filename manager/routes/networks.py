@@ -9,19 +9,19 @@ from msgspec import UNSET
 from msgspec.structs import replace
 from starlette.responses import Response
 
-from api.access.request import OwnedObject
-from api.access.unrestricted import UNRESTRICTED
-from api.http.bodies import EmptyResponse, JsonResponse
-from api.http.lists import PageResponse, describe_list, parse_page
-from api.http.principals import get_access_request
-from api.types.networks import Network, NetworkCreateRequest
-from api.versions import get_api_version
 from manager.cluster.networks.create import create_network
 from manager.cluster.networks.inspect import inspect_network
 from manager.cluster.networks.list import list_networks
 from manager.cluster.networks.remove import remove_network
 from manager.routes.arguments import Query, body
 from manager.routes.envs import Cluster
+from skep.api.access.request import OwnedObject
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.http.bodies import EmptyResponse, JsonResponse
+from skep.api.http.lists import PageResponse, describe_list, parse_page
+from skep.api.http.principals import get_access_request
+from skep.api.types.networks import Network, NetworkCreateRequest
+from skep.api.versions import get_api_version
 
 router = APIRouter()
 

@@ -7,11 +7,6 @@ from typing import Annotated
 from fastapi import APIRouter
 from starlette.responses import Response
 
-from api.http.bodies import EmptyResponse, JsonResponse
-from api.http.lists import PageResponse, describe_list, parse_page
-from api.http.openapi import describe
-from api.types.drain_plans import DrainPlan
-from api.types.nodes import ROLE_CHANGE_HEADER, DrainRequest, DrainStatus, Node, NodeSpec
 from manager.cluster.nodes.inspect import inspect_node
 from manager.cluster.nodes.list import list_nodes
 from manager.cluster.nodes.remove import remove_node
@@ -20,7 +15,12 @@ from manager.drain.operations import drain_node, inspect_drain
 from manager.routes.arguments import Query, body
 from manager.routes.envs import Cluster
 from manager.routes.object_version import parse_object_version
-from process.lazy_imports import lazy_imports
+from skep.api.http.bodies import EmptyResponse, JsonResponse
+from skep.api.http.lists import PageResponse, describe_list, parse_page
+from skep.api.http.openapi import describe
+from skep.api.types.drain_plans import DrainPlan
+from skep.api.types.nodes import ROLE_CHANGE_HEADER, DrainRequest, DrainStatus, Node, NodeSpec
+from skep.process.lazy_imports import lazy_imports
 
 with lazy_imports():
     from manager.drain import plan

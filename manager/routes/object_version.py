@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from api.errors import InvalidArgument
-from api.http.query import Arguments
+from skep.api.errors import InvalidArgument
+from skep.api.http.query import Arguments
 
 _MAX_UINT64 = (1 << 64) - 1
 _MAX_EXCERPT_LENGTH = 64

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from fastapi import APIRouter, Request
 
-from api.http.bodies import EncodedJsonResponse
-from api.http.openapi import Document, describe, serve_document
+from skep.api.http.bodies import EncodedJsonResponse
+from skep.api.http.openapi import Document, describe, serve_document
 
 router = APIRouter()
 

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from fastapi import APIRouter, Request
 
-from api.audit.recorder import AuditRecorder
-from api.http.bodies import JsonResponse
-from api.http.openapi import describe
-from api.types.overview import Overview
 from manager.overview.inspect import inspect_cluster
 from manager.routes.envs import Cluster, Manager
 from manager.routes.leader_proxy import IS_STALE_KEY
 from manager.routes.task_index import Indexes
+from skep.api.audit.recorder import AuditRecorder
+from skep.api.http.bodies import JsonResponse
+from skep.api.http.openapi import describe
+from skep.api.types.overview import Overview
 
 router = APIRouter()
 

@@ -7,19 +7,19 @@ from typing import Annotated
 
 from fastapi import APIRouter, Request
 
-from api.http.bodies import JsonResponse
-from api.http.openapi import describe
-from api.http.principals import annotate
-from api.types.logins import (
+from manager.routes.arguments import body
+from manager.routes.envs import Cluster
+from manager.routes.logins import limit_failed_logins
+from skep.api.http.bodies import JsonResponse
+from skep.api.http.openapi import describe
+from skep.api.http.principals import annotate
+from skep.api.types.logins import (
     IdTokenLoginRequest,
     IdTokenSessionRequest,
     LoginResponse,
     TokenResponse,
 )
-from api.types.providers import LoginProvider
-from manager.routes.arguments import body
-from manager.routes.envs import Cluster
-from manager.routes.logins import limit_failed_logins
+from skep.api.types.providers import LoginProvider
 
 router = APIRouter()
 

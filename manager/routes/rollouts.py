@@ -5,11 +5,6 @@ from __future__ import annotations
 from fastapi import APIRouter, Request
 from msgspec.structs import replace
 
-from api.errors import InvalidArgument
-from api.http.bodies import JsonResponse
-from api.http.openapi import describe
-from api.http.principals import get_principal
-from api.types.rollouts import RolloutResult, RolloutSeries, RolloutStatus
 from manager.cluster.services.rollout import (
     control_rollout,
     get_rollout_series,
@@ -22,6 +17,11 @@ from manager.core.rollout.machine import RolloutCommand
 from manager.routes.arguments import Query
 from manager.routes.envs import Cluster
 from manager.routes.leader_proxy import IS_STALE_KEY
+from skep.api.errors import InvalidArgument
+from skep.api.http.bodies import JsonResponse
+from skep.api.http.openapi import describe
+from skep.api.http.principals import get_principal
+from skep.api.types.rollouts import RolloutResult, RolloutSeries, RolloutStatus
 
 router = APIRouter()
 _RETRY_COMMAND = "retry"

@@ -6,12 +6,12 @@ from typing import Annotated
 
 from fastapi import APIRouter
 
-from api.http.bodies import EmptyResponse, JsonResponse
-from api.http.openapi import describe
-from api.types.runs import JobRunResponse, JobRunStatus, OneOffRequest, RunTask
 from manager.routes.arguments import Query, body
 from manager.routes.envs import Cluster
 from manager.runs import operations
+from skep.api.http.bodies import EmptyResponse, JsonResponse
+from skep.api.http.openapi import describe
+from skep.api.types.runs import JobRunResponse, JobRunStatus, OneOffRequest, RunTask
 
 router = APIRouter()
 

@@ -7,18 +7,6 @@ from typing import Annotated, Any
 
 from fastapi import APIRouter, Request
 
-from api.http.bodies import JsonResponse
-from api.http.openapi import describe
-from api.http.principals import get_principal
-from api.types.contents import (
-    ContentVersion,
-    HistoryEntry,
-    RollbackRequest,
-    RotateResponse,
-    RotationPlan,
-    RotationStatus,
-    VersionUse,
-)
 from manager.cluster.configs import CONFIG
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import SecretOrConfigKind
@@ -27,6 +15,18 @@ from manager.routes.envs import Cluster
 from manager.secrets.plan import plan_rotation
 from manager.secrets.queries import inspect_rotation, list_all_usage, list_history, list_usage
 from manager.secrets.rollback import roll_back_secret_or_config
+from skep.api.http.bodies import JsonResponse
+from skep.api.http.openapi import describe
+from skep.api.http.principals import get_principal
+from skep.api.types.contents import (
+    ContentVersion,
+    HistoryEntry,
+    RollbackRequest,
+    RotateResponse,
+    RotationPlan,
+    RotationStatus,
+    VersionUse,
+)
 
 router = APIRouter()
 

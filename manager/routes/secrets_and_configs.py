@@ -7,17 +7,6 @@ from typing import Annotated, Any
 from fastapi import APIRouter, Request
 from starlette.responses import Response
 
-from api.errors import InvalidArgument
-from api.http.bodies import EmptyResponse, JsonResponse
-from api.http.lists import PageResponse, describe_list, parse_page
-from api.http.openapi import describe
-from api.http.principals import get_principal
-from api.label_log import check_and_log_labels
-from api.labels import LabelScope
-from api.types.configs import Config
-from api.types.contents import ContentVersion, RotateResponse
-from api.types.secrets import Secret
-from api.versions import format_version, get_api_version
 from manager.cluster.configs import CONFIG
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import (
@@ -33,6 +22,17 @@ from manager.routes.envs import Cluster
 from manager.routes.object_version import parse_object_version
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.secrets.update import update_secret_or_config
+from skep.api.errors import InvalidArgument
+from skep.api.http.bodies import EmptyResponse, JsonResponse
+from skep.api.http.lists import PageResponse, describe_list, parse_page
+from skep.api.http.openapi import describe
+from skep.api.http.principals import get_principal
+from skep.api.label_log import check_and_log_labels
+from skep.api.labels import LabelScope
+from skep.api.types.configs import Config
+from skep.api.types.contents import ContentVersion, RotateResponse
+from skep.api.types.secrets import Secret
+from skep.api.versions import format_version, get_api_version
 
 _TEMPLATING_SINCE = (1, 37)
 

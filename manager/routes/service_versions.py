@@ -5,10 +5,10 @@ Source:  the version history of the Engine API.
 
 from __future__ import annotations
 
-from api.errors import InvalidArgument
-from api.newer_fields import without_newer_fields
-from api.types.services import ServiceSpec
-from api.versions import Version, format_version
+from skep.api.errors import InvalidArgument
+from skep.api.newer_fields import without_newer_fields
+from skep.api.types.services import ServiceSpec
+from skep.api.versions import Version, format_version
 
 # The API versions that added `ServiceStatus` and job modes.
 STATUS_SINCE = (1, 41)

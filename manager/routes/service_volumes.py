@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from fastapi import APIRouter
 
-from api.http.bodies import JsonResponse
-from api.http.openapi import describe
-from api.types.service_volumes import ServiceVolumes
 from manager.inventory.services import list_service_volumes
 from manager.routes.envs import Cluster
+from skep.api.http.bodies import JsonResponse
+from skep.api.http.openapi import describe
+from skep.api.types.service_volumes import ServiceVolumes
 
 router = APIRouter()
 

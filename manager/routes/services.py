@@ -8,15 +8,6 @@ from fastapi import APIRouter, Request
 from msgspec.structs import replace
 from starlette.responses import Response
 
-from api.errors import InvalidArgument
-from api.http.bodies import EmptyResponse, JsonResponse, get_header
-from api.http.lists import PageResponse, describe_list, parse_page
-from api.http.openapi import describe
-from api.http.principals import get_principal
-from api.http.query import Arguments
-from api.types.revisions import RevisionDiff, ServiceRevision
-from api.types.services import Service, ServiceCreateResponse, ServiceSpec, ServiceUpdateResponse
-from api.versions import get_api_version
 from manager.cluster.services.create import create_service
 from manager.cluster.services.inspect import inspect_service
 from manager.cluster.services.list import list_services
@@ -28,6 +19,20 @@ from manager.routes.envs import Cluster
 from manager.routes.object_version import parse_object_version
 from manager.routes.service_versions import STATUS_SINCE, restrict_spec_to_version
 from manager.stacks.compare import compare_service_revisions
+from skep.api.errors import InvalidArgument
+from skep.api.http.bodies import EmptyResponse, JsonResponse, get_header
+from skep.api.http.lists import PageResponse, describe_list, parse_page
+from skep.api.http.openapi import describe
+from skep.api.http.principals import get_principal
+from skep.api.http.query import Arguments
+from skep.api.types.revisions import RevisionDiff, ServiceRevision
+from skep.api.types.services import (
+    Service,
+    ServiceCreateResponse,
+    ServiceSpec,
+    ServiceUpdateResponse,
+)
+from skep.api.versions import get_api_version
 
 router = APIRouter()
 

@@ -6,13 +6,21 @@ from typing import Annotated
 
 from fastapi import APIRouter, Request
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import InvalidArgument
-from api.http.bodies import JsonResponse
-from api.http.openapi import describe
-from api.http.principals import get_principal, get_rights
-from api.types.revisions import RevisionDiff
-from api.types.stacks import (
+from manager.routes.arguments import DIFF_QUERY, Query, body
+from manager.routes.envs import Cluster
+from manager.routes.task_index import Indexes
+from manager.stacks.compare import compare_stack_revisions
+from manager.stacks.core.history import get_settings
+from manager.stacks.deploy import deploy_stack, plan_stack
+from manager.stacks.rollback import plan_rollback, roll_back_stack
+from manager.stacks.status import list_history, list_stacks, report_stack
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import InvalidArgument
+from skep.api.http.bodies import JsonResponse
+from skep.api.http.openapi import describe
+from skep.api.http.principals import get_principal, get_rights
+from skep.api.types.revisions import RevisionDiff
+from skep.api.types.stacks import (
     StackDeployRequest,
     StackDeployResponse,
     StackHistoryEntry,
@@ -22,14 +30,6 @@ from api.types.stacks import (
     StackSettings,
     StackStatus,
 )
-from manager.routes.arguments import DIFF_QUERY, Query, body
-from manager.routes.envs import Cluster
-from manager.routes.task_index import Indexes
-from manager.stacks.compare import compare_stack_revisions
-from manager.stacks.core.history import get_settings
-from manager.stacks.deploy import deploy_stack, plan_stack
-from manager.stacks.rollback import plan_rollback, roll_back_stack
-from manager.stacks.status import list_history, list_stacks, report_stack
 
 router = APIRouter()
 

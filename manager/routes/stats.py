@@ -9,10 +9,6 @@ from typing import Annotated, Any
 from fastapi import APIRouter, Depends, Request
 from starlette.responses import Response
 
-from api.errors import InvalidArgument
-from api.http.bodies import JsonResponse
-from api.http.openapi import describe
-from api.types.cluster_stats import NodeStats, ServiceStats, SortKey, StatsPage, TaskStats
 from manager.ports.metrics import MEDIA_TYPE
 from manager.ports.outcomes import NotLeader
 from manager.routes.arguments import Query
@@ -22,7 +18,11 @@ from manager.stats.core.query import StatsQuery
 from manager.stats.core.render import StatsView
 from manager.stats.listing import build_page, scan_nodes, scan_services, scan_tasks
 from manager.stats.metrics import render_usage_metrics
-from transport.core.messages import MESSAGE_LIMIT_BYTES
+from skep.api.errors import InvalidArgument
+from skep.api.http.bodies import JsonResponse
+from skep.api.http.openapi import describe
+from skep.api.types.cluster_stats import NodeStats, ServiceStats, SortKey, StatsPage, TaskStats
+from skep.transport.core.messages import MESSAGE_LIMIT_BYTES
 
 router = APIRouter()
 

@@ -7,23 +7,6 @@ from typing import Any, TypeVar
 
 from fastapi import APIRouter, Request
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import InvalidArgument
-from api.http.bodies import JsonResponse
-from api.http.openapi import describe
-from api.http.principals import get_access_request
-from api.http.query import Arguments
-from api.types.summaries import (
-    ClusterSummary,
-    NodeSelection,
-    NodeSummary,
-    SecretSummary,
-    ServiceSummary,
-    StackSummary,
-    SummaryPage,
-    TaskSelection,
-    TaskSummary,
-)
 from manager.cluster.env import ClusterEnv
 from manager.routes.arguments import Query
 from manager.routes.envs import Cluster, Manager
@@ -34,6 +17,23 @@ from manager.summaries.nodes import summarize_nodes
 from manager.summaries.secrets import summarize_secrets
 from manager.summaries.services import summarize_services, summarize_stacks
 from manager.summaries.tasks import TaskCriteria, summarize_tasks
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import InvalidArgument
+from skep.api.http.bodies import JsonResponse
+from skep.api.http.openapi import describe
+from skep.api.http.principals import get_access_request
+from skep.api.http.query import Arguments
+from skep.api.types.summaries import (
+    ClusterSummary,
+    NodeSelection,
+    NodeSummary,
+    SecretSummary,
+    ServiceSummary,
+    StackSummary,
+    SummaryPage,
+    TaskSelection,
+    TaskSummary,
+)
 
 router = APIRouter()
 

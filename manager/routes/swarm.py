@@ -8,9 +8,6 @@ from typing import Annotated
 from fastapi import APIRouter
 from starlette.responses import Response
 
-from api.http.bodies import EmptyResponse, JsonResponse, StreamResponse
-from api.swarm_errors import SwarmNotLocked
-from api.types.swarm import SwarmSpec
 from manager.cluster.swarm.inspect import describe_swarm, inspect_swarm
 from manager.cluster.swarm.leave import leave
 from manager.cluster.swarm.unlock_key import reveal_unlock_key
@@ -18,7 +15,10 @@ from manager.cluster.swarm.update import RotationFlags, update_swarm
 from manager.routes.arguments import Query, body
 from manager.routes.envs import Cluster, LocalApi, Manager
 from manager.routes.object_version import parse_object_version
-from process.tasks import run_to_completion
+from skep.api.http.bodies import EmptyResponse, JsonResponse, StreamResponse
+from skep.api.swarm_errors import SwarmNotLocked
+from skep.api.types.swarm import SwarmSpec
+from skep.process.tasks import run_to_completion
 
 router = APIRouter()
 

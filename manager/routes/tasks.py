@@ -5,12 +5,12 @@ from __future__ import annotations
 from fastapi import APIRouter, Request
 from starlette.responses import Response
 
-from api.http.bodies import JsonResponse
-from api.http.lists import PageResponse, describe_list, parse_page
-from api.types.tasks import Task
 from manager.cluster.tasks.list import inspect_task, list_tasks
 from manager.routes.arguments import Query
 from manager.routes.envs import Cluster
+from skep.api.http.bodies import JsonResponse
+from skep.api.http.lists import PageResponse, describe_list, parse_page
+from skep.api.types.tasks import Task
 
 router = APIRouter()
 

@@ -6,11 +6,11 @@ from typing import Any
 
 from fastapi import APIRouter
 
-from api.http.bodies import JsonResponse
-from api.http.openapi import describe
 from manager.gateway.core.traefik_provider import build_traefik_configuration
 from manager.routes.arguments import Query
 from manager.routes.envs import Cluster
+from skep.api.http.bodies import JsonResponse
+from skep.api.http.openapi import describe
 
 router = APIRouter()
 

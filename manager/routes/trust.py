@@ -6,12 +6,12 @@ from typing import Annotated
 
 from fastapi import APIRouter, Request
 
-from api.http.bodies import EmptyResponse, JsonResponse
-from api.http.openapi import describe
-from api.types.trust import ImageVerdict, TrustPolicy, TrustPolicyResponse
 from manager.routes.arguments import Query, body
 from manager.routes.envs import Cluster
 from manager.trust.policy import apply_policy, explain_verdict, inspect_policy, remove_policy
+from skep.api.http.bodies import EmptyResponse, JsonResponse
+from skep.api.http.openapi import describe
+from skep.api.types.trust import ImageVerdict, TrustPolicy, TrustPolicyResponse
 
 router = APIRouter()
 

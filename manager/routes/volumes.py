@@ -8,22 +8,22 @@ from typing import Final
 
 from fastapi import APIRouter, Request
 
-from api.access.rights import AdminRequired
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import NoSuchVolume, Unavailable
-from api.http.bodies import EmptyResponse, JsonResponse, build_json_decoder, read_body
-from api.label_log import check_and_log_labels
-from api.labels import LabelScope
-from api.types.cluster_volumes import ClusterVolumeCreateRequest, ClusterVolumeUpdateRequest
-from api.types.objects import Annotations, Driver
-from api.types.volumes import VolumeListResponse
 from manager.cluster.env import ClusterEnv
 from manager.cluster.manager_env import ManagerEnv
 from manager.core.compatibility import get_level
 from manager.routes.arguments import Query
 from manager.routes.envs import Cluster, Manager
 from manager.routes.object_version import parse_object_version
-from process.lazy_imports import lazy_imports, load
+from skep.api.access.rights import AdminRequired
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import NoSuchVolume, Unavailable
+from skep.api.http.bodies import EmptyResponse, JsonResponse, build_json_decoder, read_body
+from skep.api.label_log import check_and_log_labels
+from skep.api.labels import LabelScope
+from skep.api.types.cluster_volumes import ClusterVolumeCreateRequest, ClusterVolumeUpdateRequest
+from skep.api.types.objects import Annotations, Driver
+from skep.api.types.volumes import VolumeListResponse
+from skep.process.lazy_imports import lazy_imports, load
 
 with lazy_imports():
     from manager.volumes import operations, plugin

@@ -6,17 +6,17 @@ from collections.abc import Iterator
 
 import msgspec
 
-from api.errors import InvalidArgument, Unsupported
-from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
-from api.types.cluster_networks import ClusterNetwork
-from api.types.tasks import TaskStatus
-from api.wire_version import VERSION, required_version
 from manager.core.dispatcher.assign import AssignmentChange
 from protos.skep.v1.dispatcher_pb2 import (
     ApiValue,
     AssignmentKind,
     AssignmentsMessage,
 )
+from skep.api.errors import InvalidArgument, Unsupported
+from skep.api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
+from skep.api.types.cluster_networks import ClusterNetwork
+from skep.api.types.tasks import TaskStatus
+from skep.api.wire_version import VERSION, required_version
 
 # A soft limit: a message may exceed it by its last item, which is at most 1.5 MB.
 _MESSAGE_LIMIT_BYTES = 1_000_000

@@ -13,14 +13,14 @@ from typing import Protocol
 
 import structlog
 
-from api.errors import Forbidden
 from manager.ports.transport import NodeRemoved
 from manager.rpc.roles import ROLES_BY_METHOD
-from pki.certificates import CertificateRole, Identity
-from pki.errors import BadCertificate
-from pki.ssl_context import get_peer_chain, get_verified_chain
-from pki.trust import AuthenticatedPeer, TrustStore, authenticate_peer
-from transport.server import ServerCall, ServerConnection
+from skep.api.errors import Forbidden
+from skep.pki.certificates import CertificateRole, Identity
+from skep.pki.errors import BadCertificate
+from skep.pki.ssl_context import get_peer_chain, get_verified_chain
+from skep.pki.trust import AuthenticatedPeer, TrustStore, authenticate_peer
+from skep.transport.server import ServerCall, ServerConnection
 
 log = structlog.get_logger(__name__)
 

@@ -2,10 +2,6 @@
 
 from __future__ import annotations
 
-from api.compatibility import JOINS_BEHIND_NAT
-from api.engineless import has_engine
-from api.errors import Forbidden, InvalidArgument
-from api.swarm_errors import InvalidJoinToken, NoLeader
 from manager.cluster.ca.issue import NodeCertificateChain, admit_node, renew_certificate
 from manager.cluster.ca.sign import roots_pem
 from manager.cluster.ca.status import get_certificate_status
@@ -15,9 +11,6 @@ from manager.core.compatibility import is_withheld
 from manager.ports.leader_ca import LeaderCA
 from manager.ports.leadership import Leadership
 from manager.rpc.auth import caller
-from pki.certificates import CertificateRole, Identity
-from pki.tokens import format_unlock_key
-from pki.trust import JOINING_IDENTITY
 from protos.skep.v1.ca_pb2 import (
     AdoptUnlockKeyRequest,
     AdoptUnlockKeyResponse,
@@ -33,7 +26,14 @@ from protos.skep.v1.ca_pb2 import (
     NodeCertificateStatusResponse,
     OnBehalfOf,
 )
-from transport.server import ServerCall
+from skep.api.compatibility import JOINS_BEHIND_NAT
+from skep.api.engineless import has_engine
+from skep.api.errors import Forbidden, InvalidArgument
+from skep.api.swarm_errors import InvalidJoinToken, NoLeader
+from skep.pki.certificates import CertificateRole, Identity
+from skep.pki.tokens import format_unlock_key
+from skep.pki.trust import JOINING_IDENTITY
+from skep.transport.server import ServerCall
 
 
 class CAService:

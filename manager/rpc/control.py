@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable
 
-from api.access.principal import decode_principal
-from api.http.principals import find_author
 from manager.ports.leadership import ApiRequest, ApiResponse
 from manager.ports.manager_status import RaftMemberStatus
 from protos.skep.v1.control_pb2 import (
@@ -15,7 +13,9 @@ from protos.skep.v1.control_pb2 import (
     StatusRequest,
     StatusResponse,
 )
-from transport.server import ServerCall
+from skep.api.access.principal import decode_principal
+from skep.api.http.principals import find_author
+from skep.transport.server import ServerCall
 
 Serve = Callable[[ApiRequest], Awaitable[ApiResponse]]
 

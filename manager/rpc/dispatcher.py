@@ -9,14 +9,6 @@ from typing import TypeVar
 
 import msgspec
 
-from api.errors import InvalidArgument, Unsupported
-from api.swarm_errors import NoLeader
-from api.types.host_networks import HostNetworks
-from api.types.node_health import MAX_REPORT_BYTES, HealthReport
-from api.types.nodes import NodeAvailability as Availability
-from api.types.nodes import NodeDescription
-from api.types.nodes import NodeRole as Role
-from api.wire_version import VERSION
 from manager.core.allocator.host_networks import normalize_host_networks
 from manager.core.dispatcher.assign import AssignmentChange
 from manager.core.dispatcher.node_status import Registration
@@ -49,7 +41,15 @@ from protos.skep.v1.dispatcher_pb2 import (
     UpdateTaskStatusResponse,
 )
 from protos.usage import from_wire as usage_from_wire
-from transport.server import FeedResponse, ServerCall
+from skep.api.errors import InvalidArgument, Unsupported
+from skep.api.swarm_errors import NoLeader
+from skep.api.types.host_networks import HostNetworks
+from skep.api.types.node_health import MAX_REPORT_BYTES, HealthReport
+from skep.api.types.nodes import NodeAvailability as Availability
+from skep.api.types.nodes import NodeDescription
+from skep.api.types.nodes import NodeRole as Role
+from skep.api.wire_version import VERSION
+from skep.transport.server import FeedResponse, ServerCall
 
 T = TypeVar("T")
 

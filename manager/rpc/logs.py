@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterator
 
-from api.types.logs import LogPosition
 from manager.core.logs.selection import LogSelector
 from manager.loops.log_broker import LogBroker, PublishedLogs
 from manager.ports.outcomes import NotLeader
@@ -26,7 +25,8 @@ from protos.skep.v1.logs_pb2 import (
     LogsPublishResponse,
     LogsRequest,
 )
-from transport.server import FeedResponse, ServerCall
+from skep.api.types.logs import LogPosition
+from skep.transport.server import FeedResponse, ServerCall
 
 # Larger than the log broker's buffer for one reader, so that a chunk of output and its log
 # positions normally fit in one message.

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from api.errors import Conflict, InvalidArgument
 from manager.consensus.member_table import MemberAddress
 from manager.consensus.membership import MembershipManager
 from manager.core.member import RaftMember
@@ -21,7 +20,8 @@ from protos.skep.v1.membership_pb2 import (
     ResolveResponse,
 )
 from protos.skep.v1.membership_pb2 import RaftMember as WireMember
-from transport.server import ServerCall
+from skep.api.errors import Conflict, InvalidArgument
+from skep.transport.server import ServerCall
 
 
 class TooOldToJoin(Conflict):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from api.types.overlay import AttachmentAddresses, OverlayUpdate
 from manager.cluster.attachments import AttachmentRequest, attach, prune_attachments
 from manager.core.cluster_network import network_to_api
 from manager.gateway.core.reports import GatewayReports
@@ -14,10 +13,11 @@ from manager.ports.outcomes import NotLeader
 from manager.rpc.auth import caller
 from manager.rpc.overlay_messages import split_update
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
 from protos.overlay import attachment_to_wire, report_from_wire
 from protos.skep.v1 import overlay_pb2 as wire
-from transport.server import FeedResponse, ServerCall
+from skep.api.types.overlay import AttachmentAddresses, OverlayUpdate
+from skep.process.clock import Clock
+from skep.transport.server import FeedResponse, ServerCall
 
 # Upper limit of the timeout that a caller of `Settled` may request.
 _MAX_WAIT_S = 30.0

@@ -10,9 +10,9 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from api.types.overlay import NetworkUpdate, OverlayService, OverlayUpdate, TargetsChange
 from protos.overlay import change_to_wire, to_wire
 from protos.skep.v1 import overlay_pb2 as wire
+from skep.api.types.overlay import NetworkUpdate, OverlayService, OverlayUpdate, TargetsChange
 
 T = TypeVar("T")
 

@@ -4,12 +4,10 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
 
-from api.errors import Expired, InvalidArgument
 from manager.consensus.inbound import PeerReceiver
 from manager.core.raft.messages import Message
 from manager.rpc.auth import caller
 from manager.rpc.raft_wire import from_wire
-from process.progress_timeout import timeout_without_progress
 from protos.skep.v1.raft_pb2 import (
     Greeting,
     SnapshotChunk,
@@ -17,7 +15,9 @@ from protos.skep.v1.raft_pb2 import (
     StepRequest,
     StepResponse,
 )
-from transport.server import ServerCall
+from skep.api.errors import Expired, InvalidArgument
+from skep.process.progress_timeout import timeout_without_progress
+from skep.transport.server import ServerCall
 
 _CHUNK_TIMEOUT_S = 30.0
 

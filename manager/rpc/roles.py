@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from pki.certificates import CertificateRole
+from skep.pki.certificates import CertificateRole
 
 _MANAGERS = frozenset({CertificateRole.MANAGER})
 _NODES = frozenset({CertificateRole.MANAGER, CertificateRole.WORKER})

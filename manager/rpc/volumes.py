@@ -7,15 +7,15 @@ from contextlib import aclosing
 
 import msgspec
 
-from api.errors import InvalidArgument
-from api.types.cluster_volumes import VolumeReport
-from api.types.node_volumes import InventoryReport
 from manager.inventory.reports import store_report
 from manager.rpc.auth import caller
 from manager.store.replicated_store import ReplicatedStore
-from process.lazy_imports import lazy_imports
 from protos.skep.v1.dispatcher_pb2 import ApiValue, VolumesReportResponse, VolumesWatchRequest
-from transport.server import ServerCall
+from skep.api.errors import InvalidArgument
+from skep.api.types.cluster_volumes import VolumeReport
+from skep.api.types.node_volumes import InventoryReport
+from skep.process.lazy_imports import lazy_imports
+from skep.transport.server import ServerCall
 
 with lazy_imports():
     from manager.volumes import node_feed

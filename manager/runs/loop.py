@@ -6,7 +6,6 @@ from functools import partial
 
 import structlog
 
-from api.types.runs import LEASE_S
 from manager.core.objects.task import Task
 from manager.core.store.apply import StoreEvent
 from manager.core.store.query import View
@@ -17,7 +16,8 @@ from manager.loops.controller import NEVER, run_controller
 from manager.loops.isolation import isolate
 from manager.runs.core.cleanup import clean_up
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
+from skep.api.types.runs import LEASE_S
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

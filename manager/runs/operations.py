@@ -4,10 +4,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.errors import Conflict, InvalidArgument, Unavailable
-from api.ids import new_object_id
-from api.types.runs import JobRunResponse, JobRunStatus, OneOffRequest, RunTask
-from api.types.tasks import TaskState
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.refs import resolve_service
 from manager.cluster.tasks.refs import resolve_task
@@ -19,6 +15,10 @@ from manager.runs.core.job import describe_run, require_run, start_run
 from manager.runs.core.one_off import build_one_off, check_node, check_request
 from manager.runs.core.placement import choose_position
 from manager.runs.core.status import describe_task
+from skep.api.errors import Conflict, InvalidArgument, Unavailable
+from skep.api.ids import new_object_id
+from skep.api.types.runs import JobRunResponse, JobRunStatus, OneOffRequest, RunTask
+from skep.api.types.tasks import TaskState
 
 
 async def create_one_off(env: ClusterEnv, ref: str, request: OneOffRequest) -> RunTask:

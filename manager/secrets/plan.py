@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from api.change_mode import get_change_signal
-from api.types.contents import PlannedUpdate, RotationPlan, UpdateAction
 from manager.cluster.env import ClusterEnv
 from manager.cluster.secrets_and_configs import SecretOrConfigKind
 from manager.core.objects.service import Service
@@ -14,6 +12,8 @@ from manager.secrets.core.usage import is_active
 from manager.secrets.reload.core.eligibility import is_reload
 from manager.secrets.reload.core.progress import list_notified_ids
 from manager.secrets.rotate import prepare_rotation
+from skep.api.change_mode import get_change_signal
+from skep.api.types.contents import PlannedUpdate, RotationPlan, UpdateAction
 
 
 async def plan_rotation(

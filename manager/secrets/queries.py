@@ -7,7 +7,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.types.contents import HistoryEntry, RotationStatus, VersionUse
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
 from manager.cluster.secrets_and_configs import SecretOrConfigKind
@@ -19,7 +18,8 @@ from manager.secrets.core.retention import list_keepers
 from manager.secrets.core.usage import collect_label_uses, list_users, list_uses
 from manager.secrets.expiry.core.expiry import get_expiry
 from manager.secrets.vault.core.status import describe_current_problem
-from process.times import to_api_time
+from skep.api.types.contents import HistoryEntry, RotationStatus, VersionUse
+from skep.process.times import to_api_time
 
 _NAMES_PER_YIELD: Final = 50
 

@@ -33,7 +33,7 @@ from manager.secrets.core.names import VERSION_OF_LABEL, get_original_name
 from manager.secrets.core.retention import split_surplus
 from manager.secrets.core.versions import RECORDS_SCHEMA, remove_version
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

@@ -10,9 +10,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.access.principal import Principal
-from api.errors import Conflict, NotFound
-from api.types.contents import Cause, RotateResponse
 from manager.cluster.env import ClusterEnv
 from manager.cluster.secrets_and_configs import SecretOrConfigKind
 from manager.core.objects.secret import Secret
@@ -23,6 +20,9 @@ from manager.secrets.core.versions import make_current
 from manager.secrets.expiry.core.label import inherit_labels
 from manager.secrets.rotate import distribute_version, resolve_newest
 from manager.secrets.vault.core.rollback import list_rollback_siblings
+from skep.api.access.principal import Principal
+from skep.api.errors import Conflict, NotFound
+from skep.api.types.contents import Cause, RotateResponse
 
 _MAX_LISTED_NUMBERS: Final = 20
 

@@ -7,10 +7,6 @@ from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
-from api.access.principal import Principal
-from api.errors import Conflict, InvalidArgument
-from api.ids import new_object_id
-from api.types.contents import Cause, RotateResponse
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
 from manager.cluster.secrets_and_configs import SecretOrConfigKind, check_gateway_tls_use
@@ -27,6 +23,10 @@ from manager.secrets.expiry.core.expiry import describe_expired
 from manager.secrets.expiry.core.label import EXPIRES, check_expires, has_date, inherit_labels
 from manager.secrets.sources import Rotation, find_source
 from manager.secrets.update_services import update_services
+from skep.api.access.principal import Principal
+from skep.api.errors import Conflict, InvalidArgument
+from skep.api.ids import new_object_id
+from skep.api.types.contents import Cause, RotateResponse
 
 
 async def rotate_secret_or_config(

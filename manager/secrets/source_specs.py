@@ -8,15 +8,15 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.access.unrestricted import UNRESTRICTED
-from api.cluster_errors import InvalidSpec
-from api.types.objects import Driver
-from api.types.secrets import SecretSpec
-from api.types.stacks import NAMESPACE_LABEL
 from manager.cluster.env import ClusterEnv
 from manager.core.objects.owners import get_owner
 from manager.core.objects.secret import Secret
 from manager.secrets.sources import find_source
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.objects import Driver
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.stacks import NAMESPACE_LABEL
 
 
 async def complete_spec(env: ClusterEnv, spec: SecretSpec, current: Secret | None) -> SecretSpec:
@@ -52,7 +52,7 @@ def _predict_owner(env: ClusterEnv, spec: SecretSpec, current: Secret | None) ->
     if current is not None:
         env.rights.require("update", "secret", get_owner(current), spec.Name)
         return get_owner(current)
-    from api.access.ownership import choose_owner  # noqa: PLC0415 - off in most clusters
+    from skep.api.access.ownership import choose_owner  # noqa: PLC0415 - off in most clusters
 
     return choose_owner(env.rights, "secret", spec.Name, spec.Labels.get(NAMESPACE_LABEL, ""))
 

@@ -7,8 +7,6 @@ from dataclasses import dataclass
 from secrets import token_bytes
 from typing import Final, TypeAlias
 
-from api.types.contents import Cause, RotateResponse
-from api.types.secrets import SecretSpec
 from manager.cluster.env import ClusterEnv
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
@@ -17,7 +15,9 @@ from manager.secrets.drivers.core.admission import is_plugin_secret
 from manager.secrets.generate.core import settings as generate_settings
 from manager.secrets.generate.core.values import generate_value
 from manager.secrets.vault.core import groups as sync_groups
-from vault.core.sources import has_same_lease, is_leased, is_synced, validate_labels
+from skep.api.types.contents import Cause, RotateResponse
+from skep.api.types.secrets import SecretSpec
+from skep.vault.core.sources import has_same_lease, is_leased, is_synced, validate_labels
 
 Rotation: TypeAlias = Callable[[Transaction], RotateResponse]
 

@@ -6,12 +6,6 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from api.access.principal import Principal
-from api.access.unrestricted import UNRESTRICTED
-from api.cluster_errors import InvalidSpec, OnlyLabelsChange, StaleVersion
-from api.ids import new_object_id
-from api.types.contents import Cause
-from api.types.secrets import SecretSpec
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
 from manager.cluster.secrets import SECRET
@@ -24,6 +18,12 @@ from manager.secrets.core.takeover import check_relabelling
 from manager.secrets.core.versions import make_current
 from manager.secrets.rotate import distribute_version, rotate_secret_or_config
 from manager.secrets.source_specs import complete_spec, keeps_value
+from skep.api.access.principal import Principal
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.cluster_errors import InvalidSpec, OnlyLabelsChange, StaleVersion
+from skep.api.ids import new_object_id
+from skep.api.types.contents import Cause
+from skep.api.types.secrets import SecretSpec
 
 
 async def update_secret_or_config(

@@ -10,9 +10,6 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM
-from api.task_labels import has_same_tasks
-from api.types.services import ServiceSpec
 from manager.cluster.services.update import next_spec_version, with_new_spec
 from manager.core.objects.rollout import Rollout
 from manager.core.objects.service import Service
@@ -25,6 +22,9 @@ from manager.core.store.transaction import Transaction
 from manager.secrets.core.references import secret_and_config_ids, with_versions
 from manager.secrets.core.usage import list_services_using
 from manager.secrets.core.variables import check_variable_values
+from skep.api.access.principal import SYSTEM
+from skep.api.task_labels import has_same_tasks
+from skep.api.types.services import ServiceSpec
 
 
 def update_services(tx: Transaction, new_ids: Mapping[str, str], author: str) -> list[Service]:

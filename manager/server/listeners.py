@@ -12,8 +12,10 @@ from pathlib import Path
 
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from api.http.app import build_default_headers
-from api.http.listeners import (
+from manager.overload.monitor import LoadMonitor
+from manager.server.tls_identity import TlsState
+from skep.api.http.app import build_default_headers
+from skep.api.http.listeners import (
     CannotListen,
     Listener,
     ListenerAccess,
@@ -21,12 +23,10 @@ from api.http.listeners import (
     listen,
     parse_address,
 )
-from api.http.server import ApiServer
-from api.http.server_tls import GetAuthority
-from manager.overload.monitor import LoadMonitor
-from manager.server.tls_identity import TlsState
-from process.version import installed_version
-from transport.server import RpcServer
+from skep.api.http.server import ApiServer
+from skep.api.http.server_tls import GetAuthority
+from skep.process.version import installed_version
+from skep.transport.server import RpcServer
 
 _SOCKET_MODE = 0o600
 _HTTP_GRACE_S = 1.0

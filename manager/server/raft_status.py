@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
 
-from api.errors import Unavailable
 from manager.adapters.manager_client import ManagerClient
 from manager.consensus.consensus import Consensus
 from manager.core.dispatcher.session_info import FOLLOWER_WEIGHT, WeightedPeer
@@ -12,7 +11,8 @@ from manager.core.member import RaftMember
 from manager.core.store.migrate import SCHEMA
 from manager.overload.core.lag import LagMeter
 from manager.ports.manager_status import RaftMemberStatus
-from process.version import installed_version
+from skep.api.errors import Unavailable
+from skep.process.version import installed_version
 
 _BUSY_STATUS_TIMEOUT_S = 10.0
 _RECENT_CONTACT_S = 1.0

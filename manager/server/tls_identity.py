@@ -8,8 +8,6 @@ from contextlib import suppress
 
 import structlog
 
-from api.errors import SkepError
-from api.types.nodes import NodeRole
 from manager.adapters.tls import ServerTLS
 from manager.core.ca.signer import trusted_roots
 from manager.core.ca.tokens import list_join_tokens
@@ -20,14 +18,16 @@ from manager.core.store.watch import WatchFilter
 from manager.rpc.auth import AuthInterceptor
 from manager.startup.state_directory import StateDirectory
 from manager.store.replicated_store import ReplicatedStore
-from pki.certificates import MANAGER_NAME, Identity, load_chain
-from pki.channels import Credentials
-from pki.join import derive_join_ca
-from pki.ssl_context import build_client_context
-from pki.tokens import parse_join_token
-from pki.trust import TrustStore
-from transport.channel import Channel
-from transport.listener import URGENT_PROTOCOL
+from skep.api.errors import SkepError
+from skep.api.types.nodes import NodeRole
+from skep.pki.certificates import MANAGER_NAME, Identity, load_chain
+from skep.pki.channels import Credentials
+from skep.pki.join import derive_join_ca
+from skep.pki.ssl_context import build_client_context
+from skep.pki.tokens import parse_join_token
+from skep.pki.trust import TrustStore
+from skep.transport.channel import Channel
+from skep.transport.listener import URGENT_PROTOCOL
 
 log = structlog.get_logger(__name__)
 

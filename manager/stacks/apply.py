@@ -6,11 +6,6 @@ from collections.abc import Callable, Collection, Iterable
 
 from msgspec.structs import replace
 
-from api.errors import Conflict
-from api.field_changes import diff_values
-from api.ids import new_object_id
-from api.types.cluster_networks import IPAMOptions, NetworkSpec
-from api.types.stacks import StackDefaults, StackDeployRequest
 from manager.cluster.configs import CONFIG
 from manager.cluster.networks.create import add_network, parse_network_request
 from manager.cluster.secrets import SECRET
@@ -36,6 +31,11 @@ from manager.stacks.core.phases import with_single_attempts
 from manager.stacks.credentials import add_login_hazards, find_rotations, keep_credentials
 from manager.stacks.homes import check_new_services, settle_homes
 from manager.stacks.services import put_service, restore_service, with_newest_contents
+from skep.api.errors import Conflict
+from skep.api.field_changes import diff_values
+from skep.api.ids import new_object_id
+from skep.api.types.cluster_networks import IPAMOptions, NetworkSpec
+from skep.api.types.stacks import StackDefaults, StackDeployRequest
 
 
 def apply_spec(changeset: Changeset, request: StackDeployRequest) -> StackDeployRequest:

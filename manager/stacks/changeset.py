@@ -6,15 +6,15 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
-from api.errors import SkepError, strip_rpc_prefix
-from api.types.hazards import Hazard, HazardKind
-from api.types.projects import StackProject
-from api.types.stacks import NAMESPACE_LABEL, FieldChange, StackChange, StackDefaults
 from manager.core.objects.claim import Claim
 from manager.core.objects.stack import DeployStep, StackRevision, StackSnapshot, WatchedService
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.stacks.core.history import find_latest, get_defaults
+from skep.api.errors import SkepError, strip_rpc_prefix
+from skep.api.types.hazards import Hazard, HazardKind
+from skep.api.types.projects import StackProject
+from skep.api.types.stacks import NAMESPACE_LABEL, FieldChange, StackChange, StackDefaults
 
 
 def describe_fault(kind: str, name: str, error: SkepError) -> str:

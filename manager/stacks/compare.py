@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from api.types.revisions import RevisionDiff
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.refs import resolve_service
 from manager.core.revisions import revisions_of
 from manager.stacks.core.revision_diff import diff_revisions
 from manager.stacks.status import require_revisions
+from skep.api.types.revisions import RevisionDiff
 
 
 def compare_stack_revisions(env: ClusterEnv, stack: str, old: int, new: int) -> RevisionDiff:

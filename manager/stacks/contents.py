@@ -7,13 +7,6 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from api.errors import Conflict
-from api.field_changes import diff_values
-from api.ids import new_object_id
-from api.labels import LabelScope, check_labels
-from api.types.contents import Cause
-from api.types.secrets import SecretSpec
-from api.types.stacks import FieldChange
 from manager.cluster.configs import CONFIG
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import (
@@ -36,6 +29,13 @@ from manager.secrets.generate.core.settings import is_generated
 from manager.secrets.source_specs import keeps_value
 from manager.stacks.changeset import Changeset
 from manager.stacks.credentials import add_secret_hazard, add_variable_hazards, keep_rotated_value
+from skep.api.errors import Conflict
+from skep.api.field_changes import diff_values
+from skep.api.ids import new_object_id
+from skep.api.labels import LabelScope, check_labels
+from skep.api.types.contents import Cause
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.stacks import FieldChange
 
 _DATA_CHANGE = FieldChange("Data", "(old content)", "(new content)")
 

@@ -4,13 +4,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.errors import Conflict
-from api.field_changes import get_variable_name, is_password_name
-from api.secret_variables import find_env_files
-from api.types.hazards import Hazard, HazardKind
-from api.types.secrets import SecretSpec
-from api.types.services import ServiceSpec, UpdateState
-from api.types.stacks import DeployState, StackDefaults, StackDeployRequest
 from manager.core.image_registry import get_registry
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
@@ -33,6 +26,13 @@ from manager.secrets.source_specs import keeps_value
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.history import find_latest
 from manager.stacks.core.hotfix import is_undone_value
+from skep.api.errors import Conflict
+from skep.api.field_changes import get_variable_name, is_password_name
+from skep.api.secret_variables import find_env_files
+from skep.api.types.hazards import Hazard, HazardKind
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.services import ServiceSpec, UpdateState
+from skep.api.types.stacks import DeployState, StackDefaults, StackDeployRequest
 
 _CHANGE_ON_SERVER = "change it in the database too, as with PostgreSQL's ALTER ROLE"
 

@@ -11,19 +11,6 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from api.access.principal import Principal
-from api.access.unrestricted import UNRESTRICTED
-from api.cluster_errors import InvalidSpec
-from api.errors import Conflict, InvalidArgument, PermissionDenied, SkepError, Unavailable
-from api.types.secrets import SecretSpec
-from api.types.stacks import (
-    NAMESPACE_LABEL,
-    StackChange,
-    StackDefaults,
-    StackDeployRequest,
-    StackDeployResponse,
-    StackPlan,
-)
 from manager.cluster.env import ClusterEnv
 from manager.core.objects.stack import StackRevision, StackSnapshot
 from manager.core.store.errors import ChangeTooLarge
@@ -45,7 +32,20 @@ from manager.stacks.images import StackImages, check_request_images
 from manager.stacks.phases import divide_into_steps, rehearse_steps
 from manager.stacks.transitions import start_revision
 from manager.trust.core.checks import get_policy
-from vault.core.sources import is_synced
+from skep.api.access.principal import Principal
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.errors import Conflict, InvalidArgument, PermissionDenied, SkepError, Unavailable
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.stacks import (
+    NAMESPACE_LABEL,
+    StackChange,
+    StackDefaults,
+    StackDeployRequest,
+    StackDeployResponse,
+    StackPlan,
+)
+from skep.vault.core.sources import is_synced
 
 _PLAN_ID_LENGTH: Final = 16
 _SUMMARY_NAMES: Final = 5

@@ -5,9 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from api.types.hazards import Hazard, HazardKind
-from api.types.services import UpdateState
-from api.types.stacks import StackDefaults, TaskForecast
 from manager.claims.core.overlap import (
     find_exclusive_source,
     starts_first_by_default,
@@ -29,6 +26,9 @@ from manager.stacks.core.ended import has_ended_server, list_completed_tasks
 from manager.stacks.core.members import list_services
 from manager.stacks.core.order import explain_conflict, explain_no_overlap
 from manager.stacks.core.slots import count_wanted_tasks
+from skep.api.types.hazards import Hazard, HazardKind
+from skep.api.types.services import UpdateState
+from skep.api.types.stacks import StackDefaults, TaskForecast
 
 _START_FIRST: Final = "`order: start-first` under `deploy.{config}`"
 _IF_SHARED: Final = "only if two tasks may write there at once (never for a database)"

@@ -7,9 +7,6 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from api.types.hazards import Hazard, HazardKind
-from api.types.services import ReplicatedService, ServiceMode, ServiceSpec
-from api.types.stacks import StackDefaults
 from manager.claims.core.adoption import (
     is_given_up,
     list_mounting_tasks,
@@ -42,6 +39,9 @@ from manager.claims.core.placement import (
 from manager.core.scheduler.constraint import is_met, parse_constraints
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.members import list_services
+from skep.api.types.hazards import Hazard, HazardKind
+from skep.api.types.services import ReplicatedService, ServiceMode, ServiceSpec
+from skep.api.types.stacks import StackDefaults
 
 
 @dataclass(frozen=True, slots=True)

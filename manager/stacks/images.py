@@ -7,9 +7,6 @@ from collections.abc import Mapping, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.access.unrestricted import UNRESTRICTED
-from api.types.services import ServiceSpec
-from api.types.stacks import StackDeployRequest
 from manager.cluster.env import ClusterEnv
 from manager.core.image_registry import get_registry
 from manager.core.objects.owners import get_owner
@@ -18,6 +15,9 @@ from manager.core.store.transaction import Transaction
 from manager.stacks.changeset import Changeset
 from manager.stacks.services import inherit_from
 from manager.trust.admission import ImageAdmission, ImageChange, check_changes
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import StackDeployRequest
 
 
 class StackImages(Struct, frozen=True):

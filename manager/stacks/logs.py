@@ -8,9 +8,6 @@ from collections.abc import AsyncIterator, Sequence
 import msgspec
 from msgspec.structs import replace
 
-from api.errors import NotFound, Unavailable
-from api.frames import Stream
-from api.types.logs import LogOptions, StackLogLine
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.refs import resolve_service
 from manager.core.logs.lines import TIMESTAMP, MergedLogParser
@@ -18,7 +15,10 @@ from manager.core.logs.selection import LogSelector
 from manager.core.store.query import View
 from manager.stacks.core.members import list_services
 from manager.stacks.status import NoSuchStack
-from process.batches import iter_batches
+from skep.api.errors import NotFound, Unavailable
+from skep.api.frames import Stream
+from skep.api.types.logs import LogOptions, StackLogLine
+from skep.process.batches import iter_batches
 
 # The timestamp, the ids of the node, the service and the task, and any further details.
 _PREFIX = re.compile(

@@ -8,7 +8,6 @@ from typing import Final
 
 import structlog
 
-from api.types.stacks import NAMESPACE_LABEL
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.stack import StackRevision
@@ -30,8 +29,9 @@ from manager.stacks.task_output import read_failed_tasks
 from manager.stacks.transitions import advance_deploy
 from manager.store.replicated_store import ReplicatedStore
 from manager.tunnel.tunnels import OpenStream
-from process.clock import Clock
-from process.time_slice import TimeSlice
+from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.process.clock import Clock
+from skep.process.time_slice import TimeSlice
 
 log = structlog.get_logger(__name__)
 

@@ -11,15 +11,6 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 
 from msgspec.structs import replace
 
-from api.types.assignments import Confinement
-from api.types.stacks import (
-    DeployPhase,
-    PlannedPhase,
-    StackDefaults,
-    StackDeployRequest,
-    StackSpec,
-)
-from api.types.tasks import RestartCondition
 from manager.claims.core.binding import store_claim
 from manager.core.dependencies import Condition, meets_condition
 from manager.core.objects.service import Service
@@ -40,6 +31,15 @@ from manager.stacks.core.pulls import plan_pulls
 from manager.stacks.core.slots import count_wanted_tasks
 from manager.stacks.credentials import with_deployed_secrets
 from manager.trust.core.checks import get_image, record_check
+from skep.api.types.assignments import Confinement
+from skep.api.types.stacks import (
+    DeployPhase,
+    PlannedPhase,
+    StackDefaults,
+    StackDeployRequest,
+    StackSpec,
+)
+from skep.api.types.tasks import RestartCondition
 
 _ObjectKey = tuple[str, str]
 """The kind and the name of an object."""

@@ -6,16 +6,6 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from api.access.principal import Principal
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import Conflict, NotFound
-from api.types.stacks import (
-    ABORTED_BY,
-    DeployState,
-    StackDeployResponse,
-    StackRollbackPlan,
-    StackRollbackRequest,
-)
 from manager.cluster.env import ClusterEnv
 from manager.core.objects.stack import StackRevision, StackSnapshot
 from manager.core.orchestrator.immediate import make_immediate
@@ -39,6 +29,16 @@ from manager.stacks.deploy import StackRefused, check_idle, commit_changes
 from manager.stacks.forecast import forecast_changes
 from manager.stacks.images import StackImages, check_snapshot_images
 from manager.stacks.transitions import store_revision, undo_deploy
+from skep.api.access.principal import Principal
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import Conflict, NotFound
+from skep.api.types.stacks import (
+    ABORTED_BY,
+    DeployState,
+    StackDeployResponse,
+    StackRollbackPlan,
+    StackRollbackRequest,
+)
 
 
 async def plan_rollback(

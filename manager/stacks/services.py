@@ -4,12 +4,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.cluster_errors import ReferencesMissing
-from api.errors import Conflict
-from api.ids import new_object_id
-from api.types.services import ServiceSpec
-from api.types.stacks import FieldChange, StackDefaults
-from api.types.tasks import Placement
 from manager.autoscale.core.count import is_scaled_automatically, keep_count
 from manager.claims.core.writers import check_writers
 from manager.cluster.services.create import add_service
@@ -40,6 +34,12 @@ from manager.stacks.core.ended import has_ended_server
 from manager.stacks.core.members import with_network_names
 from manager.stacks.core.order import keep_unset_order
 from manager.stacks.core.progress import has_stalled
+from skep.api.cluster_errors import ReferencesMissing
+from skep.api.errors import Conflict
+from skep.api.ids import new_object_id
+from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import FieldChange, StackDefaults
+from skep.api.types.tasks import Placement
 
 
 def put_service(changeset: Changeset, saved: SavedService) -> None:

@@ -8,15 +8,6 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from api.errors import NotFound
-from api.types.stacks import (
-    NAMESPACE_LABEL,
-    DeployState,
-    StackDefaults,
-    StackHistoryEntry,
-    StackServiceStatus,
-    StackStatus,
-)
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.render import compute_service_status
 from manager.core.objects.service import Service
@@ -26,7 +17,16 @@ from manager.stacks.core.history import find_latest, list_revisions
 from manager.stacks.core.machine import advance
 from manager.stacks.core.members import list_services
 from manager.stacks.core.progress import ServiceProgress, assess_deploy
-from process.times import to_api_time
+from skep.api.errors import NotFound
+from skep.api.types.stacks import (
+    NAMESPACE_LABEL,
+    DeployState,
+    StackDefaults,
+    StackHistoryEntry,
+    StackServiceStatus,
+    StackStatus,
+)
+from skep.process.times import to_api_time
 
 if TYPE_CHECKING:
     from manager.summaries.index_cache import TaskIndexCache

@@ -10,11 +10,6 @@ from typing import Final
 
 import msgspec
 
-from api.access.principal import SYSTEM, encode_principal
-from api.errors import SkepError, Unavailable
-from api.frames import HEADER
-from api.types.containers import Health
-from api.types.stacks import FailedTask
 from manager.core.dispatcher.member_names import get_container_id
 from manager.core.objects.task import Task
 from manager.core.orchestrator.view import is_up
@@ -22,10 +17,15 @@ from manager.core.store.query import View
 from manager.stacks.core.failed_tasks import TaskOutput, describe_failed_task
 from manager.stacks.core.masking import MAX_LINES
 from manager.tunnel.tunnels import OpenStream
-from process.clock import Clock
-from process.tasks import wait_first
 from protos.skep.v1.tunnel_pb2 import RequestHead
 from protos.tunnel import StreamBroken
+from skep.api.access.principal import SYSTEM, encode_principal
+from skep.api.errors import SkepError, Unavailable
+from skep.api.frames import HEADER
+from skep.api.types.containers import Health
+from skep.api.types.stacks import FailedTask
+from skep.process.clock import Clock
+from skep.process.tasks import wait_first
 
 TIMEOUT_S: Final = 5.0
 """How long a rollback waits for the nodes, which are asked at the same time."""

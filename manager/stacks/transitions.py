@@ -7,9 +7,6 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from api.errors import SkepError
-from api.ids import new_object_id
-from api.types.stacks import DeployState, FailedTask
 from manager.cluster.networks.remove import delete_network
 from manager.cluster.secrets_and_configs import check_unused
 from manager.cluster.services.remove import delete_service
@@ -42,6 +39,9 @@ from manager.stacks.core.members import (
 from manager.stacks.core.progress import assess_deploy
 from manager.stacks.core.pulls import create_pull_tasks, remove_leftover_pull_tasks
 from manager.stacks.phases import write_step
+from skep.api.errors import SkepError
+from skep.api.ids import new_object_id
+from skep.api.types.stacks import DeployState, FailedTask
 
 _ROLLBACK_AUTHOR = "failed deploy"
 

@@ -16,16 +16,19 @@ import msgspec
 from fastapi import APIRouter, Request, Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from api.access.control import ALLOW_ALL, AccessControl
-from api.access.operation import Server
-from api.access.route_index import get_prefix
-from api.access.table import OPERATIONS, find_operation
-from api.errors import SkepError, Unavailable, Unsupported
-from api.http.app import Api
-from api.http.bodies import BufferedResponse, JsonResponse
-from api.http.fastapi_app import FastApiApp
-from api.types.swarm import SwarmInfo
-from api.types.system import (
+from manager.ports.leadership import ApiRequest
+from manager.routes.health import HEALTH_PORT_KEY
+from manager.routes.local_call import serve_local
+from skep.api.access.control import ALLOW_ALL, AccessControl
+from skep.api.access.operation import Server
+from skep.api.access.route_index import get_prefix
+from skep.api.access.table import OPERATIONS, find_operation
+from skep.api.errors import SkepError, Unavailable, Unsupported
+from skep.api.http.app import Api
+from skep.api.http.bodies import BufferedResponse, JsonResponse
+from skep.api.http.fastapi_app import FastApiApp
+from skep.api.types.swarm import SwarmInfo
+from skep.api.types.system import (
     ComponentVersion,
     PlatformName,
     PluginsInfo,
@@ -33,7 +36,7 @@ from api.types.system import (
     SystemInfo,
     SystemVersion,
 )
-from api.versions import (
+from skep.api.versions import (
     CURRENT,
     DOCKER_RELEASE,
     MINIMUM,
@@ -41,10 +44,7 @@ from api.versions import (
     format_version,
     split_version,
 )
-from manager.ports.leadership import ApiRequest
-from manager.routes.health import HEALTH_PORT_KEY
-from manager.routes.local_call import serve_local
-from process.version import installed_version, revision
+from skep.process.version import installed_version, revision
 
 _HTTP_OK = 200
 _ENGINE_RESOURCES = frozenset({"container", "image", "volume", "build", "system"})

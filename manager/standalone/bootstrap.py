@@ -18,13 +18,13 @@ from pathlib import Path
 import structlog
 from msgspec.structs import replace as replace_struct
 
-from api.errors import Conflict, InvalidArgument, SkepError
-from api.types.nodes import NodeAvailability
 from manager.standalone.certificate import request_certificate
 from manager.startup.options import InitConfig, ManagerOptions, parse_init_config
 from manager.startup.state_directory import StateDirectory
-from process.backoff import Backoff
-from process.clock import Clock
+from skep.api.errors import Conflict, InvalidArgument, SkepError
+from skep.api.types.nodes import NodeAvailability
+from skep.process.backoff import Backoff
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

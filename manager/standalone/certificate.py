@@ -9,28 +9,28 @@ from random import SystemRandom
 
 import structlog
 
-from api.errors import Conflict, SkepError, Unavailable
-from api.types.nodes import NodeAvailability
 from manager.startup.state_directory import StateDirectory
-from pki.certificates import (
+from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest, IssueNodeCertificateResponse
+from skep.api.errors import Conflict, SkepError, Unavailable
+from skep.api.types.nodes import NodeAvailability
+from skep.pki.certificates import (
     CertificateRole,
     find_issuer,
     load_certificate,
     load_chain,
     new_csr,
 )
-from pki.channels import Credentials
-from pki.errors import BadCertificate
-from pki.join_channel import open_join_channel
-from pki.join_csr import delete_join_csr, load_or_create_join_csr
-from pki.keys import key_from_pem, key_to_pem, new_key
-from pki.manager_channel import open_manager_channel
-from pki.renewal import compute_renewal_time
-from pki.tokens import parse_join_token
-from process.clock import Clock
-from process.tasks import finish_in_thread, wait_first
-from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest, IssueNodeCertificateResponse
-from transport.channel import Channel, Stub
+from skep.pki.channels import Credentials
+from skep.pki.errors import BadCertificate
+from skep.pki.join_channel import open_join_channel
+from skep.pki.join_csr import delete_join_csr, load_or_create_join_csr
+from skep.pki.keys import key_from_pem, key_to_pem, new_key
+from skep.pki.manager_channel import open_manager_channel
+from skep.pki.renewal import compute_renewal_time
+from skep.pki.tokens import parse_join_token
+from skep.process.clock import Clock
+from skep.process.tasks import finish_in_thread, wait_first
+from skep.transport.channel import Channel, Stub
 
 log = structlog.get_logger(__name__)
 

@@ -15,11 +15,11 @@ import msgspec
 import structlog
 from msgspec.structs import replace
 
-from api.engineless import has_engine
-from api.errors import SkepError
-from api.types.nodes import Node, NodeRole, NodeState, Reachability
 from manager.ports.leadership import ApiRequest, ApiResponse
-from process.clock import Clock
+from skep.api.engineless import has_engine
+from skep.api.errors import SkepError
+from skep.api.types.nodes import Node, NodeRole, NodeState, Reachability
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

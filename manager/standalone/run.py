@@ -12,8 +12,8 @@ from manager.standalone.replacement import StaleNodeRemover
 from manager.standalone.session import NodeSession
 from manager.startup.options import ManagerOptions
 from manager.startup.state_directory import StateDirectory
-from process.clock import Clock
-from transport.channel import Channel
+from skep.process.clock import Clock
+from skep.transport.channel import Channel
 
 
 async def run_standalone_tasks(

@@ -12,21 +12,21 @@ from collections.abc import AsyncIterator, Callable
 import msgspec
 import structlog
 
-from api.engineless import NO_ENGINE
-from api.errors import SkepError, Unavailable
-from api.types.nodes import EngineDescription, NodeDescription, Platform
-from api.wire_version import version_plugins
-from process.backoff import Backoff
-from process.clock import Clock
-from process.tasks import wait_first
-from process.version import installed_version
 from protos.skep.v1.dispatcher_pb2 import (
     ApiValue,
     HeartbeatRequest,
     SessionMessage,
     SessionRequest,
 )
-from transport.channel import Channel, Stub
+from skep.api.engineless import NO_ENGINE
+from skep.api.errors import SkepError, Unavailable
+from skep.api.types.nodes import EngineDescription, NodeDescription, Platform
+from skep.api.wire_version import version_plugins
+from skep.process.backoff import Backoff
+from skep.process.clock import Clock
+from skep.process.tasks import wait_first
+from skep.process.version import installed_version
+from skep.transport.channel import Channel, Stub
 
 log = structlog.get_logger(__name__)
 

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import structlog
 
-from api.errors import SkepError
-from api.swarm_errors import SwarmNotLocked
-from process.clock import Clock
+from skep.api.errors import SkepError
+from skep.api.swarm_errors import SwarmNotLocked
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

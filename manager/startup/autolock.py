@@ -9,9 +9,6 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from api.access.control import AccessControl
-from api.errors import Overloaded
-from api.swarm_errors import NoLeader
 from manager.adapters.keys import Keys
 from manager.consensus.consensus import Consensus
 from manager.core.store.errors import LaggedBehind
@@ -19,11 +16,14 @@ from manager.core.store.tables import CLUSTERS
 from manager.core.store.watch import WatchFilter
 from manager.routes.locked import create_locked_api
 from manager.store.replicated_store import ReplicatedStore
-from pki.keyring import kek_digest
-from pki.tokens import parse_unlock_key
-from process.clock import Clock
-from process.notifier import Notifier
-from process.tasks import finish_in_thread, wait_first
+from skep.api.access.control import AccessControl
+from skep.api.errors import Overloaded
+from skep.api.swarm_errors import NoLeader
+from skep.pki.keyring import kek_digest
+from skep.pki.tokens import parse_unlock_key
+from skep.process.clock import Clock
+from skep.process.notifier import Notifier
+from skep.process.tasks import finish_in_thread, wait_first
 
 if TYPE_CHECKING:
     from manager.unlock.auto_unlock import AutoUnlock

@@ -10,9 +10,6 @@ from pathlib import Path
 import structlog
 from msgspec.structs import replace
 
-from api.compatibility import NEWEST_LEVEL
-from api.ids import new_object_id
-from api.swarm_errors import SwarmLocked
 from manager.adapters.backup_file import AesGcmBackupCodec, BadBackup
 from manager.adapters.external_issuer import CfsslIssuer, ExternalIssuerFailed
 from manager.cluster.ca.sign import roots_pem, sign
@@ -39,10 +36,13 @@ from manager.ports.issuer import ExternalIssuer, Issuer
 from manager.startup.join import fetch_unlock_key
 from manager.startup.options import InitConfig, ManagerOptions
 from manager.startup.state_directory import OpenedRaftLog, StateDirectory, StoreSnapshot
-from pki.certificates import CertificateRole, Identity, new_csr
-from pki.channels import Credentials
-from pki.keys import key_to_pem, new_key
-from process.clock import Clock
+from skep.api.compatibility import NEWEST_LEVEL
+from skep.api.ids import new_object_id
+from skep.api.swarm_errors import SwarmLocked
+from skep.pki.certificates import CertificateRole, Identity, new_csr
+from skep.pki.channels import Credentials
+from skep.pki.keys import key_to_pem, new_key
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

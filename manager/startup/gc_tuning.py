@@ -11,12 +11,12 @@ from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 from typing import TYPE_CHECKING, Final
 
-from process.tasks import wait_first
+from skep.process.tasks import wait_first
 
 if TYPE_CHECKING:
     from manager.leader.run_loops import LeadershipTerms
     from manager.store.replicated_store import ReplicatedStore
-    from process.clock import Clock
+    from skep.process.clock import Clock
 
 # Net allocations between collections of the youngest generation. Few objects are in reference
 # cycles, and Python's default of 700 costs a tenth of the manager's CPU time under load.

@@ -7,17 +7,17 @@ from typing import TypeVar
 
 import structlog
 
-from api.errors import Expired, Unavailable
 from manager.adapters.membership_client import MembershipClient
 from manager.consensus.member_table import MemberAddress
 from manager.ports.members import RaftMember
-from pki.channels import Credentials
-from pki.manager_channel import open_manager_channel
-from pki.tokens import parse_unlock_key
-from process.backoff import Backoff
-from process.clock import Clock
 from protos.skep.v1.ca_pb2 import GetUnlockKeyRequest
-from transport.channel import Stub
+from skep.api.errors import Expired, Unavailable
+from skep.pki.channels import Credentials
+from skep.pki.manager_channel import open_manager_channel
+from skep.pki.tokens import parse_unlock_key
+from skep.process.backoff import Backoff
+from skep.process.clock import Clock
+from skep.transport.channel import Stub
 
 T = TypeVar("T")
 

@@ -10,13 +10,13 @@ from pathlib import Path
 
 import msgspec
 
-from api.auto_unlock import AutoUnlockSettings
-from api.errors import InvalidArgument
-from api.http.listeners import Address, TcpAddress, parse_address
-from api.http.server_tls import TlsFiles
-from api.types.host_networks import HostNetworks
-from api.types.nodes import NodeDescription
-from api.types.swarm import SwarmInitRequest
+from skep.api.auto_unlock import AutoUnlockSettings
+from skep.api.errors import InvalidArgument
+from skep.api.http.listeners import Address, TcpAddress, parse_address
+from skep.api.http.server_tls import TlsFiles
+from skep.api.types.host_networks import HostNetworks
+from skep.api.types.nodes import NodeDescription
+from skep.api.types.swarm import SwarmInitRequest
 
 _ADDRESS = re.compile(r"(\[[0-9a-fA-F:.%\w]+\]|[^:\[\]\s]+):([0-9]{1,5})")
 _PORT_LIMIT = 65536

@@ -10,7 +10,6 @@ from pathlib import Path
 
 import structlog
 
-from api.errors import Conflict
 from manager.adapters.cipher import KeyringCipher
 from manager.adapters.keys import Keys
 from manager.adapters.raft_log import SqliteRaftStorage, create_log, has_log, open_log
@@ -21,12 +20,13 @@ from manager.consensus.bootstrap import (
 )
 from manager.consensus.member_table import MemberAddress
 from manager.ports.raft_storage import StoredLog
-from pki.certificate_files import CertificateFiles
-from pki.certificates import Identity, load_certificate, parse_identity
-from pki.channels import Credentials
-from pki.keyring import KEY_FILE, UNLOCK_FILE
-from process.atomic_files import fsync_paths, replace_file
-from process.tasks import finish_in_thread
+from skep.api.errors import Conflict
+from skep.pki.certificate_files import CertificateFiles
+from skep.pki.certificates import Identity, load_certificate, parse_identity
+from skep.pki.channels import Credentials
+from skep.pki.keyring import KEY_FILE, UNLOCK_FILE
+from skep.process.atomic_files import fsync_paths, replace_file
+from skep.process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
 

@@ -7,8 +7,6 @@ from operator import itemgetter
 
 from msgspec.structs import replace
 
-from api.filters import Filters
-from api.types.cluster_stats import NodeStats, ServiceStats, StatsPage, StatsT, TaskStats
 from manager.cluster.object_filters import NameFilters
 from manager.cluster.refs import resolve
 from manager.cluster.services.refs import resolve_service
@@ -29,8 +27,10 @@ from manager.stats.core.render import (
 from manager.stats.core.series import SeriesTable
 from manager.stats.core.sums import sample_running_tasks
 from manager.stats.scan import sum_tasks
-from process.batches import iter_batches
-from process.time_slice import TimeSlice
+from skep.api.filters import Filters
+from skep.api.types.cluster_stats import NodeStats, ServiceStats, StatsPage, StatsT, TaskStats
+from skep.process.batches import iter_batches
+from skep.process.time_slice import TimeSlice
 
 _HISTORY_BATCH_SIZE = 10
 

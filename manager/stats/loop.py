@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Any
 
-from api.types.usage import Usage, UsageSample
 from manager.core.store.query import Rows
 from manager.stats.core.series import RETENTION_S, SeriesTable
 from manager.stats.core.store import StatsStore
 from manager.stats.core.sums import UsageSum
 from manager.store.replicated_store import ReplicatedStore
-from process.batches import iter_batches
-from process.clock import Clock
+from skep.api.types.usage import Usage, UsageSample
+from skep.process.batches import iter_batches
+from skep.process.clock import Clock
 
 _SUM_INTERVAL_S = 5.0
 _SUMS_PER_PRUNE = 12

@@ -6,7 +6,7 @@ from itertools import islice
 
 from manager.stats.core.render import StatsView
 from manager.stats.core.sums import TaskSum, sample_running_tasks
-from process.time_slice import TimeSlice
+from skep.process.time_slice import TimeSlice
 
 _TASKS_PER_STEP = 250
 

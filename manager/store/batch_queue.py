@@ -9,12 +9,12 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 
-from api.errors import Overloaded
 from manager.core.store.entry import Change, EntryBuilder, EntryFull
 from manager.core.store.errors import ChangeTooSlow
 from manager.core.store.transaction import Transaction
 from manager.ports.outcomes import NotDone
-from process.time_slice import TimeSlice
+from skep.api.errors import Overloaded
+from skep.process.time_slice import TimeSlice
 
 MAX_QUEUED_BATCHES: Final = 10_000
 MAX_ATTEMPTS: Final = 10

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from api.raft_timing import TIMING_SCHEMA
 from manager.consensus.consensus import Consensus
 from manager.core.store.errors import LaggedBehind
 from manager.core.store.tables import CLUSTERS
 from manager.core.store.watch import WatchFilter
 from manager.store.replicated_store import ReplicatedStore
+from skep.api.raft_timing import TIMING_SCHEMA
 
 
 async def watch_raft_config(store: ReplicatedStore, consensus: Consensus) -> None:

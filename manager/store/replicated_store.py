@@ -19,7 +19,6 @@ from threading import RLock
 from types import TracebackType
 from typing import Any, Final, TypeVar
 
-from api.errors import SkepError
 from manager.core.leader_time import LeaderTime
 from manager.core.store.apply import ApplyResult, StoreEvent, apply
 from manager.core.store.codec import FieldReader
@@ -34,8 +33,9 @@ from manager.core.store.watch import MAX_PENDING_EVENTS, Mailbox, Watchers, Watc
 from manager.ports.outcomes import NotDone, OutcomeUnknown
 from manager.ports.proposer import Proposer
 from manager.store.batch_queue import BatchQueue, ChangeBatch
-from process.bursts import BurstCoalescer
-from process.time_slice import TimeSlice
+from skep.api.errors import SkepError
+from skep.process.bursts import BurstCoalescer
+from skep.process.time_slice import TimeSlice
 
 R = TypeVar("R")
 

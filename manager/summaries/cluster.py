@@ -7,9 +7,6 @@ from collections.abc import Iterable
 
 from msgspec import Struct
 
-from api.types.cluster_stats import ResourceAmount
-from api.types.nodes import NodeAvailability
-from api.types.summaries import ClusterSummary
 from manager.cluster.env import ClusterEnv
 from manager.core.objects.secret import Secret
 from manager.core.orchestrator.view import is_up
@@ -18,6 +15,9 @@ from manager.core.store.tables import NODES
 from manager.stats.core.store import StatsStore
 from manager.summaries.core.certificates import list_first_expiries
 from manager.summaries.index_cache import TaskIndexCache
+from skep.api.types.cluster_stats import ResourceAmount
+from skep.api.types.nodes import NodeAvailability
+from skep.api.types.summaries import ClusterSummary
 
 
 class _ReadyNodes(Struct, frozen=True):

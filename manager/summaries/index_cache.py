@@ -12,7 +12,7 @@ from typing import Final
 from manager.core.store.query import View
 from manager.store.interface import Store
 from manager.summaries.core.task_index import TaskIndex
-from process.time_slice import TimeSlice
+from skep.process.time_slice import TimeSlice
 
 _IDLE_S: Final = 120.0
 _TASKS_PER_STEP: Final = 100

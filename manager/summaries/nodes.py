@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from functools import partial
 
-from api.types.nodes import NodeAvailability
-from api.types.summaries import NodeSelection, NodeSummary, SummaryPage
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
 from manager.cluster.services.render import counts_as_running
@@ -18,6 +16,8 @@ from manager.core.store.query import View
 from manager.core.store.tables import NODES
 from manager.summaries.core.query import SummaryQuery
 from manager.summaries.steps import render_page, select_by_name
+from skep.api.types.nodes import NodeAvailability
+from skep.api.types.summaries import NodeSelection, NodeSummary, SummaryPage
 
 
 async def summarize_nodes(

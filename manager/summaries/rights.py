@@ -7,15 +7,15 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.access.operation import Reach
-from api.access.request import AccessRequest
-from api.access.rights import MissingRight
-from api.access.table import OPERATIONS
-from api.access.unrestricted import UNRESTRICTED
 from manager.access.store import restrict_env
 from manager.access.targets import find_owner
 from manager.cluster.env import ClusterEnv
 from manager.core.objects.secret import Secret
+from skep.api.access.operation import Reach
+from skep.api.access.request import AccessRequest
+from skep.api.access.rights import MissingRight
+from skep.api.access.table import OPERATIONS
+from skep.api.access.unrestricted import UNRESTRICTED
 
 _OPERATIONS: Final = {operation.name: operation for operation in OPERATIONS}
 

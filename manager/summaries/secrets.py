@@ -7,7 +7,6 @@ from collections.abc import Iterable
 from functools import partial
 from typing import Final
 
-from api.types.summaries import SecretSummary, SummaryPage
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
 from manager.core.objects.owners import get_owner
@@ -29,8 +28,9 @@ from manager.secrets.expiry.core.expiry import get_expiry
 from manager.secrets.generate.core.settings import is_generated
 from manager.summaries.core.query import SummaryQuery
 from manager.summaries.steps import render_page, select_by_name
-from process.times import to_api_time
-from vault.core.sources import is_leased, is_synced
+from skep.api.types.summaries import SecretSummary, SummaryPage
+from skep.process.times import to_api_time
+from skep.vault.core.sources import is_leased, is_synced
 
 _SOURCES: Final = (
     ("lease", is_leased),

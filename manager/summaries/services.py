@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 from functools import partial
 
-from api.types.stacks import NAMESPACE_LABEL
-from api.types.summaries import ServiceSummary, StackSummary, SummaryPage
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.list import get_mode_name
 from manager.cluster.services.refs import resolve_service
@@ -23,7 +21,9 @@ from manager.summaries.core.query import SummaryQuery, get_image, get_image_name
 from manager.summaries.core.task_index import TaskIndex
 from manager.summaries.index_cache import TaskIndexCache
 from manager.summaries.steps import iter_steps, render_page, select_by_name
-from process.times import to_api_time
+from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.summaries import ServiceSummary, StackSummary, SummaryPage
+from skep.process.times import to_api_time
 
 
 async def summarize_services(

@@ -7,9 +7,9 @@ from itertools import islice
 from operator import itemgetter
 from typing import Final, TypeVar
 
-from api.types.summaries import RowT, SummaryPage
 from manager.summaries.core.query import to_natural_key
-from process.time_slice import TimeSlice
+from skep.api.types.summaries import RowT, SummaryPage
+from skep.process.time_slice import TimeSlice
 
 T = TypeVar("T")
 

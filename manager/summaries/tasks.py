@@ -9,7 +9,6 @@ from itertools import chain, islice
 
 from msgspec import Struct
 
-from api.types.summaries import SummaryPage, TaskSelection, TaskSummary
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
 from manager.cluster.secrets import SECRET
@@ -29,7 +28,8 @@ from manager.summaries.core.task_entry import TaskEntry, get_recency_key
 from manager.summaries.index_cache import TaskIndexCache
 from manager.summaries.services import find_services
 from manager.summaries.steps import iter_steps, render_page, select_by_name
-from process.times import ZERO_TIME, to_api_time
+from skep.api.types.summaries import SummaryPage, TaskSelection, TaskSummary
+from skep.process.times import ZERO_TIME, to_api_time
 
 # Sorting up to this many tasks again is faster than finding them among all.
 _MAX_REGROUPED_TASKS = 1000

@@ -9,11 +9,6 @@ from typing import Final
 
 from msgspec import Struct
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import InvalidArgument, SkepError
-from api.references import Reference
-from api.types.services import ServiceSpec
-from api.types.trust import TrustMode, TrustPolicy
 from manager.cluster.env import ClusterEnv
 from manager.core.objects.service import ImageCheck, Service
 from manager.core.store.transaction import Transaction
@@ -29,7 +24,12 @@ from manager.trust.core.checks import (
     record_check,
     with_image,
 )
-from signatures.core.rules import RuleMatch, UntrustedImage
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import InvalidArgument, SkepError
+from skep.api.references import Reference
+from skep.api.types.services import ServiceSpec
+from skep.api.types.trust import TrustMode, TrustPolicy
+from skep.signatures.core.rules import RuleMatch, UntrustedImage
 
 TIMEOUT_S: Final = 20.0
 """The limit for all checks of one request. A follower waits 30 s for the leader's response."""
@@ -186,7 +186,7 @@ async def check_images(
 async def check_user_registry(env: ClusterEnv, image: Reference) -> None:
     """Refuse a registry that the user may not make the leader ask. Errors: PermissionDenied."""
     if (rights := env.rights) is not UNRESTRICTED:
-        from registry.access import check_registry  # noqa: PLC0415 - off in most clusters
+        from skep.registry.access import check_registry  # noqa: PLC0415 - off in most clusters
 
         names = rights.scopes.by_name if rights.cluster.rights else rights.by_scope
         await check_registry(image.domain, rights, [rights.scopes.by_name[name] for name in names])

@@ -8,9 +8,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.errors import NotFound
-from api.references import parse_normalized
-from api.types.trust import ImageVerdict, TrustMode, TrustPolicy, TrustPolicyResponse
 from manager.cluster.env import ClusterEnv
 from manager.cluster.swarm.cluster_object import get_cluster
 from manager.core.store.transaction import Transaction
@@ -24,7 +21,10 @@ from manager.trust.admission import (
 )
 from manager.trust.core.checks import get_policy, record_check
 from manager.trust.core.findings import describe_older_nodes
-from signatures.core.rules import find_rule, normalize_repository
+from skep.api.errors import NotFound
+from skep.api.references import parse_normalized
+from skep.api.types.trust import ImageVerdict, TrustMode, TrustPolicy, TrustPolicyResponse
+from skep.signatures.core.rules import find_rule, normalize_repository
 
 _MAX_WARNINGS: Final = 50
 
@@ -115,7 +115,7 @@ async def explain_verdict(env: ClusterEnv, image: str, auth: str) -> ImageVerdic
 
 def _validate(policy: TrustPolicy) -> TrustPolicy:
     """Validate a policy, with modules that a manager without a policy does not import."""
-    from signatures.validate import validate_installed_policy  # noqa: PLC0415
+    from skep.signatures.validate import validate_installed_policy  # noqa: PLC0415
 
     return validate_installed_policy(policy)
 

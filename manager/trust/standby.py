@@ -8,7 +8,7 @@ from manager.core.objects.cluster import Cluster
 from manager.core.store.tables import CLUSTERS
 from manager.loops.on_demand import wait_for_object
 from manager.store.replicated_store import ReplicatedStore
-from process.tasks import wait_first
+from skep.process.tasks import wait_first
 
 
 async def run_verifier_standby(

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Protocol
 
-from api.errors import Conflict, Unavailable
 from manager.loops.agent_sessions import AgentSessions
 from manager.tunnel.core.orders import DialMessage, Order
-from process.feed import Feed
+from skep.api.errors import Conflict, Unavailable
+from skep.process.feed import Feed
 
 _MAX_QUEUED_ORDERS = 10_000
 

@@ -12,16 +12,6 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from api.access.control import AccessControl
-from api.access.operation import Operation, Transfer
-from api.access.table import find_operation
-from api.errors import Conflict, NoSuchContainer, SkepError, Unavailable
-from api.http.access_middleware import AccessMiddleware
-from api.http.bodies import EncodedJsonResponse, while_connected
-from api.http.principals import delegate_record, get_access_request
-from api.http.rendering import redact
-from api.tunnel_errors import REMEMBERED_EXECS, ExecInterrupted
-from api.types.nodes import NodeState
 from manager.cluster.tasks.render import to_api
 from manager.core.dispatcher.member_names import get_container_id
 from manager.core.dispatcher.node_status import is_unreachable
@@ -32,6 +22,16 @@ from manager.tunnel.relay import RequestRelay, build_request_head
 from manager.tunnel.tunnels import Tunnels
 from protos.skep.v1.tunnel_pb2 import RequestHead
 from protos.tunnel import TunnelStream
+from skep.api.access.control import AccessControl
+from skep.api.access.operation import Operation, Transfer
+from skep.api.access.table import find_operation
+from skep.api.errors import Conflict, NoSuchContainer, SkepError, Unavailable
+from skep.api.http.access_middleware import AccessMiddleware
+from skep.api.http.bodies import EncodedJsonResponse, while_connected
+from skep.api.http.principals import delegate_record, get_access_request
+from skep.api.http.rendering import redact
+from skep.api.tunnel_errors import REMEMBERED_EXECS, ExecInterrupted
+from skep.api.types.nodes import NodeState
 
 
 class TunnelForwarder:

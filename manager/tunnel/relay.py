@@ -14,18 +14,18 @@ from http import HTTPStatus
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 
-from api.access.principal import encode_principal
-from api.errors import Internal, Unavailable
-from api.frames import Stream, pack_frame
-from api.http.bodies import StreamResponse, read_body, while_connected
-from api.http.hijack import Duplex, UpgradeResponse
-from api.http.principals import get_principal
-from api.http.splice import splice
-from api.http.stream_type import MULTIPLEXED, RAW
-from api.versions import format_version, get_api_version
-from process.tasks import cancel
 from protos.skep.v1.tunnel_pb2 import RequestHead, ResponseHead
 from protos.tunnel import StreamBroken, TunnelStream, headers_to_wire
+from skep.api.access.principal import encode_principal
+from skep.api.errors import Internal, Unavailable
+from skep.api.frames import Stream, pack_frame
+from skep.api.http.bodies import StreamResponse, read_body, while_connected
+from skep.api.http.hijack import Duplex, UpgradeResponse
+from skep.api.http.principals import get_principal
+from skep.api.http.splice import splice
+from skep.api.http.stream_type import MULTIPLEXED, RAW
+from skep.api.versions import format_version, get_api_version
+from skep.process.tasks import cancel
 
 _BODY_LIMIT_BYTES = 2 << 20  # Linux's usual limit for a command's arguments and environment
 _BUFFERED_RESPONSE_LIMIT_BYTES = 16 << 20

@@ -8,18 +8,18 @@ from collections.abc import AsyncIterator, Callable
 import structlog
 from google.protobuf.message import DecodeError
 
-from api.errors import Conflict, Expired, Unsupported
-from api.swarm_errors import NoLeader
 from manager.ports.outcomes import NotLeader
 from manager.rpc.auth import caller
 from manager.tunnel.broker import NodeBroker
 from manager.tunnel.core.orders import DialMessage
 from manager.tunnel.tunnels import Tunnels
-from process.tasks import cancel
 from protos.skep.v1.tunnel_pb2 import OrderDialRequest, OrderDialResponse, Packet
 from protos.tunnel import Multiplexer, TunnelProtocolError
-from transport.channel import Channel, Stub
-from transport.server import ServerCall
+from skep.api.errors import Conflict, Expired, Unsupported
+from skep.api.swarm_errors import NoLeader
+from skep.process.tasks import cancel
+from skep.transport.channel import Channel, Stub
+from skep.transport.server import ServerCall
 
 log = structlog.get_logger(__name__)
 

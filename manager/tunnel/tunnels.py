@@ -6,11 +6,11 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 
-from api.errors import Unavailable
-from process.backoff import Backoff
-from process.notifier import Notifier
 from protos.skep.v1.tunnel_pb2 import RequestHead
 from protos.tunnel import Multiplexer, TunnelStream
+from skep.api.errors import Unavailable
+from skep.process.backoff import Backoff
+from skep.process.notifier import Notifier
 
 OpenStream = Callable[[str, RequestHead], Awaitable[TunnelStream]]
 """`Tunnels.open`."""

@@ -11,16 +11,16 @@ from typing import Protocol
 
 import structlog
 
-from api.errors import Internal, SkepError, Unavailable
-from api.swarm_errors import InvalidUnlockKey
 from manager.adapters.keys import Keys
 from manager.unlock.core.unlock_file import decode_ciphertexts, encode_ciphertexts
-from pki.keyring import UNLOCK_FILE, kek_digest
-from pki.tokens import format_unlock_key, parse_unlock_key
-from process.atomic_files import replace_file
-from process.backoff import Backoff
-from process.clock import Clock
-from process.tasks import finish_in_thread, wait_first
+from skep.api.errors import Internal, SkepError, Unavailable
+from skep.api.swarm_errors import InvalidUnlockKey
+from skep.pki.keyring import UNLOCK_FILE, kek_digest
+from skep.pki.tokens import format_unlock_key, parse_unlock_key
+from skep.process.atomic_files import replace_file
+from skep.process.backoff import Backoff
+from skep.process.clock import Clock
+from skep.process.tasks import finish_in_thread, wait_first
 
 log = structlog.get_logger(__name__)
 

@@ -9,11 +9,11 @@ from asyncio.subprocess import PIPE, Process
 from collections.abc import Sequence
 from contextlib import suppress
 
-from api.auto_unlock import UnlockCommands
-from api.errors import Unavailable
-from pki.tokens import redact_unlock_keys
-from process.printable import sanitize_line
-from process.streams import send
+from skep.api.auto_unlock import UnlockCommands
+from skep.api.errors import Unavailable
+from skep.pki.tokens import redact_unlock_keys
+from skep.process.printable import sanitize_line
+from skep.process.streams import send
 
 _MAX_OUTPUT_BYTES = 64 << 10
 _MAX_REASON_LENGTH = 300

@@ -7,10 +7,10 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
-from api.auto_unlock import TransitSettings
-from api.errors import InvalidArgument
-from vault.client import VaultClient
-from vault.errors import VaultError
+from skep.api.auto_unlock import TransitSettings
+from skep.api.errors import InvalidArgument
+from skep.vault.client import VaultClient
+from skep.vault.errors import VaultError
 
 _MAX_FILE_BYTES = 1 << 20
 

@@ -10,8 +10,6 @@ from typing import Final, Protocol
 
 import structlog
 
-from api.errors import SkepError
-from api.ids import new_object_id
 from manager.core.objects.volume import CsiCall, Volume
 from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
@@ -24,9 +22,11 @@ from manager.store.replicated_store import ReplicatedStore
 from manager.volumes.core import calls
 from manager.volumes.core.assignments import read_secrets
 from manager.volumes.core.publications import abandon
-from process.backoff import Backoff
-from process.clock import Clock
-from process.tasks import wait_first
+from skep.api.errors import SkepError
+from skep.api.ids import new_object_id
+from skep.process.backoff import Backoff
+from skep.process.clock import Clock
+from skep.process.tasks import wait_first
 
 log = structlog.get_logger(__name__)
 

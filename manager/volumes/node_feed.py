@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator
 from contextlib import suppress
 
-from api.types.cluster_volumes import AssignedVolume, VolumeReport
 from manager.core.store.errors import LaggedBehind
 from manager.core.store.tables import TASKS, VOLUMES
 from manager.core.store.transaction import Transaction
@@ -13,6 +12,7 @@ from manager.core.store.watch import WatchFilter
 from manager.store.replicated_store import ReplicatedStore
 from manager.volumes.core.assignments import list_assigned_volumes
 from manager.volumes.core.publications import apply_report
+from skep.api.types.cluster_volumes import AssignedVolume, VolumeReport
 
 
 async def watch_volumes(

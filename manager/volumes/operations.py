@@ -7,12 +7,6 @@ from collections.abc import Awaitable, Callable
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from api.cluster_errors import InvalidSpec
-from api.errors import Conflict, NoSuchVolume, Unavailable
-from api.ids import new_object_id
-from api.types.cluster_volumes import ClusterVolume, ClusterVolumeSpec, PublishStatus
-from api.types.objects import Annotations, Driver, ObjectVersion
-from api.types.volumes import Volume as ApiVolume
 from manager.cluster.versions import effective_version
 from manager.core.objects.volume import Volume
 from manager.core.orchestrator.actions import RejectTask
@@ -25,7 +19,13 @@ from manager.store.interface import Store
 from manager.volumes.core.placement import describe_use
 from manager.volumes.core.publications import abandon
 from manager.volumes.core.spec import apply_update, check_name, normalize_spec, resolve_secrets
-from process.times import to_api_time
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.errors import Conflict, NoSuchVolume, Unavailable
+from skep.api.ids import new_object_id
+from skep.api.types.cluster_volumes import ClusterVolume, ClusterVolumeSpec, PublishStatus
+from skep.api.types.objects import Annotations, Driver, ObjectVersion
+from skep.api.types.volumes import Volume as ApiVolume
+from skep.process.times import to_api_time
 
 
 async def create_volume(

@@ -8,14 +8,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from api.plugins.discovery import ManagedAddress, NoSuchPlugin, PluginDirectories, find_plugin
-from api.types.cluster_volumes import VolumeInfo, qualify_driver
-from api.types.nodes import Topology
 from manager.core.objects.volume import CsiCall, CsiMethod, Volume
 from manager.volumes.core.calls import CsiResult
 from protos.csi import csi_pb2 as csi
 from protos.csi.capability import to_capability
-from transport.csi_client import CsiClient, CsiError, CsiNotFound, CsiOutcomeUnknown
+from skep.api.plugins.discovery import ManagedAddress, NoSuchPlugin, PluginDirectories, find_plugin
+from skep.api.types.cluster_volumes import VolumeInfo, qualify_driver
+from skep.api.types.nodes import Topology
+from skep.transport.csi_client import CsiClient, CsiError, CsiNotFound, CsiOutcomeUnknown
 
 _PUBLISH_UNPUBLISH_VOLUME: Final = 2
 _PUBLISH_READONLY: Final = 8

@@ -42,11 +42,11 @@ site=$root/usr/lib/skep/lib/python$python/site-packages
 add_skep() { # as a wheel would install it, without the wheel
     local about=$site/skep_engine-$version.dist-info
     mkdir -p "$about"
-    cp -r process api client engine manager agent protos transport pki registry signatures vault "$site/"
-    tar -c --exclude=dashboard/web dashboard | tar -x -C "$site"
+    cp -r engine manager agent protos "$site/"
+    tar -c --exclude=skep/dashboard/web skep | tar -x -C "$site"
     find "$site" -name __pycache__ -prune -exec rm -rf {} +
     printf 'Metadata-Version: 2.1\nName: skep-engine\nVersion: %s\n' "$version" >"$about/METADATA"
-    git rev-parse --short=7 HEAD >"$site/process/revision" 2>/dev/null || true
+    git rev-parse --short=7 HEAD >"$site/skep/process/revision" 2>/dev/null || true
 }
 
 add_packages() { # the daemon's pinned dependencies
@@ -73,7 +73,7 @@ make_environment() { # a virtual environment on the system's own Python
 #!/usr/lib/skep/bin/python3 -I
 import sys
 
-from client.main import main
+from skep.client.main import main
 
 sys.exit(main())
 SCRIPT

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.types.cluster_volumes import VolumeAccessMode
 from protos.csi import csi_pb2 as csi
+from skep.api.types.cluster_volumes import VolumeAccessMode
 
 _MODES: Final = {
     ("single", "readonly"): csi.SINGLE_NODE_READER_ONLY,

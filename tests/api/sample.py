@@ -9,15 +9,15 @@ from typing import Annotated
 import msgspec
 from starlette.requests import Request
 
-from api.access.control import ALLOW_ALL
-from api.errors import NoSuchContainer, NotModified
-from api.http.app import Api
-from api.http.bodies import EmptyResponse, JsonResponse, StreamResponse, body
-from api.http.hijack import Duplex, UpgradeResponse
-from api.http.query import Query
-from api.http.request_body import RequestBody
-from api.http.routing import Router
-from api.versions import get_api_version
+from skep.api.access.control import ALLOW_ALL
+from skep.api.errors import NoSuchContainer, NotModified
+from skep.api.http.app import Api
+from skep.api.http.bodies import EmptyResponse, JsonResponse, StreamResponse, body
+from skep.api.http.hijack import Duplex, UpgradeResponse
+from skep.api.http.query import Query
+from skep.api.http.request_body import RequestBody
+from skep.api.http.routing import Router
+from skep.api.versions import get_api_version
 
 RAW = "application/vnd.docker.raw-stream"
 UNREAD_INPUT_RESPONSE = bytes(range(256)) * 1200

@@ -12,10 +12,10 @@ from typing import Any
 
 import msgspec
 
-from api.http.app import Api, build_default_headers
-from api.http.listeners import ListenerAccess, UnixAddress, listen
-from api.http.server import ApiServer
-from api.http.shortcut import Shortcut
+from skep.api.http.app import Api, build_default_headers
+from skep.api.http.listeners import ListenerAccess, UnixAddress, listen
+from skep.api.http.server import ApiServer
+from skep.api.http.shortcut import Shortcut
 
 
 @dataclass

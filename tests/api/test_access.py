@@ -14,15 +14,15 @@ from agent.adapters.manager_http import ManagerHttp
 from agent.routes.metrics import NodeMetricsApp
 from agent.swarm.env import SwarmMembership
 from agent.tunnel.server import TunnelServer
-from api.access.principal import SYSTEM, Principal, PrincipalKind, encode_principal
-from api.errors import Forbidden
-from api.http.app import Api
-from api.http.listeners import Listener
-from api.http.server import ApiServer
 from engine.routes import buildkit, plugins
 from protos.buildkit.control_pb2 import SolveRequest
 from protos.skep.v1.tunnel_pb2 import RequestHead
 from protos.tunnel import Multiplexer
+from skep.api.access.principal import SYSTEM, Principal, PrincipalKind, encode_principal
+from skep.api.errors import Forbidden
+from skep.api.http.app import Api
+from skep.api.http.listeners import Listener
+from skep.api.http.server import ApiServer
 from tests.api.served import Client, parse_reply, serve
 from tests.fakes.access import FakeAuditLog, local_user, user
 from tests.fakes.builder import FakeBuilder

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from api.http.bodies import JSON_LIMIT_BYTES
+from skep.api.http.bodies import JSON_LIMIT_BYTES
 from tests.api.served import Client
 
 

@@ -20,10 +20,6 @@ from urllib.parse import urlencode
 import pytest
 from msgspec.structs import replace
 
-from api.access.control import ALLOW_ALL
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import InvalidArgument, NotFound
-from api.http.app import Api
 from engine.builder.buildkit.lazy_server import TraceEncoder
 from engine.builder.classic import build as classic_build
 from engine.builder.classic.active_builds import ActiveBuilds
@@ -37,7 +33,11 @@ from engine.builder.progress.journal import ProgressJournal
 from engine.builder.requests import BuildRequest, BuildResult, Export
 from engine.builder.sources.uploaded_contexts import UploadedClient
 from engine.routes import build
-from registry.core.manifest import OciPlatform
+from skep.api.access.control import ALLOW_ALL
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import InvalidArgument, NotFound
+from skep.api.http.app import Api
+from skep.registry.core.manifest import OciPlatform
 from tests.api.served import Client, Reply, serve
 from tests.fakes.build_client import FakeBuildClient
 from tests.fakes.clock import FakeClock

@@ -8,15 +8,15 @@ from pathlib import Path
 
 import pytest
 
-from api.access.request import AccessRequest
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import NotFound
-from api.http.app import Api
 from engine.builder.buildkit import sessions
 from engine.builder.buildkit.http2.client import GrpcClient
 from engine.routes import buildkit
 from protos.buildkit.control_pb2 import SolveRequest
 from protos.buildkit.gateway_pb2 import EvaluateRequest
+from skep.api.access.request import AccessRequest
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import NotFound
+from skep.api.http.app import Api
 from tests.api.served import serve
 from tests.fakes.access import FakeAuditLog
 from tests.fakes.builder import FakeBuilder

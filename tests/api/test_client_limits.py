@@ -11,12 +11,12 @@ import pytest
 from fastapi import Request
 from starlette.responses import Response
 
-from api.access.control import ALLOW_ALL
-from api.http.app import Api
-from api.http.bodies import BufferedResponse, JsonResponse, read_body
-from api.http.framing import HEAD_LIMIT_BYTES
-from api.http.hijack import get_connection
-from api.http.routing import Router
+from skep.api.access.control import ALLOW_ALL
+from skep.api.http.app import Api
+from skep.api.http.bodies import BufferedResponse, JsonResponse, read_body
+from skep.api.http.framing import HEAD_LIMIT_BYTES
+from skep.api.http.hijack import get_connection
+from skep.api.http.routing import Router
 from tests.api.served import Client, parse_reply, serve
 
 _RESPONSE_BYTES = 1 << 20

@@ -15,12 +15,12 @@ import pytest
 from fastapi import Request
 from starlette.responses import Response
 
-from api.access.control import ALLOW_ALL
-from api.http.app import Api
-from api.http.bodies import BufferedResponse
-from api.http.routing import Router
 from engine.builder.requests import Export
 from engine.routes import buildkit
+from skep.api.access.control import ALLOW_ALL
+from skep.api.http.app import Api
+from skep.api.http.bodies import BufferedResponse
+from skep.api.http.routing import Router
 from tests.api.served import Client, serve
 from tests.docker_plugins import CONFIGS, needs_plugins
 from tests.fakes.builder import DIGEST, FakeBuilder

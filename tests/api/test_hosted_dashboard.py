@@ -19,24 +19,24 @@ from starlette.requests import Request
 from starlette.responses import Response
 from wsproto import events
 
-from api.access.control import AccessControl
-from api.access.request import OwnedObject
-from api.errors import NotFound, Unavailable
-from api.http.app import Api
-from api.http.bodies import JsonResponse, StreamResponse
-from api.http.enforcer import PolicyEnforcer
-from api.http.hijack import Duplex, UpgradeResponse
-from api.http.listeners import ListenerAccess, TcpAddress, listen
-from api.http.routing import Router
-from api.http.server import ApiServer
-from api.http.server_tls import TlsFiles
-from api.plugins.authorization.gate import PluginGate
-from api.plugins.discovery import PluginDirectories
-from api.types.access import AccessPolicy, CredentialKind, Grant
-from api.types.providers import LoginProvider
-from dashboard.hosted.app import HostedDashboard
-from dashboard.hosted.core.split_token import PAD_BYTES, split_token
-from dashboard.hosted.single_sign_on import MAX_PENDING_REQUESTS
+from skep.api.access.control import AccessControl
+from skep.api.access.request import OwnedObject
+from skep.api.errors import NotFound, Unavailable
+from skep.api.http.app import Api
+from skep.api.http.bodies import JsonResponse, StreamResponse
+from skep.api.http.enforcer import PolicyEnforcer
+from skep.api.http.hijack import Duplex, UpgradeResponse
+from skep.api.http.listeners import ListenerAccess, TcpAddress, listen
+from skep.api.http.routing import Router
+from skep.api.http.server import ApiServer
+from skep.api.http.server_tls import TlsFiles
+from skep.api.plugins.authorization.gate import PluginGate
+from skep.api.plugins.discovery import PluginDirectories
+from skep.api.types.access import AccessPolicy, CredentialKind, Grant
+from skep.api.types.providers import LoginProvider
+from skep.dashboard.hosted.app import HostedDashboard
+from skep.dashboard.hosted.core.split_token import PAD_BYTES, split_token
+from skep.dashboard.hosted.single_sign_on import MAX_PENDING_REQUESTS
 from tests.api.test_server_tls import TOKEN, Source
 from tests.authorization_plugin import run_authorization_plugin
 from tests.fakes.web_certificates import make_certificate
@@ -150,7 +150,7 @@ async def test_disconnect_ends_the_request(server: Server, path: str) -> None:
 
 
 async def test_silent_stream_gets_pings_until_a_close_frame(server: Server, monkeypatch) -> None:
-    monkeypatch.setattr("dashboard.hosted.streams.PING_INTERVAL_S", 0.01)
+    monkeypatch.setattr("skep.dashboard.hosted.streams.PING_INTERVAL_S", 0.01)
 
     def close_after_ping() -> tuple[int, bool]:
         with server.page.open_stream("api/stacks/silent/logs") as stream:

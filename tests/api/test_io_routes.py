@@ -8,14 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from api.access.control import ALLOW_ALL
-from api.frames import Stream
-from api.http.app import Api
-from api.types.containers import ContainerConfig
 from engine.adapters.logs.log_files import DiskLogFiles
 from engine.core.containers.container_state import Status
 from engine.routes.containers_io import router as io_router
 from engine.routes.exec import router as exec_router
+from skep.api.access.control import ALLOW_ALL
+from skep.api.frames import Stream
+from skep.api.http.app import Api
+from skep.api.types.containers import ContainerConfig
 from tests.api.served import Client, serve, shut_write
 from tests.fakes.container_io import ContainerHarness
 from tests.frame_decoder import FrameDecoder

@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 from starlette.responses import Response
 
-from api.access.control import ALLOW_ALL
-from api.http.app import Api
-from api.http.bodies import EmptyResponse
-from api.http.listeners import ListenerAccess, UnixAddress, listen
-from api.http.routing import Router
-from api.http.server import ApiServer
+from skep.api.access.control import ALLOW_ALL
+from skep.api.http.app import Api
+from skep.api.http.bodies import EmptyResponse
+from skep.api.http.listeners import ListenerAccess, UnixAddress, listen
+from skep.api.http.routing import Router
+from skep.api.http.server import ApiServer
 from tests.api.served import Client, serve
 
 
@@ -90,7 +90,7 @@ async def test_request_does_not_wait_for_the_cleanup_of_the_previous_one(client,
 async def test_idle_timer_closes_a_connection_only_between_requests(
     routes, tmp_path, monkeypatch
 ) -> None:
-    monkeypatch.setattr("api.http.server.KEEP_ALIVE_S", 0.2)
+    monkeypatch.setattr("skep.api.http.server.KEEP_ALIVE_S", 0.2)
     async with serve(routes.app, tmp_path / "api.sock") as client, asyncio.timeout(20):
         busy_reader, busy = await client.open()
         busy.write(b"GET /wait HTTP/1.1\r\n\r\n")
@@ -105,7 +105,7 @@ async def test_idle_timer_closes_a_connection_only_between_requests(
 async def test_idle_timer_closes_a_connection_whose_body_stalls_after_the_response(
     routes, tmp_path, monkeypatch
 ) -> None:
-    monkeypatch.setattr("api.http.server.KEEP_ALIVE_S", 0.2)
+    monkeypatch.setattr("skep.api.http.server.KEEP_ALIVE_S", 0.2)
     async with serve(routes.app, tmp_path / "api.sock") as client, asyncio.timeout(20):
         reader, writer = await client.open()
         with closing(writer):

@@ -10,13 +10,13 @@ from pathlib import Path
 import pytest
 
 from agent import swarm_wiring
-from api.access.control import ALLOW_ALL
-from api.access.route_index import RouteIndex
-from api.http.app import Api
-from api.http.fastapi_app import FastApiApp
 from engine import wiring as engine_wiring
 from manager import wiring as manager_wiring
-from process import lazy_imports
+from skep.api.access.control import ALLOW_ALL
+from skep.api.access.route_index import RouteIndex
+from skep.api.http.app import Api
+from skep.api.http.fastapi_app import FastApiApp
+from skep.process import lazy_imports
 from tests.api.served import serve
 from tests.api.test_operations import find_routers
 from tests.fakes.plugin_host import start_plugin_host

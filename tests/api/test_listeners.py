@@ -15,8 +15,8 @@ from pathlib import Path
 
 import pytest
 
-from api.http.app import build_default_headers
-from api.http.listeners import (
+from skep.api.http.app import build_default_headers
+from skep.api.http.listeners import (
     Address,
     CannotListen,
     ListenerAccess,
@@ -24,8 +24,8 @@ from api.http.listeners import (
     UnixAddress,
     listen,
 )
-from api.http.server import ApiServer
-from api.http.server_tls import TlsFiles
+from skep.api.http.server import ApiServer
+from skep.api.http.server_tls import TlsFiles
 from tests.api.sample import Sample
 from tests.api.served import parse_reply
 from tests.certificates import create_context, make_certificates

@@ -17,14 +17,14 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from agent.adapters.manager_http import ManagerHttp
 from agent.core.swarm_status import ManagerPhase, SwarmStatus
 from agent.routes.manager_proxy import ManagerProxy, ManagerProxyEnv
-from api.access.control import ALLOW_ALL
-from api.errors import Conflict
-from api.http.app import Api
-from api.http.bodies import StreamResponse
-from api.http.principals import PRINCIPAL_KEY
-from api.http.routing import Router
-from api.types.nodes import NodeRole
-from api.versions import get_api_version
+from skep.api.access.control import ALLOW_ALL
+from skep.api.errors import Conflict
+from skep.api.http.app import Api
+from skep.api.http.bodies import StreamResponse
+from skep.api.http.principals import PRINCIPAL_KEY
+from skep.api.http.routing import Router
+from skep.api.types.nodes import NodeRole
+from skep.api.versions import get_api_version
 from tests.api.served import Client, serve
 from tests.fakes.access import user
 

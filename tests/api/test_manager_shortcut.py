@@ -12,11 +12,11 @@ import pytest
 
 from agent.adapters.manager_http import ManagerHttp
 from agent.adapters.manager_shortcut import ManagerShortcut
-from api.access.control import ALLOW_ALL
-from api.http.app import Api, build_default_headers
-from api.http.listeners import ListenerAccess, UnixAddress, listen
-from api.http.principals import with_principal
-from api.http.server import ApiServer
+from skep.api.access.control import ALLOW_ALL
+from skep.api.http.app import Api, build_default_headers
+from skep.api.http.listeners import ListenerAccess, UnixAddress, listen
+from skep.api.http.principals import with_principal
+from skep.api.http.server import ApiServer
 from tests.api.served import Reply, parse_reply
 from tests.fakes.access import local_user
 

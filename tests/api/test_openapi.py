@@ -10,10 +10,10 @@ import pytest
 from openapi_spec_validator import OpenAPIV31SpecValidator, validate
 
 from agent.routes import openapi
-from api.access.control import ALLOW_ALL
-from api.access.operation import Operation, Server
-from api.access.table import OPERATIONS, SKEP_OPERATIONS
-from api.http.app import Api
+from skep.api.access.control import ALLOW_ALL
+from skep.api.access.operation import Operation, Server
+from skep.api.access.table import OPERATIONS, SKEP_OPERATIONS
+from skep.api.http.app import Api
 from tests.api.served import serve
 from tests.api.test_operations import find_routers, shape
 

@@ -12,15 +12,15 @@ from typing import Any, get_args
 
 import pytest
 
-from api.access.control import ALLOW_ALL
-from api.access.operation import Action, Resource, Server, Transfer
-from api.access.table import OPERATIONS, find_operation
-from api.http.app import Api
-from api.http.routing import AnyRouter
 from engine.builder.buildkit import client as session_client
 from engine.builder.buildkit import session_auth, session_content_store
 from engine.builder.buildkit.server import BuildKitServer
 from manager.standalone.api import DockerApiApp
+from skep.api.access.control import ALLOW_ALL
+from skep.api.access.operation import Action, Resource, Server, Transfer
+from skep.api.access.table import OPERATIONS, find_operation
+from skep.api.http.app import Api
+from skep.api.http.routing import AnyRouter
 from tests.fakes.builder import FakeBuilder
 
 ROOT = Path(__file__).parents[2]
@@ -78,7 +78,7 @@ def get_shapes(process: str) -> list[tuple[str, str]]:
 
 @each_process
 def test_every_route_has_a_row(process: str) -> None:
-    assert set(get_shapes(process)) - get_rows(process) == set(), "see api/access/table.py"
+    assert set(get_shapes(process)) - get_rows(process) == set(), "see skep/api/access/table.py"
 
 
 @each_process

@@ -12,12 +12,12 @@ from starlette.responses import Response
 
 from agent.adapters.manager_http import ManagerHttp
 from agent.adapters.manager_shortcut import ManagerShortcut
-from api.access.control import ALLOW_ALL
-from api.http.app import Api
-from api.http.bodies import JsonResponse
-from api.http.listeners import ListenerAccess, UnixAddress, listen
-from api.http.routing import Router
-from api.http.server import ApiServer
+from skep.api.access.control import ALLOW_ALL
+from skep.api.http.app import Api
+from skep.api.http.bodies import JsonResponse
+from skep.api.http.listeners import ListenerAccess, UnixAddress, listen
+from skep.api.http.routing import Router
+from skep.api.http.server import ApiServer
 from tests.api.served import Client, parse_reply
 
 CLIENT_COUNT = 3

@@ -4,15 +4,15 @@ import asyncio
 
 import pytest
 
-from api.access.control import AccessControl
-from api.access.request import OwnedObject
-from api.http.app import Api
-from api.http.bodies import StreamResponse
-from api.http.enforcer import PolicyEnforcer
-from api.http.hijack import UpgradeResponse
-from api.http.listeners import ListenerAccess, TcpAddress, listen
-from api.http.routing import Router
-from api.http.server import ApiServer
+from skep.api.access.control import AccessControl
+from skep.api.access.request import OwnedObject
+from skep.api.http.app import Api
+from skep.api.http.bodies import StreamResponse
+from skep.api.http.enforcer import PolicyEnforcer
+from skep.api.http.hijack import UpgradeResponse
+from skep.api.http.listeners import ListenerAccess, TcpAddress, listen
+from skep.api.http.routing import Router
+from skep.api.http.server import ApiServer
 from tests.fakes.access_source import FakeAccessSource, build_policy
 
 

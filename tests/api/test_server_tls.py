@@ -20,24 +20,24 @@ import pytest
 from fastapi import Request
 from structlog.testing import capture_logs
 
-from api.access.control import AccessControl
-from api.access.credentials import compute_credential_id
-from api.access.failures import BURST
-from api.access.request import OwnedObject
-from api.http import server_tls
-from api.http.app import Api
-from api.http.authentication import MAX_PUBLIC_BODY_BYTES
-from api.http.bodies import EncodedJsonResponse, JsonResponse, read_body
-from api.http.enforcer import PolicyEnforcer
-from api.http.listeners import ListenerAccess, TcpAddress, listen
-from api.http.principals import get_access_request, get_principal
-from api.http.routing import Router
-from api.http.server import ApiServer
-from api.http.server_tls import ServerTls, TlsFiles
-from api.types.access import AccessPolicy, Credential, CredentialKind, Grant, User
 from manager.access.logins.authority import create_authority, sign_certificate
-from pki.certificates import to_der, to_pem
-from pki.keys import key_from_pem, key_to_pem, new_key
+from skep.api.access.control import AccessControl
+from skep.api.access.credentials import compute_credential_id
+from skep.api.access.failures import BURST
+from skep.api.access.request import OwnedObject
+from skep.api.http import server_tls
+from skep.api.http.app import Api
+from skep.api.http.authentication import MAX_PUBLIC_BODY_BYTES
+from skep.api.http.bodies import EncodedJsonResponse, JsonResponse, read_body
+from skep.api.http.enforcer import PolicyEnforcer
+from skep.api.http.listeners import ListenerAccess, TcpAddress, listen
+from skep.api.http.principals import get_access_request, get_principal
+from skep.api.http.routing import Router
+from skep.api.http.server import ApiServer
+from skep.api.http.server_tls import ServerTls, TlsFiles
+from skep.api.types.access import AccessPolicy, Credential, CredentialKind, Grant, User
+from skep.pki.certificates import to_der, to_pem
+from skep.pki.keys import key_from_pem, key_to_pem, new_key
 from tests.certificates import make_certificates
 from tests.fakes.small_cluster import until
 from tests.fakes.web_certificates import make_certificate
@@ -287,7 +287,7 @@ async def test_one_time_token_is_no_bearer_token(open_port) -> None:
 async def test_wrong_tokens_are_limited_and_the_valid_one_still_works(
     open_port, monkeypatch
 ) -> None:
-    monkeypatch.setattr("api.access.failures.INTERVAL_S", 3600)
+    monkeypatch.setattr("skep.api.access.failures.INTERVAL_S", 3600)
     port = await open_port()
     port.source.add(TOKEN.encode(), CredentialKind.TOKEN)
     client = port.create_client()
@@ -303,8 +303,8 @@ async def test_wrong_tokens_are_limited_and_the_valid_one_still_works(
 async def test_token_that_gets_no_turn_is_not_judged_unless_it_has_worked_before(
     open_port, monkeypatch
 ) -> None:
-    monkeypatch.setattr("api.access.failures.INTERVAL_S", 3600)
-    monkeypatch.setattr("api.access.failures.TURN_S", 3600)
+    monkeypatch.setattr("skep.api.access.failures.INTERVAL_S", 3600)
+    monkeypatch.setattr("skep.api.access.failures.TURN_S", 3600)
     port = await open_port()
     client, unused = port.create_client(), f"{TOKEN}0"
     for token in (TOKEN, unused):
@@ -318,7 +318,7 @@ async def test_token_that_gets_no_turn_is_not_judged_unless_it_has_worked_before
 
 
 async def test_unknown_clients_displace_only_each_other(open_port, monkeypatch) -> None:
-    monkeypatch.setattr("api.http.unknown_clients.MAX_CONNECTIONS", 2)
+    monkeypatch.setattr("skep.api.http.unknown_clients.MAX_CONNECTIONS", 2)
     port = await open_port()
     with ExitStack() as stack:
         connections = []

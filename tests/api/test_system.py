@@ -10,14 +10,14 @@ from typing import Any
 import msgspec
 import pytest
 
-from api.access.control import ALLOW_ALL
-from api.access.unrestricted import UNRESTRICTED
-from api.http.app import Api
 from engine.events.bus import EventBus
 from engine.routes import system
 from engine.settings import LiveSettings, Settings
 from engine.system.env import ObjectCounts, SystemEnv
-from process.clock import SystemClock
+from skep.api.access.control import ALLOW_ALL
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.http.app import Api
+from skep.process.clock import SystemClock
 from tests.api.served import Client, serve
 from tests.fakes.host import FakeHost
 

@@ -16,12 +16,12 @@ from typing import Any
 import pytest
 from fastapi import Request
 
-from api.access.control import ALLOW_ALL
-from api.http.app import Api
-from api.http.bodies import JsonResponse
-from api.http.hijack import get_connection
-from api.http.principals import get_principal
-from api.http.routing import Router
+from skep.api.access.control import ALLOW_ALL
+from skep.api.http.app import Api
+from skep.api.http.bodies import JsonResponse
+from skep.api.http.hijack import get_connection
+from skep.api.http.principals import get_principal
+from skep.api.http.routing import Router
 from tests.api.served import Client, serve
 
 pytestmark = pytest.mark.skipif(

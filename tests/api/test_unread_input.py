@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from api.http.app import build_default_headers
-from api.http.listeners import Address, ListenerAccess, TcpAddress, UnixAddress, listen
-from api.http.server import ApiServer
-from api.http.server_tls import TlsFiles
+from skep.api.http.app import build_default_headers
+from skep.api.http.listeners import Address, ListenerAccess, TcpAddress, UnixAddress, listen
+from skep.api.http.server import ApiServer
+from skep.api.http.server_tls import TlsFiles
 from tests.api.sample import UNREAD_INPUT_RESPONSE, Sample
 from tests.certificates import create_context, make_certificates
 

@@ -8,13 +8,13 @@ from urllib.parse import quote
 
 import pytest
 
-from api.access.control import ALLOW_ALL
-from api.http.app import Api
 from engine.events.bus import EventBus
 from engine.routes import volumes
 from engine.volumes.acquire import acquire
 from engine.volumes.env import VolumesEnv
 from engine.volumes.store import VolumeStore
+from skep.api.access.control import ALLOW_ALL
+from skep.api.http.app import Api
 from tests.api.served import Client, serve
 from tests.fakes.clock import FakeClock
 from tests.fakes.container_io import ContainerHarness

@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 from wsproto.frame_protocol import Opcode
 
-from api.access.control import ALLOW_ALL
-from api.http.app import Api
-from api.types.containers import ContainerConfig
 from engine.routes.containers_io import router
+from skep.api.access.control import ALLOW_ALL
+from skep.api.http.app import Api
+from skep.api.types.containers import ContainerConfig
 from tests.api.served import Client, serve
 from tests.fakes.container_io import ContainerHarness
 

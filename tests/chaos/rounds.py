@@ -7,7 +7,7 @@ import sys
 import time
 from collections import defaultdict
 
-from api.errors import SkepError
+from skep.api.errors import SkepError
 from tests.chaos.faults import FAULTS, Harm
 from tests.chaos.traffic import Route
 from tests.integration.cluster.services import running_tasks

@@ -8,7 +8,7 @@ from enum import StrEnum
 from itertools import count
 from typing import NamedTuple
 
-from process import linux
+from skep.process import linux
 from tests.integration.application.customer import describe_photo
 
 _TIMEOUT_S = 10

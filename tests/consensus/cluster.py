@@ -16,8 +16,8 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
-from pki.certificates import CertificateRole, Identity
-from pki.channels import Credentials
+from skep.pki.certificates import CertificateRole, Identity
+from skep.pki.channels import Credentials
 from tests.authority import Authority
 from tests.consensus.member import CLUSTER
 from tests.integration.cluster.lan import Lan

@@ -21,7 +21,6 @@ from typing import Any, NoReturn
 import msgspec
 import uvloop
 
-from api.errors import SkepError
 from manager.adapters.membership_client import MembershipClient
 from manager.adapters.raft_log import SqliteRaftStorage, create_log, has_log, open_log
 from manager.adapters.raft_transport import GrpcRaftTransport
@@ -32,16 +31,17 @@ from manager.consensus.settings import ConsensusSettings
 from manager.ports.raft_storage import StoredLog
 from manager.rpc.membership import MembershipService
 from manager.rpc.raft import RaftService
-from pki.channels import Credentials
-from pki.manager_channel import open_manager_channel
-from process.clock import SystemClock
+from skep.api.errors import SkepError
+from skep.pki.channels import Credentials
+from skep.pki.manager_channel import open_manager_channel
+from skep.process.clock import SystemClock
+from skep.transport.server import RpcServer
 from tests.consensus.registers import Command, Registers
 from tests.fakes.cipher import OneKeyCipher
 from tests.fakes.members import FakeNodeLookup
 from tests.rpc.servers import (
     build_server,
 )
-from transport.server import RpcServer
 
 CLUSTER = "registers"
 _RAFT_IDS = 1 << 63

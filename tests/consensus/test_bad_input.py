@@ -11,7 +11,11 @@ import grpc.aio
 import pytest
 import pytest_asyncio
 
-from api.errors import (
+from manager.ports.transport import MemberRemoved, WrongMember
+from protos.errors import translate_rpc_errors
+from protos.skep.v1.raft_pb2 import Greeting, RaftMessage, SnapshotChunk, StepRequest
+from protos.skep.v1.raft_pb2_grpc import RaftStub
+from skep.api.errors import (
     Forbidden,
     Internal,
     InvalidArgument,
@@ -19,12 +23,8 @@ from api.errors import (
     Unauthenticated,
     Unavailable,
 )
-from manager.ports.transport import MemberRemoved, WrongMember
-from pki.certificates import CertificateRole, Identity
-from pki.channels import Credentials, open_channel
-from protos.errors import translate_rpc_errors
-from protos.skep.v1.raft_pb2 import Greeting, RaftMessage, SnapshotChunk, StepRequest
-from protos.skep.v1.raft_pb2_grpc import RaftStub
+from skep.pki.certificates import CertificateRole, Identity
+from skep.pki.channels import Credentials, open_channel
 from tests.authority import Authority
 from tests.consensus.cluster import (
     MemberProcess,

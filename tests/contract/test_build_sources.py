@@ -12,7 +12,6 @@ from pathlib import Path
 
 import pytest
 
-from api.errors import InvalidArgument, NotFound, SkepError, Unavailable, Unsupported
 from engine.builder.fileops.files import FileOps
 from engine.builder.plan.git_url import parse_git_url
 from engine.builder.plan.steps import InlineFiles, RemoteFile
@@ -20,7 +19,8 @@ from engine.builder.sources.disk_provider import DiskSourceProvider
 from engine.builder.sources.http_download import ChecksumMismatch, HttpDownloader
 from engine.builder.sources.provider import GitCredentials, SourceLease
 from engine.builder.sources.source_cache import SourceCache
-from process.clock import SystemClock
+from skep.api.errors import InvalidArgument, NotFound, SkepError, Unavailable, Unsupported
+from skep.process.clock import SystemClock
 from tests.integration.node.builder.fileops_harness import read_files, write_files
 from tests.integration.node.builder.servers import (
     CONTENT,

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from pki.certificate_files import DIRECTORY, CertificateFiles
-from pki.certificates import CertificateRole, Identity
-from pki.channels import Credentials
-from pki.errors import BadCertificate, UnusableKey
+from skep.pki.certificate_files import DIRECTORY, CertificateFiles
+from skep.pki.certificates import CertificateRole, Identity
+from skep.pki.channels import Credentials
+from skep.pki.errors import BadCertificate, UnusableKey
 from tests.authority import Authority
 from tests.kill import killed_at_every_stage
 

@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 from sqlalchemy import Connection, create_engine, text
 
-from api.errors import Internal
 from engine.adapters.database import open_records
 from engine.adapters.migrate import STEPS, migrate
 from engine.ports.records import RecordChange
+from skep.api.errors import Internal
 
 _WRITE_FOREVER = """
 import asyncio, sys

@@ -14,13 +14,13 @@ import pytest_asyncio
 from aiohttp import web
 from msgspec.structs import replace
 
-from api.types.swarm import ExternalCA
 from manager.adapters.external_issuer import CfsslIssuer, ExternalIssuerFailed
 from manager.adapters.issuer import LocalIssuer
 from manager.core.ca.signer import SigningCa
 from manager.core.objects.cluster import RootCA
 from manager.ports.issuer import RootKeyPair
-from pki.certificates import (
+from skep.api.types.swarm import ExternalCA
+from skep.pki.certificates import (
     CertificateRole,
     Identity,
     is_issued_by,
@@ -28,9 +28,9 @@ from pki.certificates import (
     new_csr,
     parse_identity,
 )
-from pki.channels import Credentials
-from pki.keys import key_to_pem, new_key
-from pki.ssl_context import load_credentials
+from skep.pki.channels import Credentials
+from skep.pki.keys import key_to_pem, new_key
+from skep.pki.ssl_context import load_credentials
 
 MANAGER = Identity("node1", CertificateRole.MANAGER, "cluster1")
 LOCALHOST = Identity("localhost", CertificateRole.MANAGER, "cluster1")

@@ -12,12 +12,12 @@ import pytest
 
 from agent.adapters.node_file import DiskNodeFile
 from agent.core.node_state import SavedNodeState
-from api.errors import Conflict
-from api.ids import new_id
 from engine.adapters.images.blobs import FileBlobStore
 from engine.adapters.runtime.container_files import DiskContainerFiles
 from engine.adapters.volume_disk import LocalVolumeDisk
-from pki.certificate_files import CertificateFiles
+from skep.api.errors import Conflict
+from skep.api.ids import new_id
+from skep.pki.certificate_files import CertificateFiles
 
 SKEP_FILES = (
     "node.json",

@@ -10,11 +10,11 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from api.cluster_errors import InvalidSpec
 from manager.adapters.issuer import LocalIssuer
 from manager.core.ca.signer import SigningCa
 from manager.ports.issuer import RootKeyPair
-from pki.certificates import (
+from skep.api.cluster_errors import InvalidSpec
+from skep.pki.certificates import (
     CertificateRole,
     Identity,
     is_issued_by,
@@ -24,8 +24,8 @@ from pki.certificates import (
     parse_identity,
     to_der,
 )
-from pki.keys import key_to_pem, new_key
-from pki.tokens import parse_join_token, root_digest
+from skep.pki.keys import key_to_pem, new_key
+from skep.pki.tokens import parse_join_token, root_digest
 from tests.authority import DAY, Authority, name
 
 NOW = datetime(2030, 1, 1, tzinfo=UTC)

@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from api.swarm_errors import InvalidUnlockKey, SwarmLocked, SwarmNotLocked
 from manager.adapters.cipher import OVERHEAD_BYTES, KeyringCipher, parse_key_number
 from manager.adapters.keys import Keys
 from manager.core.ca.unlock_rate import TooManyTries
 from manager.ports.cipher import DecryptionFailed
-from pki.keyring import DamagedKeys
-from pki.tokens import new_unlock_key
+from skep.api.swarm_errors import InvalidUnlockKey, SwarmLocked, SwarmNotLocked
+from skep.pki.keyring import DamagedKeys
+from skep.pki.tokens import new_unlock_key
 from tests.kill import killed_at_every_stage
 
 

@@ -18,18 +18,18 @@ from agent.ports.dispatcher import IdentityToken
 from agent.ports.task_records import TaskRecord
 from agent.secrets.leases.core.lease import Lease, Phase
 from agent.secrets.leases.task_leases import decode_leases
-from api.change_mode import MODE_LABEL
-from api.errors import NoSuchImage
-from api.types.assignments import AssignedSecret, AssignedTask
-from api.types.container_spec import ContainerSpec
-from api.types.secrets import FileTarget, SecretReference
-from api.types.tasks import LEASE_ENDING, TaskSpec, TaskState, TaskStatus
+from skep.api.change_mode import MODE_LABEL
+from skep.api.errors import NoSuchImage
+from skep.api.types.assignments import AssignedSecret, AssignedTask
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.secrets import FileTarget, SecretReference
+from skep.api.types.tasks import LEASE_ENDING, TaskSpec, TaskState, TaskStatus
+from skep.vault.core.settings import VaultSettings
 from tests.postgres_server import PostgresServer, run_postgres
 from tests.unit.agent.secrets.test_reloader import restart_daemon
 from tests.unit.agent.tasks.test_worker import TASK, WorkerHarness
 from tests.vault_server import VaultServer, run_vault
 from tests.vault_setup import trust_cluster
-from vault.core.settings import VaultSettings
 
 PATH = "database/creds/shop"
 OTHER_PATH = "database/creds/mail"

@@ -16,12 +16,12 @@ from pathlib import Path
 
 import pytest
 
-from api.errors import Unavailable
 from engine.adapters.logs.log_delivery import RemoteLogDelivery
 from engine.core.logs import journald
 from engine.core.logs.line_reader import LogLine
 from engine.core.logs.log_server import LogServer, TlsOptions
 from engine.core.logs.log_source import LogSource
+from skep.api.errors import Unavailable
 from tests.certificates import create_context, make_certificates
 from tests.integration.node.node import wait_until
 

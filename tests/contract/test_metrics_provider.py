@@ -11,8 +11,8 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from api.errors import InvalidArgument, SkepError, Unavailable
 from manager.adapters.http_metrics_provider import HttpMetricsProvider
+from skep.api.errors import InvalidArgument, SkepError, Unavailable
 
 
 @asynccontextmanager

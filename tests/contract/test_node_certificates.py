@@ -12,21 +12,21 @@ import pytest
 
 from agent.adapters.certificate_files import DiskCertificates
 from agent.swarm.certificates import NodeCertificates
-from api.errors import Forbidden, Internal, Unavailable
-from api.swarm_errors import (
+from manager.adapters.keys import Keys
+from skep.api.errors import Forbidden, Internal, Unavailable
+from skep.api.swarm_errors import (
     FingerprintMismatch,
     InvalidJoinToken,
     InvalidUnlockKey,
     MalformedJoinToken,
     ManagerNotReady,
 )
-from api.types.nodes import NodeRole
-from manager.adapters.keys import Keys
-from pki.certificate_files import CertificateFiles
-from pki.certificates import CertificateRole, load_certificate
-from pki.errors import BadCertificate
-from pki.tls_info import tls_info
-from pki.tokens import format_unlock_key, new_unlock_key
+from skep.api.types.nodes import NodeRole
+from skep.pki.certificate_files import CertificateFiles
+from skep.pki.certificates import CertificateRole, load_certificate
+from skep.pki.errors import BadCertificate
+from skep.pki.tls_info import tls_info
+from skep.pki.tokens import format_unlock_key, new_unlock_key
 from tests.fakes.ca import HOUR_NS, FakeCaClient
 from tests.fakes.clock import FakeClock
 

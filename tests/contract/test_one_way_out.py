@@ -17,8 +17,8 @@ CONSTRUCTORS = re.compile(
     re.MULTILINE,
 )
 INTERNAL = {
-    "pki/ssl_context.py": "mutual TLS between the cluster's nodes",
-    "client/connection/tls.py": "the client's connection to its daemon",
+    "skep/pki/ssl_context.py": "mutual TLS between the cluster's nodes",
+    "skep/client/connection/tls.py": "the client's connection to its daemon",
 }
 
 
@@ -36,5 +36,5 @@ def sources() -> dict[str, str]:
 def test_no_other_module_builds_a_session_or_a_tls_context(sources):
     builders = {path for path, text in sources.items() if CONSTRUCTORS.search(text)}
 
-    assert {path for path in builders if not path.startswith("api/outbound/")} <= set(INTERNAL)
-    assert {"api/outbound/session.py", "api/outbound/tls.py"} <= builders
+    assert {path for path in builders if not path.startswith("skep/api/outbound/")} <= set(INTERNAL)
+    assert {"skep/api/outbound/session.py", "skep/api/outbound/tls.py"} <= builders

@@ -21,13 +21,6 @@ from urllib.parse import urlsplit
 import pytest
 from msgspec.structs import replace
 
-from api.errors import InvalidArgument, NotFound, SkepError, Unavailable
-from api.oidc import ProviderUnavailable
-from api.oidc_client import ProviderClient
-from api.outbound import route
-from api.references import parse_normalized
-from api.types.providers import LoginProvider, Provider
-from api.types.registry import AuthConfig
 from engine.builder.plan.steps import RemoteFile
 from engine.builder.sources import git
 from engine.builder.sources.http_download import HttpDownloader
@@ -42,12 +35,21 @@ from manager.gateway.acme_client import AcmeClient
 from manager.gateway.acme_session import generate_account
 from manager.gateway.core.acme_settings import AcmeSettings
 from manager.gateway.core.orders import AcmeError
-from process.clock import SystemClock
-from registry.core.errors import RegistryBusy, RegistryUnreachable
-from registry.lazy import LazyRegistry
-from signatures.core.errors import VerificationUnavailable
-from signatures.keyless.tuf_cache import fetch_trusted_root
-from signatures.registry_repository import RegistryRepository
+from skep.api.errors import InvalidArgument, NotFound, SkepError, Unavailable
+from skep.api.oidc import ProviderUnavailable
+from skep.api.oidc_client import ProviderClient
+from skep.api.outbound import route
+from skep.api.references import parse_normalized
+from skep.api.types.providers import LoginProvider, Provider
+from skep.api.types.registry import AuthConfig
+from skep.process.clock import SystemClock
+from skep.registry.core.errors import RegistryBusy, RegistryUnreachable
+from skep.registry.lazy import LazyRegistry
+from skep.signatures.core.errors import VerificationUnavailable
+from skep.signatures.keyless.tuf_cache import fetch_trusted_root
+from skep.signatures.registry_repository import RegistryRepository
+from skep.vault.client import VaultClient
+from skep.vault.errors import VaultUnavailable
 from tests.fakes.egress_proxy import (
     HIDDEN_HOST,
     Answer,
@@ -58,8 +60,6 @@ from tests.fakes.egress_proxy import (
 from tests.fakes.id_tokens import generate_key, sign_id_token
 from tests.fakes.web_certificates import make_certificate
 from tests.private_sigstore import serve_tuf
-from vault.client import VaultClient
-from vault.errors import VaultUnavailable
 
 CA = make_certificate("corp", is_authority=True)
 SERVER = make_certificate(HIDDEN_HOST, "127.0.0.1", issuer=CA)
@@ -104,7 +104,7 @@ def proxy(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[EgressPro
     for name in ("SSL_CERT_FILE", "GIT_SSL_CAINFO", "REQUESTS_CA_BUNDLE"):
         monkeypatch.setenv(name, str(tmp_path / "ca.pem"))
     monkeypatch.setattr(route, "direct_servers", route.DirectServers())
-    monkeypatch.setattr("registry.core.retry._BACKOFF_S", (0,))
+    monkeypatch.setattr("skep.registry.core.retry._BACKOFF_S", (0,))
     http_client._create_ssl_context.cache_clear()
     with run_egress_proxy() as proxy:
         monkeypatch.setenv("HTTP_PROXY", proxy.url)

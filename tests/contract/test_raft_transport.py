@@ -16,7 +16,6 @@ import pytest
 import pytest_asyncio
 from structlog.testing import capture_logs
 
-from api.errors import InvalidArgument
 from manager.adapters import raft_stream, raft_transport
 from manager.adapters.raft_stream import Outbox
 from manager.adapters.raft_transport import GrpcRaftTransport
@@ -24,9 +23,10 @@ from manager.core.raft.messages import Entry, Message, MessageKind, Snapshot, Sn
 from manager.ports.raft_storage import LogDamaged
 from manager.ports.transport import MemberRemoved, SnapshotNotSent
 from manager.rpc.raft import RaftService
-from pki.manager_channel import open_manager_channel
 from protos.errors import to_status_code, to_status_details, to_trailing_metadata
 from protos.skep.v1.raft_pb2_grpc import add_RaftServicer_to_server
+from skep.api.errors import InvalidArgument
+from skep.pki.manager_channel import open_manager_channel
 from tests.rpc.servers import (
     new_manager_credentials,
     serve_grpcio,

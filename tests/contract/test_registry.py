@@ -12,14 +12,14 @@ import pytest
 import pytest_asyncio
 from aiohttp import web
 
-from api.errors import Forbidden, InvalidArgument, NotFound, SkepError, Unsupported
-from api.references import Reference, parse_normalized
-from api.types.registry import AuthConfig
 from engine.settings import LiveSettings, Settings
-from registry.core.errors import LoginFailed, RegistryRefused
-from registry.core.manifest import Descriptor
-from registry.lazy import LazyRegistry
-from registry.port import Registry
+from skep.api.errors import Forbidden, InvalidArgument, NotFound, SkepError, Unsupported
+from skep.api.references import Reference, parse_normalized
+from skep.api.types.registry import AuthConfig
+from skep.registry.core.errors import LoginFailed, RegistryRefused
+from skep.registry.core.manifest import Descriptor
+from skep.registry.lazy import LazyRegistry
+from skep.registry.port import Registry
 from tests.fakes.token_server import TokenRegistry, serve_tokens
 from tests.ports import free_port
 

@@ -11,11 +11,11 @@ import pytest
 import pytest_asyncio
 from aiohttp import ClientConnectorCertificateError, ClientSession, web
 
-from api.outbound.certs_directory import CertsDirectory, UnusableCertificate
-from api.references import parse_normalized
 from engine.settings import LiveSettings, Settings
-from registry.core.errors import RegistryUnreachable
-from registry.lazy import LazyRegistry
+from skep.api.outbound.certs_directory import CertsDirectory, UnusableCertificate
+from skep.api.references import parse_normalized
+from skep.registry.core.errors import RegistryUnreachable
+from skep.registry.lazy import LazyRegistry
 from tests.certificates import create_context, make_certificates
 
 MANIFEST = b'{"schemaVersion":2}'

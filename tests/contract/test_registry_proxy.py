@@ -13,11 +13,11 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from api.errors import SkepError
-from api.references import parse_normalized
-from api.types.registry import AuthConfig
 from engine.settings import LiveSettings, Settings
-from registry.lazy import LazyRegistry
+from skep.api.errors import SkepError
+from skep.api.references import parse_normalized
+from skep.api.types.registry import AuthConfig
+from skep.registry.lazy import LazyRegistry
 from tests.certificates import make_certificates
 from tests.fakes.token_server import TokenRegistry, serve_tokens
 

@@ -6,11 +6,17 @@ import time
 
 import pytest
 
+from skep.vault.client import VaultClient
+from skep.vault.core.expiry import find_lifetime_s
+from skep.vault.errors import (
+    VaultDenied,
+    VaultNotFound,
+    VaultRefused,
+    VaultSealed,
+    VaultUnavailable,
+)
 from tests.postgres_server import run_postgres
 from tests.vault_server import run_vault
-from vault.client import VaultClient
-from vault.core.expiry import find_lifetime_s
-from vault.errors import VaultDenied, VaultNotFound, VaultRefused, VaultSealed, VaultUnavailable
 
 
 @pytest.fixture(scope="module")

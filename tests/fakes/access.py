@@ -8,15 +8,15 @@ import pwd
 import socket
 from collections.abc import Callable
 
-from api.access.control import AccessControl
-from api.access.grants import GrantIndex
-from api.access.principal import Principal, PrincipalKind
-from api.access.request import AccessRequest, AccessResult
-from api.access.rights import Rights
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import PermissionDenied
-from api.types.access import AccessPolicy
-from process.notifier import Notifier
+from skep.api.access.control import AccessControl
+from skep.api.access.grants import GrantIndex
+from skep.api.access.principal import Principal, PrincipalKind
+from skep.api.access.request import AccessRequest, AccessResult
+from skep.api.access.rights import Rights
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import PermissionDenied
+from skep.api.types.access import AccessPolicy
+from skep.process.notifier import Notifier
 
 
 def user(name: str) -> Principal:

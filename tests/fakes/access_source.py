@@ -1,7 +1,7 @@
 """A policy, users and credentials that a test sets directly."""
 
-from api.access.principal import Principal, PrincipalKind
-from api.types.access import AccessPolicy, AccessScope, Credential, CredentialKind, Grant, User
+from skep.api.access.principal import Principal, PrincipalKind
+from skep.api.types.access import AccessPolicy, AccessScope, Credential, CredentialKind, Grant, User
 
 SCOPES = [
     AccessScope(Name="shop", Stacks=["web", "api"]),

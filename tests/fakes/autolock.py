@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pki.keyring import kek_digest
+from skep.pki.keyring import kek_digest
 
 
 class FakeAutolock:

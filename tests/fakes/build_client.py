@@ -8,9 +8,9 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from api.errors import NotFound
 from engine.builder.client import LocalFilesRequest, RegistryCredentials
-from registry.port import Registry
+from skep.api.errors import NotFound
+from skep.registry.port import Registry
 
 
 @dataclass

@@ -12,8 +12,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import NotFound, Unsupported
 from engine.builder.buildkit import control_service, server, solver, worker
 from engine.builder.buildkit.lazy_server import LazyBuildServer
 from engine.builder.cache.core.usage import CacheUsage, PruneRule
@@ -26,7 +24,9 @@ from engine.builder.progress.events import CANCELED, Vertex, VertexLog
 from engine.builder.progress.journal import ProgressJournal
 from engine.builder.requests import BuildRequest, BuildResult, BuiltImage, Export
 from engine.core.images.image_config import ImageConfigFile
-from registry.core.manifest import OciPlatform
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import NotFound, Unsupported
+from skep.registry.core.manifest import OciPlatform
 
 MACHINE = OciPlatform(os="linux", architecture="amd64")
 DIGEST = f"sha256:{'5' * 64}"

@@ -7,13 +7,13 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from agent.ports.ca import CertificateResponse
-from api.errors import SkepError, Unavailable
-from api.swarm_errors import FingerprintMismatch, InvalidJoinToken
 from manager.adapters.issuer import LocalIssuer
 from manager.core.ca.signer import SigningCa
-from pki.certificates import CertificateRole, Identity, load_certificate, to_der
-from pki.channels import Credentials
-from pki.tokens import JoinToken, root_digest
+from skep.api.errors import SkepError, Unavailable
+from skep.api.swarm_errors import FingerprintMismatch, InvalidJoinToken
+from skep.pki.certificates import CertificateRole, Identity, load_certificate, to_der
+from skep.pki.channels import Credentials
+from skep.pki.tokens import JoinToken, root_digest
 
 HOUR_NS = 3600 * 10**9
 

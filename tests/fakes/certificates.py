@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 
 from agent.ports.certificates import ManagerAddresses
-from api.errors import SkepError
-from api.swarm_errors import InvalidUnlockKey
-from api.types.nodes import NodeRole, TLSInfo
-from pki.channels import Credentials
-from process.notifier import Notifier
+from skep.api.errors import SkepError
+from skep.api.swarm_errors import InvalidUnlockKey
+from skep.api.types.nodes import NodeRole, TLSInfo
+from skep.pki.channels import Credentials
+from skep.process.notifier import Notifier
 
 
 class FakeCertificates:

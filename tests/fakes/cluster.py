@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
-from api.errors import Internal
 from engine.overlay.networks import put_overlay
 from engine.ports.attachments import AssignedAddresses
+from skep.api.errors import Internal
 from tests.fakes.node import Daemon
 from tests.fakes.overlay import overlay_network
 

@@ -9,7 +9,6 @@ from typing import cast
 
 from msgspec.structs import replace
 
-from api.types.containers import ContainerConfig, HostConfig
 from engine.containers.env import ContainersEnv
 from engine.containers.live import LiveContainers
 from engine.containers.record import ContainerRecord
@@ -20,6 +19,7 @@ from engine.networks.drivers import Drivers
 from engine.ports.logs import LogFiles
 from engine.ports.runtime import MonitoredProcess
 from engine.settings import LiveSettings, Settings
+from skep.api.types.containers import ContainerConfig, HostConfig
 from tests.fakes.clock import FakeClock
 from tests.fakes.monitor import FakeMonitor
 from tests.fakes.records import FakeRecords

@@ -6,7 +6,7 @@ import asyncio
 
 from agent.stats.core.rates import CounterReading, UsageCounters
 from agent.stats.sampler import UsageSampler
-from process.clock import Clock
+from skep.process.clock import Clock
 
 
 class FakeCounters:

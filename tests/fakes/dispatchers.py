@@ -17,15 +17,15 @@ from agent.ports.dispatcher import (
     SessionMessage,
     SessionRequest,
 )
-from api.errors import SkepError, Unavailable
-from api.types.connections import ConnectionCounts
-from api.types.gateway import GatewayReport
-from api.types.node_health import HealthReport
-from api.types.nodes import NodeAvailability, NodeRole
-from api.types.overlay import AttachmentAddresses, OverlayUpdate, PropagationStatus
-from api.types.tasks import TaskStatus
-from api.types.usage import UsageReport
-from pki.channels import Credentials
+from skep.api.errors import SkepError, Unavailable
+from skep.api.types.connections import ConnectionCounts
+from skep.api.types.gateway import GatewayReport
+from skep.api.types.node_health import HealthReport
+from skep.api.types.nodes import NodeAvailability, NodeRole
+from skep.api.types.overlay import AttachmentAddresses, OverlayUpdate, PropagationStatus
+from skep.api.types.tasks import TaskStatus
+from skep.api.types.usage import UsageReport
+from skep.pki.channels import Credentials
 
 
 def session_message(

@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 from agent.core.task_files import TaskFileMount
 from agent.core.task_to_container import TaskContainer
 from agent.ports.executor import ExitStatus, RunningContainer
-from api.errors import NoSuchContainer, SkepError
-from api.types.assignments import Confinement
+from skep.api.errors import NoSuchContainer, SkepError
+from skep.api.types.assignments import Confinement
 
 
 @dataclass

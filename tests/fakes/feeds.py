@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from process.feed import Feed
+from skep.process.feed import Feed
 
 
 class ListFeed(Feed[bytes]):

@@ -6,10 +6,10 @@ import re
 from collections.abc import Mapping, Sequence
 from itertools import count
 
-from api.errors import Internal, SkepError
-from api.types.gateway import GatewayReport, HostCertificate
 from engine.gateway.core.route import ProxyRoute
 from engine.ports.overlay import NftTransaction
+from skep.api.errors import Internal, SkepError
+from skep.api.types.gateway import GatewayReport, HostCertificate
 from tests.fakes.overlay import FakeNftRunner
 
 _COMMAND = re.compile(r"^(add|delete) (table|element) inet (\S+)(?: (\S+) \{ (.*) \})?$", re.M)

@@ -7,9 +7,15 @@ from dataclasses import dataclass, field
 from math import log, sqrt
 from random import Random
 
-from api.types.gateway import LATENCY_BOUNDS_MS, GatewayReport, RequestCount, Side, SideRequestCount
 from manager.core.objects.rollout import Rollout
 from manager.gateway.core.split import current_period
+from skep.api.types.gateway import (
+    LATENCY_BOUNDS_MS,
+    GatewayReport,
+    RequestCount,
+    Side,
+    SideRequestCount,
+)
 
 # Multiples of the median, and the fraction of the remaining responses with that latency.
 _SPREAD = ((8, 0.02), (2.5, 0.15), (1, 0.6), (0.5, 1.0))

@@ -10,9 +10,9 @@ from functools import cached_property
 from joserfc import jwt
 from joserfc.jwk import ECKey, Key, KeySet, RSAKey
 
-from api.oidc import ProviderUnavailable
-from api.types.providers import Provider
 from manager.access.oidc.core.tokens import IdToken, verify_id_token
+from skep.api.oidc import ProviderUnavailable
+from skep.api.types.providers import Provider
 
 TENANT = "11111111-2222-3333-4444-555555555555"
 ENTRA_GROUP = "aaaaaaaa-bbbb-cccc-dddd-eeeeeeeeeeee"

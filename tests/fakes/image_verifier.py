@@ -6,10 +6,10 @@ import hashlib
 from collections.abc import Sequence
 from typing import Self
 
-from api.errors import Forbidden, Internal, NotFound
-from api.references import Reference, parse_normalized
-from api.types.signers import Signer
 from manager.ports.image_verifier import SignedImage
+from skep.api.errors import Forbidden, Internal, NotFound
+from skep.api.references import Reference, parse_normalized
+from skep.api.types.signers import Signer
 
 
 class FakeImageVerifier:

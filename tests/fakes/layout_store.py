@@ -8,19 +8,13 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from api.errors import NotFound
-from api.references import Reference
-from api.types.registry import AuthConfig
 from engine.core.images.push_plan import encode_manifest
-from registry.core.digest import digest_of, layout_blob_path
-from registry.core.manifest import (
-    OCI_CONFIG,
-    OCI_LAYER,
-    OCI_MANIFEST,
-    Descriptor,
-    Manifest,
-)
-from registry.port import BlobSource, FetchedManifest
+from skep.api.errors import NotFound
+from skep.api.references import Reference
+from skep.api.types.registry import AuthConfig
+from skep.registry.core.digest import digest_of, layout_blob_path
+from skep.registry.core.manifest import OCI_CONFIG, OCI_LAYER, OCI_MANIFEST, Descriptor, Manifest
+from skep.registry.port import BlobSource, FetchedManifest
 from tests.integration.node.images import ImageSpec, image_config
 
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 
-from api.swarm_errors import NoLeader
 from manager.ports.leadership import ApiRequest, ApiResponse
+from skep.api.swarm_errors import NoLeader
 
 Serve = Callable[[ApiRequest], Awaitable[ApiResponse]]
 

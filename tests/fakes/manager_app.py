@@ -6,7 +6,6 @@ from typing import Any
 
 import msgspec
 
-from api.access.control import ALLOW_ALL
 from manager.ports.leadership import ApiRequest
 from manager.routes import (
     nodes,
@@ -22,6 +21,7 @@ from manager.routes import (
 )
 from manager.routes.app import ManagerHttpApi
 from manager.routes.local_call import serve_local
+from skep.api.access.control import ALLOW_ALL
 from tests.fakes.leadership import FakeLeader, FakeLeadership
 from tests.fakes.small_cluster import SmallCluster
 

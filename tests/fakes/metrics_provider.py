@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping
 
-from api.errors import SkepError, Unavailable
 from manager.core.credentials import HttpCredentials
+from skep.api.errors import SkepError, Unavailable
 
 
 class FakeMetricsProvider:

@@ -8,7 +8,6 @@ from contextlib import AbstractContextManager, asynccontextmanager, nullcontext
 from functools import partial
 from pathlib import Path
 
-from api.errors import SkepError
 from engine.ports.runtime import (
     CreateContainer,
     ExecSpec,
@@ -17,6 +16,7 @@ from engine.ports.runtime import (
     MonitorSpec,
     MonitorStream,
 )
+from skep.api.errors import SkepError
 from tests.fakes.monitor_stream import FakeMonitorStream
 
 

@@ -9,9 +9,6 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NoReturn, cast
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import Internal
-from api.types.containers import ContainerConfig
 from engine.containers.env import ContainersEnv
 from engine.containers.in_use import create_image_ref_lister
 from engine.containers.live import LiveContainers
@@ -42,7 +39,10 @@ from engine.settings import LiveSettings, RuntimeBinary, Settings
 from engine.trust.enforcer import TrustEnforcer
 from engine.volumes.env import VolumesEnv
 from engine.volumes.store import VolumeStore
-from registry.core.manifest import OciPlatform
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import Internal
+from skep.api.types.containers import ContainerConfig
+from skep.registry.core.manifest import OciPlatform
 from tests.fakes.clock import FakeClock
 from tests.fakes.monitor_stream import FakeMonitorStream
 from tests.fakes.overlay import (

@@ -13,12 +13,6 @@ from agent.access.targets import find_owner
 from agent.core.swarm_status import SwarmStatus
 from agent.routes import networks as node_networks
 from agent.swarm.networks import NodeNetworksEnv
-from api.access.control import AccessControl
-from api.access.principal import Principal, PrincipalKind
-from api.access.unrestricted import UNRESTRICTED
-from api.http.app import Api
-from api.http.enforcer import PolicyEnforcer
-from api.types.access import AccessPolicy, AccessScope, Entitlement, Grant, Quota
 from engine.routes import (
     containers,
     containers_files,
@@ -33,6 +27,12 @@ from engine.routes import exec as execs
 from engine.system.env import ObjectCounts, SystemEnv
 from manager.ports.leadership import ApiRequest
 from manager.routes.local_call import serve_local
+from skep.api.access.control import AccessControl
+from skep.api.access.principal import Principal, PrincipalKind
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.http.app import Api
+from skep.api.http.enforcer import PolicyEnforcer
+from skep.api.types.access import AccessPolicy, AccessScope, Entitlement, Grant, Quota
 from tests.fakes.node import Daemon, Machine
 
 STACK_LABEL = "com.docker.stack.namespace"

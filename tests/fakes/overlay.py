@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
-from api.errors import SkepError
 from engine.core.networks.nft_batch import INET
 from engine.core.overlay import esp
 from engine.core.overlay.overlay import KernelTables, TablesChange, VxlanTunnel
 from engine.networks.record import NetworkRecord, OverlayRecord, SubnetRecord
 from engine.ports.flows import FlowKind
 from engine.ports.overlay import NftTransaction, OverlayNamespaceSpec
+from skep.api.errors import SkepError
 
 
 def overlay_network(

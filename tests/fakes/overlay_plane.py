@@ -6,12 +6,12 @@ import asyncio
 from collections.abc import Collection, Sequence
 
 from agent.overlay.sync import OverlaySync
-from api.errors import Internal
-from api.types.cluster_networks import ClusterNetwork
-from api.types.connections import ConnectionCounts
-from api.types.gateway import GatewayReport, HostCertificate
-from api.types.overlay import NetworkUpdate, OverlayKey, OverlayUpdate
-from process.clock import Clock
+from skep.api.errors import Internal
+from skep.api.types.cluster_networks import ClusterNetwork
+from skep.api.types.connections import ConnectionCounts
+from skep.api.types.gateway import GatewayReport, HostCertificate
+from skep.api.types.overlay import NetworkUpdate, OverlayKey, OverlayUpdate
+from skep.process.clock import Clock
 
 
 class FakeOverlayPlane:

@@ -2,9 +2,6 @@
 
 from dataclasses import dataclass
 
-from api.ids import new_id
-from api.plugins.discovery import PluginDirectories
-from api.types.plugins import PluginConfig, PluginInterface
 from engine.events.bus import EventBus
 from engine.plugins.catalog import PluginCatalog
 from engine.plugins.core.record import PluginContent, PluginRecord
@@ -12,8 +9,11 @@ from engine.plugins.disk import PluginDisk
 from engine.plugins.env import PluginsEnv
 from engine.plugins.store import PluginStore
 from engine.settings import LiveSettings, Settings
-from process.notifier import Notifier
-from registry.core.manifest import OciPlatform
+from skep.api.ids import new_id
+from skep.api.plugins.discovery import PluginDirectories
+from skep.api.types.plugins import PluginConfig, PluginInterface
+from skep.process.notifier import Notifier
+from skep.registry.core.manifest import OciPlatform
 from tests.fakes.clock import FakeClock
 
 

@@ -5,13 +5,13 @@ from pathlib import Path
 
 import msgspec
 
-from api.errors import InvalidArgument
 from engine.ports.plugins import (
     PluginMethodMissing,
     PluginNotFound,
     PluginRefused,
     PluginUnavailable,
 )
+from skep.api.errors import InvalidArgument
 
 
 class FakePlugin:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from api.errors import Internal
 from engine.ports.records import RecordChange, RecordKind
+from skep.api.errors import Internal
 
 
 class FakeRecords:

@@ -6,8 +6,8 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 from agent.ports.relay import RelayRoute
-from api.errors import SkepError
-from pki.channels import Credentials
+from skep.api.errors import SkepError
+from skep.pki.channels import Credentials
 
 RELAYED = "relayed"
 

@@ -7,17 +7,17 @@ from typing import Any
 
 import msgspec
 
-from api.access.control import AccessControl
-from api.access.principal import Principal
-from api.audit.recorder import MANAGER, AuditEnv, AuditRecorder
-from api.http.enforcer import PolicyEnforcer
-from api.types.access import AccessPolicy
 from manager.access.source import StoreAccessSource
 from manager.core.objects.access import ACCESS_SETTINGS_ID, AccessSettings
 from manager.ports.leadership import ApiRequest, ApiResponse
 from manager.routes.app import ManagerHttpApi
 from manager.routes.local_call import serve_local
 from manager.wiring import LAZY_ROUTES, ROUTES
+from skep.api.access.control import AccessControl
+from skep.api.access.principal import Principal
+from skep.api.audit.recorder import MANAGER, AuditEnv, AuditRecorder
+from skep.api.http.enforcer import PolicyEnforcer
+from skep.api.types.access import AccessPolicy
 from tests.fakes.access import user
 from tests.fakes.leadership import FakeLeader, FakeLeadership
 from tests.fakes.small_cluster import SmallCluster

@@ -9,12 +9,6 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 
 from msgspec.structs import replace
 
-from api.errors import SkepError
-from api.types.assignments import AssignedTask
-from api.types.nodes import EngineDescription, NodeDescription
-from api.types.services import ServiceSpec
-from api.types.tasks import ReloadStatus, TaskState, TaskStatus
-from api.wire_version import version_plugins
 from manager.cluster.services.create import create_service
 from manager.cluster.services.update import update_service
 from manager.core.dispatcher.assign import AssignedObject, AssignmentChange, AssignmentKey
@@ -45,7 +39,13 @@ from manager.loops.rollouts import RolloutLoop
 from manager.loops.schedule import ScheduleLoop
 from manager.notifications.loop import NotificationLoop
 from manager.secrets.retention_loop import RetentionLoop
-from process.times import to_api_time
+from skep.api.errors import SkepError
+from skep.api.types.assignments import AssignedTask
+from skep.api.types.nodes import EngineDescription, NodeDescription
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import ReloadStatus, TaskState, TaskStatus
+from skep.api.wire_version import version_plugins
+from skep.process.times import to_api_time
 from tests.fakes.clock import FakeClock
 from tests.fakes.metrics_provider import FakeMetricsProvider
 from tests.fakes.small_cluster import NOW_NS, SmallCluster, small_cluster

@@ -8,11 +8,11 @@ import cbor2
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, utils
 
-from api.types.signers import CosignSigner, NotationSigner, Signer
-from registry.core.digest import digest_of
-from registry.core.manifest import OCI_INDEX, OCI_MANIFEST
-from signatures.core.proof import Proof, SignatureFormat
-from signatures.repository import Document
+from skep.api.types.signers import CosignSigner, NotationSigner, Signer
+from skep.registry.core.digest import digest_of
+from skep.registry.core.manifest import OCI_INDEX, OCI_MANIFEST
+from skep.signatures.core.proof import Proof, SignatureFormat
+from skep.signatures.repository import Document
 from tests.signing import SUBJECT, public_pem
 
 IMAGE = digest_of(b"image")

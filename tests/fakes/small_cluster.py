@@ -9,9 +9,6 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from api.access.unrestricted import UNRESTRICTED
-from api.types.nodes import NodeDescription, NodeRole, NodeSpec, NodeState, NodeStatus
-from api.types.swarm import SwarmInitRequest
 from manager.adapters.external_issuer import CfsslIssuer
 from manager.adapters.issuer import LocalIssuer
 from manager.adapters.leader_logs import LeaderLogs
@@ -21,12 +18,15 @@ from manager.core.objects.node import ManagerMember, Node
 from manager.core.store.migrate import SCHEMA
 from manager.core.store.transaction import Transaction
 from manager.store.replicated_store import ReplicatedStore
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.types.nodes import NodeDescription, NodeRole, NodeSpec, NodeState, NodeStatus
+from skep.api.types.swarm import SwarmInitRequest
+from skep.transport.channel import Channel
 from tests.fakes.autolock import FakeAutolock
 from tests.fakes.id_tokens import FakeIdTokenVerifier
 from tests.fakes.image_verifier import FakeImageVerifier
 from tests.fakes.membership import FakeMembership, member
 from tests.fakes.proposer import FakeProposer
-from transport.channel import Channel
 
 T = TypeVar("T")
 

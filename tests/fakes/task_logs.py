@@ -7,8 +7,8 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 
 from agent.ports.task_logs import END_OF_BACKLOG, ContainerLogChunk
-from api.errors import NoSuchContainer
-from api.types.logs import LogOptions
+from skep.api.errors import NoSuchContainer
+from skep.api.types.logs import LogOptions
 
 
 @dataclass

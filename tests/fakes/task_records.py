@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Sequence
 
 from agent.ports.task_records import StoredRecords, TaskRecord
-from api.errors import SkepError
-from api.types.cluster_networks import ClusterNetwork
+from skep.api.errors import SkepError
+from skep.api.types.cluster_networks import ClusterNetwork
 
 
 class FakeTaskRecords:

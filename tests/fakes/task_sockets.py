@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from api.access.principal import Principal
+from skep.api.access.principal import Principal
 
 
 @dataclass

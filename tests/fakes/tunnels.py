@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import json
 
-from api.frames import Stream, pack_frame
 from protos.skep.v1.tunnel_pb2 import RequestHead, ResponseHead
+from skep.api.frames import Stream, pack_frame
 
 
 class FakeStream:

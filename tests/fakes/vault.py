@@ -7,7 +7,7 @@ import math
 from typing import Any
 
 from manager.secrets.vault.core.reading import VaultReading
-from vault.errors import VaultError, VaultNotFound
+from skep.vault.errors import VaultError, VaultNotFound
 
 
 class FakeVault:

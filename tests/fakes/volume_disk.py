@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from pathlib import Path
 
-from api.errors import Internal
+from skep.api.errors import Internal
 
 
 class FakeVolumeDisk:

@@ -6,7 +6,7 @@ import asyncio
 
 from agent.core.task_to_container import TemplateNodeInfo
 from agent.tasks.worker import TaskWorker, WorkerEnv
-from process.clock import Clock
+from skep.process.clock import Clock
 from tests.fakes.credential_files import FakeCredentialFiles
 from tests.fakes.executor import FakeExecutor
 from tests.fakes.overlay_plane import idle_overlays

@@ -17,10 +17,6 @@ from msgspec import Struct, structs
 
 from agent.core.migration.journal import MigrationJournal
 from agent.core.node_state import SavedNodeState
-from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
-from api.types.cluster_networks import ClusterNetwork
-from api.types.nodes import NodeDescription
-from api.types.tasks import TaskStatus
 from engine.builder.buildkit.history import HistoryRecord
 from engine.builder.cache.record import CacheDirRecord, StepRecord
 from engine.builder.progress.events import Vertex, VertexLog, VertexStatus, VertexWarning
@@ -32,7 +28,11 @@ from manager.adapters.raft_records import SnapshotRecord, StateRecord
 from manager.consensus.member_table import MemberTable
 from manager.core.store.tables import TABLES
 from manager.unlock.core.unlock_file import UnlockFile
-from pki.keyring import KeyFile
+from skep.api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
+from skep.api.types.cluster_networks import ClusterNetwork
+from skep.api.types.nodes import NodeDescription
+from skep.api.types.tasks import TaskStatus
+from skep.pki.keyring import KeyFile
 
 FORMATS: Mapping[str, tuple[type[Struct], ...]] = {
     "engine.db": (

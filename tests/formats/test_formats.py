@@ -17,15 +17,15 @@ import pytest
 
 from agent.adapters import overlay_journal
 from agent.core.node_state import VERSION as NODE_VERSION
-from api import wire_version
-from api.formats import CLUSTER_SCHEMA, FILES
 from engine.adapters import schema as engine_schema
 from engine.adapters.migrate import STEPS as ENGINE_STEPS
 from engine.adapters.migrate import migrate_file
 from manager.adapters import raft_open, raft_tables
 from manager.core.store import additions
 from manager.core.store.migrate import SCHEMA
-from pki.keyring import KeyFile
+from skep.api import wire_version
+from skep.api.formats import CLUSTER_SCHEMA, FILES
+from skep.pki.keyring import KeyFile
 from tests.formats.shapes import FORMATS, Shape, shape_of
 
 RELEASES = sorted((Path(__file__).parents[1] / "data" / "formats").glob("*.txt"))

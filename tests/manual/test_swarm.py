@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from process.version import installed_version
+from skep.process.version import installed_version
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan, start_all
 from tests.integration.cluster.services import load_busybox

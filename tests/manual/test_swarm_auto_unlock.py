@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from pki.keyring import kek_digest
-from pki.tokens import parse_unlock_key
+from skep.pki.keyring import kek_digest
+from skep.pki.tokens import parse_unlock_key
 from tests.integration.cluster.hosts import hosts_on_a_lan, start_all
 from tests.integration.cluster.swarm import create_swarm, wait_for_managers
 from tests.integration.node.node import wait_until

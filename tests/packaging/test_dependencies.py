@@ -11,7 +11,7 @@ import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-from process.version import installed_version
+from skep.process.version import installed_version
 from tests.source_packages import find_source_files
 
 ROOT = Path(__file__).parents[2]

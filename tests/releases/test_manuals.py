@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from api.compatibility import CORRECTIONS, NEWEST_LEVEL
-from api.formats import CLUSTER_SCHEMA
+from skep.api.compatibility import CORRECTIONS, NEWEST_LEVEL
+from skep.api.formats import CLUSTER_SCHEMA
 from tests.docker_plugins import CONFIGS
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.releases import RELEASES, unpack_release

@@ -10,22 +10,22 @@ from datetime import UTC, datetime
 import grpc
 import grpc.aio
 
-from api.cluster_errors import NoSuchNode
 from manager.adapters.tls import ServerTLS
 from manager.rpc.auth import AuthInterceptor, caller
-from pki.certificates import CertificateRole, Identity, to_der
-from pki.channels import Credentials, open_channel
-from pki.join import derive_join_ca
-from pki.tokens import JoinToken, new_join_token
-from pki.trust import TrustStore
 from protos.errors import translate_rpc_errors
+from skep.api.cluster_errors import NoSuchNode
+from skep.pki.certificates import CertificateRole, Identity, to_der
+from skep.pki.channels import Credentials, open_channel
+from skep.pki.join import derive_join_ca
+from skep.pki.tokens import JoinToken, new_join_token
+from skep.pki.trust import TrustStore
+from skep.transport.methods import RpcMethod
+from skep.transport.server import RpcServer
 from tests.authority import Authority
 from tests.fakes.members import FakeNodeLookup
 from tests.rpc.servers import (
     serve_on_loopback,
 )
-from transport.methods import RpcMethod
-from transport.server import RpcServer
 
 CLUSTER = "cluster1"
 MANAGER = Identity("manager1", CertificateRole.MANAGER, CLUSTER)

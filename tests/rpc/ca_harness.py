@@ -17,8 +17,6 @@ from msgspec.structs import replace
 from agent.adapters.ca_client import GrpcCaClient
 from agent.adapters.certificate_files import DiskCertificates
 from agent.swarm.certificates import NodeCertificates
-from api.types.nodes import NodeRole
-from api.types.swarm import CAConfig
 from manager.adapters.leader_ca import GrpcLeaderCA
 from manager.adapters.tls import ServerTLS
 from manager.cluster.ca.sign import sign
@@ -32,18 +30,20 @@ from manager.core.store.watch import WatchFilter
 from manager.loops.rotate_ca import RootRotationLoop
 from manager.rpc.auth import AuthInterceptor
 from manager.rpc.ca import CAService
-from pki.certificates import CertificateRole, Identity, load_certificate, new_csr
-from pki.channels import Credentials
-from pki.join import derive_join_ca
-from pki.keys import key_to_pem, new_key
-from pki.tokens import parse_join_token
-from pki.trust import TrustStore
+from skep.api.types.nodes import NodeRole
+from skep.api.types.swarm import CAConfig
+from skep.pki.certificates import CertificateRole, Identity, load_certificate, new_csr
+from skep.pki.channels import Credentials
+from skep.pki.join import derive_join_ca
+from skep.pki.keys import key_to_pem, new_key
+from skep.pki.tokens import parse_join_token
+from skep.pki.trust import TrustStore
+from skep.transport.server import RpcServer
 from tests.fakes.leadership import FakeLeadership
 from tests.fakes.small_cluster import SmallCluster, small_cluster
 from tests.rpc.servers import (
     serve_on_loopback,
 )
-from transport.server import RpcServer
 
 
 class CaCluster:

@@ -10,11 +10,11 @@ import grpc.aio
 
 from manager.adapters.tls import ServerTLS
 from manager.rpc.auth import AuthInterceptor, NodeLookup
-from pki.certificates import CertificateRole, Identity, load_chain
-from pki.channels import Credentials
-from pki.trust import TrustStore
+from skep.pki.certificates import CertificateRole, Identity, load_chain
+from skep.pki.channels import Credentials
+from skep.pki.trust import TrustStore
+from skep.transport.server import RpcServer
 from tests.authority import Authority
-from transport.server import RpcServer
 
 
 def new_manager_credentials() -> Credentials:

@@ -2,12 +2,12 @@
 
 import pytest
 
-from api.swarm_errors import InvalidJoinToken
 from manager.ports.outcomes import OutcomeUnknown
-from pki.certificates import CertificateRole
-from pki.channels import open_channel
-from pki.join_channel import open_join_channel
-from pki.trust import TrustStore
+from skep.api.swarm_errors import InvalidJoinToken
+from skep.pki.certificates import CertificateRole
+from skep.pki.channels import open_channel
+from skep.pki.join_channel import open_join_channel
+from skep.pki.trust import TrustStore
 from tests.rpc.auth_server import auth_server, call_method
 
 

@@ -14,14 +14,14 @@ from datetime import UTC, datetime, timedelta
 import pytest
 import pytest_asyncio
 
-from api.cluster_errors import NoSuchNode
-from api.errors import Forbidden, Unauthenticated, Unavailable, Unsupported
-from pki.certificates import CertificateRole, Identity, to_der, to_pem
-from pki.channels import Credentials, open_channel
-from pki.join import derive_join_ca, derive_join_credentials
-from pki.manager_channel import open_manager_channel
-from pki.tokens import new_join_token
-from pki.trust import TrustStore
+from skep.api.cluster_errors import NoSuchNode
+from skep.api.errors import Forbidden, Unauthenticated, Unavailable, Unsupported
+from skep.pki.certificates import CertificateRole, Identity, to_der, to_pem
+from skep.pki.channels import Credentials, open_channel
+from skep.pki.join import derive_join_ca, derive_join_credentials
+from skep.pki.manager_channel import open_manager_channel
+from skep.pki.tokens import new_join_token
+from skep.pki.trust import TrustStore
 from tests.authority import DAY, Authority, name
 from tests.rpc.auth_server import (
     CLUSTER,

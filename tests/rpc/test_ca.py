@@ -12,23 +12,29 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from msgspec.structs import replace
 
-from api.errors import Forbidden, InvalidArgument, Unauthenticated, Unavailable
-from api.swarm_errors import FingerprintMismatch, InvalidJoinToken, NoLeader
-from api.types.nodes import NodeRole
 from manager.cluster.ca.issue import NotAMember
 from manager.cluster.ca.status import NotYours
 from manager.cluster.nodes.remove import remove_node
 from manager.core.objects.node import Node
 from manager.core.store.transaction import Transaction
-from pki.certificates import CertificateRole, Identity, load_certificate, new_csr, parse_identity
-from pki.channels import Credentials, open_channel
-from pki.errors import BadSigningRequest
-from pki.join import derive_join_credentials
-from pki.keys import new_key
-from pki.tokens import format_unlock_key, new_join_token, parse_join_token
 from protos.errors import translate_rpc_errors
 from protos.skep.v1 import ca_pb2 as wire
 from protos.skep.v1.ca_pb2_grpc import CAStub
+from skep.api.errors import Forbidden, InvalidArgument, Unauthenticated, Unavailable
+from skep.api.swarm_errors import FingerprintMismatch, InvalidJoinToken, NoLeader
+from skep.api.types.nodes import NodeRole
+from skep.pki.certificates import (
+    CertificateRole,
+    Identity,
+    load_certificate,
+    new_csr,
+    parse_identity,
+)
+from skep.pki.channels import Credentials, open_channel
+from skep.pki.errors import BadSigningRequest
+from skep.pki.join import derive_join_credentials
+from skep.pki.keys import new_key
+from skep.pki.tokens import format_unlock_key, new_join_token, parse_join_token
 from tests.authority import Authority
 from tests.rpc.ca_harness import CaCluster, JoiningNode, ca_cluster, joining_nodes
 

@@ -13,7 +13,8 @@ import grpc
 import pytest
 import pytest_asyncio
 
-from api.errors import (
+from protos.errors import translate_rpc_errors
+from skep.api.errors import (
     Expired,
     Forbidden,
     Internal,
@@ -22,9 +23,14 @@ from api.errors import (
     Unavailable,
     Unsupported,
 )
-from pki.channels import open_channel, open_session_channel
-from pki.manager_channel import open_manager_channel
-from protos.errors import translate_rpc_errors
+from skep.pki.channels import open_channel, open_session_channel
+from skep.pki.manager_channel import open_manager_channel
+from skep.transport.channel import NotConnected
+from skep.transport.core import frames
+from skep.transport.core.http2 import Http2Connection
+from skep.transport.core.messages import MESSAGE_LIMIT_BYTES
+from skep.transport.methods import RpcMethod
+from skep.transport.server import FeedResponse, RpcServer, ServerCall
 from tests.fakes.feeds import ListFeed
 from tests.fakes.small_cluster import until
 from tests.rpc.servers import (
@@ -33,12 +39,6 @@ from tests.rpc.servers import (
     serve_grpcio,
     serve_on_loopback,
 )
-from transport.channel import NotConnected
-from transport.core import frames
-from transport.core.http2 import Http2Connection
-from transport.core.messages import MESSAGE_LIMIT_BYTES
-from transport.methods import RpcMethod
-from transport.server import FeedResponse, RpcServer, ServerCall
 
 CREDENTIALS = new_manager_credentials()
 MEGABYTE = bytes(range(256)) * 4096

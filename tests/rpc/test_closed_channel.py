@@ -7,8 +7,8 @@ import asyncio
 import pytest_asyncio
 
 from agent.adapters.dispatcher_client import GrpcDispatchers
-from api.errors import Unavailable
 from protos.skep.v1.overlay_pb2_grpc import OverlayServicer
+from skep.api.errors import Unavailable
 from tests.rpc.servers import (
     build_open_server,
     new_manager_credentials,

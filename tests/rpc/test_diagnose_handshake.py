@@ -15,12 +15,12 @@ import uvloop
 
 from agent.adapters import dispatcher_client
 from agent.ports.dispatcher import SessionRequest
-from api.errors import Unavailable
-from api.types.nodes import NodeDescription
-from pki.channels import Credentials
-from pki.handshake_errors import CertificateRejected, diagnose_handshake
-from pki.manager_channel import open_manager_channel
-from pki.ssl_context import load_credentials
+from skep.api.errors import Unavailable
+from skep.api.types.nodes import NodeDescription
+from skep.pki.channels import Credentials
+from skep.pki.handshake_errors import CertificateRejected, diagnose_handshake
+from skep.pki.manager_channel import open_manager_channel
+from skep.pki.ssl_context import load_credentials
 from tests.authority import Authority
 from tests.rpc.auth_server import MANAGER, WORKER
 from tests.rpc.servers import serve_grpcio
@@ -76,7 +76,7 @@ async def test_rejection_by_a_manager_of_an_earlier_release_is_recognized() -> N
 
 async def test_handshake_that_timed_out_is_not_diagnosed(monkeypatch) -> None:
     monkeypatch.setattr(dispatcher_client, "_MAX_REJECTION_S", 0.04)
-    monkeypatch.setattr("transport.channel._CONNECT_TIMEOUT_S", 0.05)
+    monkeypatch.setattr("skep.transport.channel._CONNECT_TIMEOUT_S", 0.05)
     credentials = ROOT.issue(WORKER).credentials(ROOT.certificate)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         dispatchers = dispatcher_client.GrpcDispatchers(open_manager_channel)

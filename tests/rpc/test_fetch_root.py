@@ -9,13 +9,13 @@ from collections.abc import AsyncIterator
 import pytest
 import pytest_asyncio
 
-from api.swarm_errors import FingerprintMismatch, InvalidJoinToken
-from pki.certificates import to_der, to_pem
-from pki.errors import BadCertificate, ManagerUnreachable
-from pki.join import derive_join_ca
-from pki.root import fetch_root
-from pki.tokens import new_join_token
-from pki.trust import TrustStore
+from skep.api.swarm_errors import FingerprintMismatch, InvalidJoinToken
+from skep.pki.certificates import to_der, to_pem
+from skep.pki.errors import BadCertificate, ManagerUnreachable
+from skep.pki.join import derive_join_ca
+from skep.pki.root import fetch_root
+from skep.pki.tokens import new_join_token
+from skep.pki.trust import TrustStore
 from tests.authority import DAY, Authority
 from tests.rpc.auth_server import MANAGER, AuthServer, auth_server
 

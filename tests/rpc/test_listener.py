@@ -15,16 +15,16 @@ import pytest_asyncio
 from structlog.testing import capture_logs
 
 from bench.fuzz.http2_frames import END_HEADERS, PREFACE, FrameType, pack, pack_settings
-from pki.certificates import MANAGER_NAME
-from pki.manager_channel import open_manager_channel
-from pki.ssl_context import build_client_context
-from process.time_slice import TimeSlice
+from skep.pki.certificates import MANAGER_NAME
+from skep.pki.manager_channel import open_manager_channel
+from skep.pki.ssl_context import build_client_context
+from skep.process.time_slice import TimeSlice
+from skep.transport import listener
+from skep.transport.core.metadata import encode_request_headers
+from skep.transport.methods import RpcMethod
+from skep.transport.server import RpcServer
 from tests.fakes.small_cluster import until
 from tests.rpc.servers import build_open_server, new_manager_credentials
-from transport import listener
-from transport.core.metadata import encode_request_headers
-from transport.methods import RpcMethod
-from transport.server import RpcServer
 
 CREDENTIALS = new_manager_credentials()
 HOST = "127.0.0.1"

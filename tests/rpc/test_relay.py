@@ -12,19 +12,19 @@ from dataclasses import dataclass
 import pytest
 
 from agent.adapters.relay_client import GrpcRelays
-from api.errors import Forbidden, Unavailable, Unsupported
 from manager.core.dispatcher.session_info import WeightedPeer
 from manager.relay.rpc import NotRelayed, RelayService
 from manager.rpc.roles import ROLES_BY_METHOD
-from pki.certificates import CertificateRole, Identity
-from pki.channels import RELAYED_SCHEME, Credentials, open_channel
 from protos.errors import translate_rpc_errors
+from skep.api.errors import Forbidden, Unavailable, Unsupported
+from skep.pki.certificates import CertificateRole, Identity
+from skep.pki.channels import RELAYED_SCHEME, Credentials, open_channel
+from skep.transport.methods import RpcMethod
+from skep.transport.server import RpcServer, ServerCall
 from tests.authority import Authority
 from tests.fakes.leadership import FakeLeadership
 from tests.fakes.small_cluster import until
 from tests.rpc.servers import build_open_server, build_server, serve_on_loopback
-from transport.methods import RpcMethod
-from transport.server import RpcServer, ServerCall
 
 
 class Nodes:
@@ -150,7 +150,7 @@ async def test_manager_without_the_service_refuses(harness: Harness) -> None:
 async def test_connection_ends_when_the_relay_falls_silent(harness: Harness, monkeypatch) -> None:
     monkeypatch.setattr("manager.relay.rpc._KEEPALIVE_S", 3600)
     monkeypatch.setattr("agent.adapters.relay_client._CHECK_INTERVAL_S", 0.01)
-    monkeypatch.setattr("transport.listener.HANDSHAKE_TIMEOUT_S", 3600)
+    monkeypatch.setattr("skep.transport.listener.HANDSHAKE_TIMEOUT_S", 3600)
     async with harness.open() as route:
         path = "\0" + route.dial_address.removeprefix(RELAYED_SCHEME)
         reader, writer = await asyncio.open_unix_connection(path)

@@ -11,11 +11,11 @@ import pytest
 import pytest_asyncio
 from msgspec.structs import replace
 
-from api.swarm_errors import FingerprintMismatch
-from api.types.swarm import CAConfig
 from manager.adapters.issuer import LocalIssuer
 from manager.cluster.nodes.remove import remove_node
-from pki.handshake_errors import CertificateRejected, UntrustedManager, diagnose_handshake
+from skep.api.swarm_errors import FingerprintMismatch
+from skep.api.types.swarm import CAConfig
+from skep.pki.handshake_errors import CertificateRejected, UntrustedManager, diagnose_handshake
 from tests.fakes.small_cluster import until
 from tests.rpc.ca_harness import CaCluster, JoiningNode, ca_cluster, joining_nodes
 

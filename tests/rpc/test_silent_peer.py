@@ -16,14 +16,14 @@ from typing import Any
 import grpc
 import pytest
 
-from api.errors import Unavailable
-from pki import channels
-from pki.channels import open_channel, open_upload_channel
-from pki.manager_channel import open_manager_channel
 from protos.errors import translate_rpc_errors
+from skep.api.errors import Unavailable
+from skep.pki import channels
+from skep.pki.channels import open_channel, open_upload_channel
+from skep.pki.manager_channel import open_manager_channel
+from skep.transport.methods import RpcMethod
 from tests.fakes.small_cluster import until
 from tests.rpc.servers import build_open_server, new_manager_credentials, serve_on_loopback
-from transport.methods import RpcMethod
 
 # The ping interval (1 or 2 s), the ping timeout (2 s), and a margin for a busy machine.
 _LIMIT_S = 6.5
@@ -154,8 +154,8 @@ async def test_node_detects_a_dead_manager_when_it_sends() -> None:
 
 async def test_ping_may_wait_behind_data_on_a_slow_link(monkeypatch) -> None:
     # The relay shares this process, so a longer timeout leaves a margin for a busy machine.
-    monkeypatch.setattr("transport.server._PING_INTERVAL_S", 0.1)
-    monkeypatch.setattr("transport.server._PING_TIMEOUT_S", 2.5)
+    monkeypatch.setattr("skep.transport.server._PING_INTERVAL_S", 0.1)
+    monkeypatch.setattr("skep.transport.server._PING_TIMEOUT_S", 2.5)
     async with open_stream(open_channel) as harness:
         harness.relay.slow_down()
 

@@ -21,14 +21,6 @@ from agent.ports.dispatcher import (
     SessionMessage,
     SessionRequest,
 )
-from api.errors import Forbidden, Internal, InvalidArgument
-from api.types.assignments import AssignedTask
-from api.types.container_spec import ContainerSpec
-from api.types.logs import LogOptions
-from api.types.nodes import NodeDescription, NodeRole
-from api.types.secrets import FileTarget, SecretReference, SecretSpec
-from api.types.services import ServiceSpec
-from api.types.tasks import Placement, TaskSpec, TaskState, TaskStatus
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object
 from manager.core.logs.selection import LogSelector
@@ -43,7 +35,15 @@ from manager.rpc.logs import LogsService
 from manager.rpc.overlay import OverlayRpcService
 from manager.tunnel.broker import NodeBroker
 from manager.tunnel.core.orders import SubscriptionMessage
-from pki.certificates import CertificateRole, Identity
+from skep.api.errors import Forbidden, Internal, InvalidArgument
+from skep.api.types.assignments import AssignedTask
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.logs import LogOptions
+from skep.api.types.nodes import NodeDescription, NodeRole
+from skep.api.types.secrets import FileTarget, SecretReference, SecretSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import Placement, TaskSpec, TaskState, TaskStatus
+from skep.pki.certificates import CertificateRole, Identity
 from tests.authority import Authority
 from tests.fakes.members import FakeNodeLookup
 from tests.fakes.service_cluster import ServiceCluster, service_cluster

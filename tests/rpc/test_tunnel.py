@@ -19,15 +19,6 @@ from agent.ports.dispatcher import DialOrder
 from agent.tunnel.dialer import TunnelDialer
 from agent.tunnel.rpc import serve_tunnel
 from agent.tunnel.server import TunnelServer
-from api.access.control import ALLOW_ALL
-from api.errors import Conflict, Forbidden
-from api.http.app import Api
-from api.http.bodies import JsonResponse, StreamResponse
-from api.http.hijack import Duplex, UpgradeResponse
-from api.http.principals import get_principal
-from api.ids import new_exec_id
-from api.types.nodes import NodeState, NodeStatus
-from api.types.tasks import ContainerStatus, TaskState, TaskStatus
 from manager.core.objects.task import Task
 from manager.loops.agent_sessions import AgentSessions
 from manager.tunnel import tunnels as tunnels_module
@@ -35,11 +26,20 @@ from manager.tunnel.broker import NodeBroker
 from manager.tunnel.forwarder import TunnelForwarder
 from manager.tunnel.rpc import TunnelService, order_dial
 from manager.tunnel.tunnels import Tunnels
-from pki.certificates import CertificateRole, Identity
-from pki.channels import Credentials
-from pki.manager_channel import open_manager_channel
-from process.tasks import cancel
 from protos.skep.v1.tunnel_pb2 import RequestHead
+from skep.api.access.control import ALLOW_ALL
+from skep.api.errors import Conflict, Forbidden
+from skep.api.http.app import Api
+from skep.api.http.bodies import JsonResponse, StreamResponse
+from skep.api.http.hijack import Duplex, UpgradeResponse
+from skep.api.http.principals import get_principal
+from skep.api.ids import new_exec_id
+from skep.api.types.nodes import NodeState, NodeStatus
+from skep.api.types.tasks import ContainerStatus, TaskState, TaskStatus
+from skep.pki.certificates import CertificateRole, Identity
+from skep.pki.channels import Credentials
+from skep.pki.manager_channel import open_manager_channel
+from skep.process.tasks import cancel
 from tests.api.served import Client, serve, shut_write
 from tests.authority import Authority
 from tests.fakes.clock import FakeClock

@@ -7,7 +7,6 @@ from contextlib import contextmanager
 
 import msgspec
 
-from api.errors import SkepError
 from manager.core.raft.config import NO_LIMIT, MemberConfig, ReadMode
 from manager.core.raft.errors import MessageRefused, ProposalDropped
 from manager.core.raft.messages import (
@@ -25,6 +24,7 @@ from manager.core.raft.messages import (
     SnapshotMeta,
     encode_conf_change,
 )
+from skep.api.errors import SkepError
 from tests.sim.describe import (
     KINDS_BY_NAME,
     OLDER_FORM,

@@ -8,16 +8,16 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from agent.tasks.claimed_volumes import ClaimedVolumeMissing
-from api.errors import SkepError
-from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
-from api.types.cluster_networks import ClusterNetwork
-from api.types.nodes import EngineDescription, NodeCSIInfo, NodeDescription
-from api.types.resources import ResourceObject
-from api.types.tasks import LEASE_ENDING, ContainerStatus, ReloadStatus, TaskState, TaskStatus
-from api.wire_version import VERSION, version_plugins
 from manager.core.dispatcher.assign import AssignedObject, AssignmentKey
 from manager.core.dispatcher.node_status import Registration
-from process.tasks import wait_first
+from skep.api.errors import SkepError
+from skep.api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
+from skep.api.types.cluster_networks import ClusterNetwork
+from skep.api.types.nodes import EngineDescription, NodeCSIInfo, NodeDescription
+from skep.api.types.resources import ResourceObject
+from skep.api.types.tasks import LEASE_ENDING, ContainerStatus, ReloadStatus, TaskState, TaskStatus
+from skep.api.wire_version import VERSION, version_plugins
+from skep.process.tasks import wait_first
 from tests.stateful.disk import Disk
 from tests.stateful.leader import Leader
 from tests.stateful.specs import CHANGE_MODE

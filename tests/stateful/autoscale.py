@@ -6,8 +6,8 @@ from math import ceil
 
 from msgspec.structs import replace
 
-from api.types.services import ServiceSpec
 from manager.core.objects.service import Service
+from skep.api.types.services import ServiceSpec
 from tests.stateful.cluster import Cluster
 from tests.stateful.invariants import rollout_of
 

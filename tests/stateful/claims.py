@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections import Counter
 
-from api.types.stacks import NAMESPACE_LABEL
-from api.types.tasks import TaskState
 from manager.claims.core.labels import is_stateful_task
+from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.tasks import TaskState
 from tests.stateful.cluster import Cluster
 
 

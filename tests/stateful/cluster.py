@@ -11,12 +11,12 @@ from unittest import mock
 
 from msgspec.structs import replace
 
-from api.types.resources import ResourceObject
 from manager.cluster.env import ClusterEnv
 from manager.cluster.networks.create import add_network, new_ingress_network
 from manager.core.objects.service import Service
 from manager.core.store.query import View
 from manager.core.store.tables import TABLES
+from skep.api.types.resources import ResourceObject
 from tests.stateful.agent import Agent
 from tests.stateful.disruptions import Disruptions
 from tests.stateful.leader import Leader

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections import Counter
 
-from api.types.tasks import TaskState
 from manager.core.objects.task import Task
 from manager.core.store.query import View
 from manager.stacks.core.history import has_new_defaults
+from skep.api.types.tasks import TaskState
 from tests.stateful.specs import BUDGET
 
 Slot = tuple[str, int]

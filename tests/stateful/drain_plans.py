@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from api.types.drain_plans import DrainAction
-from api.types.nodes import DrainRequest
 from manager.core.orchestrator.view import is_up
 from manager.drain.plan import build_plan
+from skep.api.types.drain_plans import DrainAction
+from skep.api.types.nodes import DrainRequest
 from tests.stateful.cluster import Cluster
 
 

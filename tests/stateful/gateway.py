@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections import Counter
 
-from api.types.gateway import GatewayReport, RequestCount, Side, SideRequestCount, gateway_id
-from api.types.tasks import TaskState
+from skep.api.types.gateway import GatewayReport, RequestCount, Side, SideRequestCount, gateway_id
+from skep.api.types.tasks import TaskState
 from tests.stateful.agent import Agent
 from tests.stateful.cluster import Cluster
 from tests.stateful.invariants import image_of, live_tasks, rollout_of, stable_template

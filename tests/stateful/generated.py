@@ -5,17 +5,17 @@ from __future__ import annotations
 from contextlib import suppress
 from itertools import pairwise
 
-from api.access.principal import SYSTEM
-from api.cluster_errors import StaleVersion
-from api.types.objects import Driver
-from api.types.secrets import FileTarget, SecretReference, SecretSpec
-from api.types.services import ServiceSpec
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object
 from manager.core.objects.secret import Secret
 from manager.secrets.core.history import list_versions
 from manager.secrets.generate.core.renewals import compute_renewal_ns, describe_obstacle
 from manager.secrets.update import update_secret_or_config
+from skep.api.access.principal import SYSTEM
+from skep.api.cluster_errors import StaleVersion
+from skep.api.types.objects import Driver
+from skep.api.types.secrets import FileTarget, SecretReference, SecretSpec
+from skep.api.types.services import ServiceSpec
 from tests.stateful.cluster import Cluster
 from tests.stateful.specs import with_container
 

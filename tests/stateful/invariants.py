@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from math import ceil
 
-from api.secret_variables import parse_variables
-from api.types.tasks import LEASE_ENDING, TaskSpec, TaskState
 from manager.cluster.secrets import SECRET
 from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.rollout.reasons import GATE
 from manager.core.store.query import View
+from skep.api.secret_variables import parse_variables
+from skep.api.types.tasks import LEASE_ENDING, TaskSpec, TaskState
 from tests.stateful.cluster import NODES, Cluster
 from tests.stateful.specs import CONTENTS, content_ids, content_versions, to_variable_name
 

@@ -19,7 +19,7 @@ from manager.loops.overlays import OverlayLoop
 from manager.runs.loop import OneOffLoop
 from manager.secrets.vault.loop import SyncLoop
 from manager.store.replicated_store import ReplicatedStore
-from process.lazy_imports import load_all
+from skep.process.lazy_imports import load_all
 from tests.fakes.metrics_provider import FakeMetricsProvider
 from tests.fakes.proposer import FakeProposer
 from tests.fakes.small_cluster import SmallCluster

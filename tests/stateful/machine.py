@@ -17,23 +17,6 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM
-from api.cluster_errors import (
-    InvalidSpec,
-    NetworkUsed,
-    NoPreviousSpec,
-    NoSuchService,
-    ReferencesMissing,
-    StaleVersion,
-    UsedByServices,
-)
-from api.errors import Conflict, NotFound, SkepError
-from api.secret_variables import parse_variables
-from api.task_labels import with_task_labels
-from api.types.networks import NetworkCreateRequest
-from api.types.nodes import DrainRequest
-from api.types.services import ServiceSpec
-from api.types.tasks import TaskState
 from manager.claims.operations import ClaimInUse, release_claim
 from manager.cluster.networks.create import create_network
 from manager.cluster.networks.remove import remove_network
@@ -52,7 +35,25 @@ from manager.gateway.core.admission import HostTaken
 from manager.secrets.rollback import roll_back_secret_or_config
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.stacks.deploy import DeployInProgress, StackRefused
-from signatures.core.rules import UntrustedImage
+from skep.api.access.principal import SYSTEM
+from skep.api.cluster_errors import (
+    InvalidSpec,
+    NetworkUsed,
+    NoPreviousSpec,
+    NoSuchService,
+    ReferencesMissing,
+    StaleVersion,
+    UsedByServices,
+)
+from skep.api.errors import Conflict, NotFound, SkepError
+from skep.api.secret_variables import parse_variables
+from skep.api.task_labels import with_task_labels
+from skep.api.types.networks import NetworkCreateRequest
+from skep.api.types.nodes import DrainRequest
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskState
+from skep.signatures.core.rules import UntrustedImage
+from skep.vault.errors import VaultSealed
 from tests.stateful import (
     autoscale,
     claims,
@@ -78,7 +79,6 @@ from tests.stateful.specs import (
     with_route,
 )
 from tests.unit.manager.core.orchestrator.world import replicas
-from vault.errors import VaultSealed
 
 _MAX_SERVICES = 3
 _CONVERGE_S = 400

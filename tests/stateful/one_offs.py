@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from api.cluster_errors import NoSuchService
-from api.errors import Conflict, InvalidArgument
-from api.types.runs import LEASE_S, OneOffRequest
 from manager.claims.core.labels import is_stateful
 from manager.core.objects.service import Service
 from manager.runs.operations import create_one_off, start_one_off
+from skep.api.cluster_errors import NoSuchService
+from skep.api.errors import Conflict, InvalidArgument
+from skep.api.types.runs import LEASE_S, OneOffRequest
 from tests.stateful.cluster import Cluster
 
 REFUSALS = (Conflict, InvalidArgument, NoSuchService)

@@ -6,18 +6,18 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from api.secret_variables import PREFIX
-from api.types.cluster_networks import NetworkAttachmentConfig
-from api.types.configs import ConfigReference
-from api.types.containers import Mount
-from api.types.secrets import FileTarget, SecretReference
-from api.types.services import ServiceSpec, UpdateConfig
-from api.types.tasks import TaskSpec
 from manager.cluster.configs import CONFIG
 from manager.cluster.secrets import SECRET
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
 from manager.core.store.query import View
+from skep.api.secret_variables import PREFIX
+from skep.api.types.cluster_networks import NetworkAttachmentConfig
+from skep.api.types.configs import ConfigReference
+from skep.api.types.containers import Mount
+from skep.api.types.secrets import FileTarget, SecretReference
+from skep.api.types.services import ServiceSpec, UpdateConfig
+from skep.api.types.tasks import TaskSpec
 from tests.unit.manager.core.orchestrator.world import GLOBAL, GLOBAL_JOB, job, replicas, spec
 
 CONTENTS = {"password": SECRET, "token": SECRET, "settings": CONFIG}

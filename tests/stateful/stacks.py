@@ -6,19 +6,6 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM
-from api.types.claims import VOLUME_LABEL
-from api.types.cluster_networks import NetworkAttachmentConfig
-from api.types.containers import Mount, VolumeOptions
-from api.types.secrets import FileTarget, SecretReference, SecretSpec
-from api.types.services import ServiceSpec
-from api.types.stacks import (
-    NAMESPACE_LABEL,
-    DeployState,
-    StackDeployRequest,
-    StackRollbackRequest,
-    StackSpec,
-)
 from manager.cluster.secrets import SECRET
 from manager.core.objects.service import Service
 from manager.core.objects.stack import StackRevision
@@ -26,6 +13,19 @@ from manager.secrets.core.references import without_versions
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.stacks.deploy import deploy_stack
 from manager.stacks.rollback import roll_back_stack
+from skep.api.access.principal import SYSTEM
+from skep.api.types.claims import VOLUME_LABEL
+from skep.api.types.cluster_networks import NetworkAttachmentConfig
+from skep.api.types.containers import Mount, VolumeOptions
+from skep.api.types.secrets import FileTarget, SecretReference, SecretSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import (
+    NAMESPACE_LABEL,
+    DeployState,
+    StackDeployRequest,
+    StackRollbackRequest,
+    StackSpec,
+)
 from tests.stateful import invariants
 from tests.stateful.cluster import Cluster
 from tests.stateful.disk import IMAGE_WITH_VOLUME

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from api.types.objects import Driver
-from api.types.secrets import SecretSpec
-from api.types.services import ServiceSpec
+from skep.api.types.objects import Driver
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.services import ServiceSpec
 from tests.stateful import generated
 from tests.stateful.cluster import Cluster
 from tests.stateful.specs import content_ids

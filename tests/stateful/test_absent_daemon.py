@@ -3,10 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
-from api.compatibility import CompatibilityLevel
-from api.types.tasks import TaskState
 from manager.cluster.services.create import create_service
 from manager.core.dependencies import describe_unmet_dependencies
+from skep.api.compatibility import CompatibilityLevel
+from skep.api.types.tasks import TaskState
 from tests.stateful.machine import ClusterMachine
 from tests.stateful.specs import KINDS, toggle_reference
 from tests.unit.manager.core.orchestrator.world import replicas

@@ -8,13 +8,6 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from api.errors import InvalidArgument
-from api.types.cluster_networks import EndpointSpec, PortConfig
-from api.types.containers import Mount
-from api.types.nodes import DrainRequest, DrainStatus, NodeDescription
-from api.types.resources import ResourceObject, ResourceRequirements
-from api.types.services import ServiceSpec, UpdateConfig
-from api.types.tasks import UNHEALTHY, Placement, TaskState
 from manager.cluster.nodes.inspect import inspect_node
 from manager.cluster.nodes.update import update_node
 from manager.cluster.services.create import create_service
@@ -23,6 +16,13 @@ from manager.cluster.tasks.render import to_api
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.drain.operations import drain_node, inspect_drain
+from skep.api.errors import InvalidArgument
+from skep.api.types.cluster_networks import EndpointSpec, PortConfig
+from skep.api.types.containers import Mount
+from skep.api.types.nodes import DrainRequest, DrainStatus, NodeDescription
+from skep.api.types.resources import ResourceObject, ResourceRequirements
+from skep.api.types.services import ServiceSpec, UpdateConfig
+from skep.api.types.tasks import UNHEALTHY, Placement, TaskState
 from tests.stateful.cluster import NODES, Cluster
 from tests.stateful.specs import BUDGET, with_container
 from tests.unit.manager.core.orchestrator.world import GLOBAL, job, replicas, spec

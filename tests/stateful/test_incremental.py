@@ -13,9 +13,6 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from api.cluster_errors import StaleVersion
-from api.types.services import ServiceSpec, UpdateConfig
-from api.types.tasks import Placement
 from manager.cluster.services.remove import remove_service
 from manager.cluster.services.rollout import NoRollout, control_rollout
 from manager.core.dispatcher.network_members import is_member, is_target_of
@@ -23,6 +20,9 @@ from manager.core.orchestrator.actions import Action
 from manager.core.orchestrator.reconcile import reconcile
 from manager.core.rollout.machine import InvalidTransition, RolloutCommand
 from manager.loops.service_views import build_service_view
+from skep.api.cluster_errors import StaleVersion
+from skep.api.types.services import ServiceSpec, UpdateConfig
+from skep.api.types.tasks import Placement
 from tests.examples import scaled
 from tests.stateful.agent import Agent
 from tests.stateful.cluster import NODES

@@ -18,12 +18,12 @@ from hypothesis.stateful import (
 )
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM
-from api.errors import NotFound
-from api.types.stacks import DeployState, StackRollbackRequest
-from api.types.tasks import TaskState
 from manager.stacks.deploy import StackRefused
 from manager.stacks.rollback import roll_back_stack
+from skep.api.access.principal import SYSTEM
+from skep.api.errors import NotFound
+from skep.api.types.stacks import DeployState, StackRollbackRequest
+from skep.api.types.tasks import TaskState
 from tests.examples import scaled
 from tests.stateful import invariants
 from tests.stateful.cluster import NODES

@@ -7,17 +7,17 @@ from collections.abc import Callable, Iterator
 import pytest
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM
-from api.types.resources import ResourceObject, ResourceRequirements
-from api.types.services import ServiceSpec, UpdateConfig
-from api.types.stacks import StackDeployRequest, StackSpec
-from api.types.tasks import Placement, RestartPolicy, TaskState
 from manager.cluster.tasks.render import to_api
 from manager.core.dispatcher.node_status import mark_paused
 from manager.core.objects.task import Task
 from manager.overview.core.deploys import check_update
 from manager.overview.core.tasks import check_credentials
 from manager.stacks.deploy import deploy_stack
+from skep.api.access.principal import SYSTEM
+from skep.api.types.resources import ResourceObject, ResourceRequirements
+from skep.api.types.services import ServiceSpec, UpdateConfig
+from skep.api.types.stacks import StackDeployRequest, StackSpec
+from skep.api.types.tasks import Placement, RestartPolicy, TaskState
 from tests.stateful.cluster import NODES
 from tests.stateful.specs import with_container
 from tests.stateful.test_drains import HOST_PORT, VOLUME, Operator

@@ -8,15 +8,15 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM
-from api.types.containers import Mount, VolumeOptions
-from api.types.services import ServiceSpec, UpdateConfig
-from api.types.stacks import StackDefaults, StackDeployRequest, StackRollbackRequest, StackSpec
-from api.types.tasks import PORT_TIMEOUT_LABEL, Placement, TaskState
 from manager.cluster.services.update import update_service
 from manager.gateway.core.drain import DrainPolicy, compute_drain_policy
 from manager.stacks.deploy import deploy_stack
 from manager.stacks.rollback import roll_back_stack
+from skep.api.access.principal import SYSTEM
+from skep.api.types.containers import Mount, VolumeOptions
+from skep.api.types.services import ServiceSpec, UpdateConfig
+from skep.api.types.stacks import StackDefaults, StackDeployRequest, StackRollbackRequest, StackSpec
+from skep.api.types.tasks import PORT_TIMEOUT_LABEL, Placement, TaskState
 from tests.stateful.disk import IMAGE_WITH_VOLUME
 from tests.stateful.specs import with_container
 from tests.stateful.test_drains import HOST_PORT, PORT, VOLUME, Operator

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 
-from api.types.tasks import TaskSpec, TaskState
 from manager.core.store.query import View
 from manager.secrets.queries import list_history
+from skep.api.types.tasks import TaskSpec, TaskState
 from tests.stateful.cluster import Cluster
 from tests.stateful.specs import CONTENTS, content_ids
 

@@ -11,22 +11,27 @@ from msgspec.structs import replace
 
 from agent.core.task_to_container import TaskContainer
 from agent.volumes.node_volumes import NodeVolumes
-from api.errors import SkepError, Unavailable
-from api.types.assignments import AssignedTask
-from api.types.cluster_volumes import ClusterVolumeSpec, TypeMount, VolumeAccessMode, VolumeInfo
-from api.types.container_spec import ContainerSpec
-from api.types.containers import ContainerCreateRequest, HostConfig, Mount
-from api.types.nodes import NodeCSIInfo, Topology
-from api.types.objects import Annotations, Driver
-from api.types.services import ReplicatedService, ServiceMode, ServiceSpec
-from api.types.tasks import TaskSpec, TaskState
 from manager.cluster.services.create import create_service
 from manager.cluster.services.update import update_service
 from manager.core.objects.volume import CsiMethod
 from manager.volumes import node_feed, operations
 from manager.volumes.core.calls import CsiResult
 from manager.volumes.loop import VolumeLoop
-from process.tasks import wait_first
+from skep.api.errors import SkepError, Unavailable
+from skep.api.types.assignments import AssignedTask
+from skep.api.types.cluster_volumes import (
+    ClusterVolumeSpec,
+    TypeMount,
+    VolumeAccessMode,
+    VolumeInfo,
+)
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.containers import ContainerCreateRequest, HostConfig, Mount
+from skep.api.types.nodes import NodeCSIInfo, Topology
+from skep.api.types.objects import Annotations, Driver
+from skep.api.types.services import ReplicatedService, ServiceMode, ServiceSpec
+from skep.api.types.tasks import TaskSpec, TaskState
+from skep.process.tasks import wait_first
 from tests.stateful.agent import Agent
 from tests.stateful.cluster import NODES, Cluster
 

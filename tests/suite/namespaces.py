@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from process import linux
+from skep.process import linux
 
 _NAMED_NAMESPACES = Path("/run/netns")
 _OWN_NETWORK = "/proc/thread-self/ns/net"

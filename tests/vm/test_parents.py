@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from api.types.networks import NetworkCreateRequest
 from engine.networks.create import create
 from engine.networks.open_sandbox import open_sandbox
+from skep.api.types.networks import NetworkCreateRequest
 from tests.integration.node.network_harness import request
 from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import fetch_name, overlay_nodes, serve_name

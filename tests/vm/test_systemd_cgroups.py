@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from agent.stats.kernel_counters import KernelCounters, TaskProcess
-from process.clock import SystemClock
+from skep.process.clock import SystemClock
 from tests.integration.node.conftest import new_node, with_busybox
 from tests.integration.node.node import Node, wait_until
 from tests.manual.pages import example

@@ -18,7 +18,7 @@ from agent.core.migration.inventory import (
 )
 from agent.core.migration.journal import MigrationJournal, get_last_start_time
 from agent.core.migration.requests import list_differences
-from api.errors import InvalidArgument
+from skep.api.errors import InvalidArgument
 
 KINDS = ("images", "networks", "volumes", "containers")
 _TASK_LABEL = "com.docker.swarm.task.id"

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from pathlib import PurePath
 from typing import Any
 
-from api.errors import InvalidArgument
+from skep.api.errors import InvalidArgument
 
 # A subordinate gid, which has no members on the host. The user's own group may have some.
 _SOCKET_GROUP = "65535"

@@ -6,10 +6,10 @@ import asyncio
 from typing import Final
 
 from agent.ports.dispatcher import DispatcherClient, IdentityToken
-from api.errors import Unavailable
-from process.clock import Clock
-from process.notifier import Notifier
-from process.tasks import race, wait_first
+from skep.api.errors import Unavailable
+from skep.process.clock import Clock
+from skep.process.notifier import Notifier
+from skep.process.tasks import race, wait_first
 
 _SESSION_TIMEOUT_S: Final = 5.0
 

@@ -17,13 +17,13 @@ from agent.secrets.leases.core.lease import Lease, Phase, find_newest
 from agent.secrets.leases.core.requests import LeaseRequest, list_requests
 from agent.secrets.leases.task_leases import TaskLeases
 from agent.secrets.notices import TEMPORARY_ERRORS
-from api.container_templates import TemplateContext, build_expander
-from api.errors import InvalidArgument, SkepError
-from api.secret_variables import list_variable_ids
-from api.templates.limits import Budget
-from api.templates.values import OPTIONAL
-from api.types.assignments import AssignedSecret, AssignedTask
-from process.tasks import wait_first
+from skep.api.container_templates import TemplateContext, build_expander
+from skep.api.errors import InvalidArgument, SkepError
+from skep.api.secret_variables import list_variable_ids
+from skep.api.templates.limits import Budget
+from skep.api.templates.values import OPTIONAL
+from skep.api.types.assignments import AssignedSecret, AssignedTask
+from skep.process.tasks import wait_first
 
 WriteFiles: TypeAlias = Callable[[], Awaitable[object]]
 """Builds a task's files, which calls `resolve`, and puts them in place."""

@@ -13,7 +13,7 @@ from agent.ports.credential_files import CredentialFiles
 from agent.secrets.leases.core.lease import Lease
 from agent.secrets.leases.task_leases import decode_leases
 from agent.secrets.leases.vault_pool import VaultPool
-from vault.errors import VaultDenied, VaultError
+from skep.vault.errors import VaultDenied, VaultError
 
 log = structlog.get_logger(__name__)
 

@@ -16,14 +16,14 @@ from agent.secrets.leases.core.lease import Lease, LeaseAction, Phase
 from agent.secrets.leases.core.requests import LeaseRequest
 from agent.secrets.leases.vault_pool import VaultPool
 from agent.secrets.notices import TaskNotices
-from api.errors import Conflict, SkepError
-from api.identity_labels import LOGIN_LIFETIME_S, VAULT_AUDIENCE
-from process.notifier import Notifier
-from process.tasks import wait_first
-from vault.core.hints import explain_login_error
-from vault.core.settings import VaultSettings
-from vault.core.values import split_query
-from vault.errors import VaultDenied, VaultError, VaultRefused, VaultUnavailable
+from skep.api.errors import Conflict, SkepError
+from skep.api.identity_labels import LOGIN_LIFETIME_S, VAULT_AUDIENCE
+from skep.process.notifier import Notifier
+from skep.process.tasks import wait_first
+from skep.vault.core.hints import explain_login_error
+from skep.vault.core.settings import VaultSettings
+from skep.vault.core.values import split_query
+from skep.vault.errors import VaultDenied, VaultError, VaultRefused, VaultUnavailable
 
 log = structlog.get_logger(__name__)
 

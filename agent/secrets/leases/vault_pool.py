@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from vault.client import VaultClient
-from vault.core.settings import VaultSettings
+from skep.vault.client import VaultClient
+from skep.vault.core.settings import VaultSettings
 
 
 class VaultPool:

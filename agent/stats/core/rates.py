@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from api.types.usage import Usage, UsageReport, UsageSample
+from skep.api.types.usage import Usage, UsageReport, UsageSample
 
 # Rates over a shorter time are mostly noise.
 _MIN_WINDOW_S = 1.0

@@ -8,7 +8,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from agent.core.task_to_container import TaskContainer
-from api.types.containers import DeviceMapping, HostConfig, Mount
+from skep.api.types.containers import DeviceMapping, HostConfig, Mount
 
 
 class PublishedPath(Struct, frozen=True):

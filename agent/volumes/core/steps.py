@@ -13,7 +13,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from api.types.cluster_volumes import AssignedVolume, PublishState, VolumeReport
+from skep.api.types.cluster_volumes import AssignedVolume, PublishState, VolumeReport
 
 NO_TASK: Final = ""  # the task id of a plain container, such as one with --volumes-from
 STILL_MOUNTED: Final = "a running container on the node still mounts the volume"

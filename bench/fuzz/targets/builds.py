@@ -7,8 +7,6 @@ import time
 
 import hpack
 
-from api.errors import SkepError
-from api.types.containers import ContainerConfig
 from bench.fuzz.http2_frames import END_HEADERS, PREFACE, FrameType, pack
 from bench.fuzz.target import Shape, Target
 from engine.builder.buildkit.http2.call import Call
@@ -21,7 +19,9 @@ from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.plan import plan_build
 from engine.builder.plan.steps import BaseImage, ImageRequest, MissingImages
 from engine.core.images.image_config import ImageConfigFile
-from registry.core.manifest import OciPlatform
+from skep.api.errors import SkepError
+from skep.api.types.containers import ContainerConfig
+from skep.registry.core.manifest import OciPlatform
 
 _MACHINE = OciPlatform(os="linux", architecture="amd64")
 _IMAGE = BaseImage(

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from api.http.bodies import INLINE_LIMIT_BYTES, JSON_LIMIT_BYTES, build_json_decoder
-from api.types.containers import ContainerCreateRequest
-from api.types.services import ServiceSpec
 from bench.fuzz.target import Shape, Target
+from skep.api.http.bodies import INLINE_LIMIT_BYTES, JSON_LIMIT_BYTES, build_json_decoder
+from skep.api.types.containers import ContainerCreateRequest
+from skep.api.types.services import ServiceSpec
 
 _SHAPES = (
     Shape(b'{"Labels":{', b'"<N>":"",', suffix=b'"a":null}}'),

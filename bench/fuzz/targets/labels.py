@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from api.labels import COUNT_LIMIT
-from api.types.container_spec import ContainerSpec
-from api.types.services import ReplicatedJob, ServiceMode, ServiceSpec
-from api.types.tasks import TaskSpec
 from bench.fuzz.target import Shape, Target
 from manager.core.features import WriteRequest, find_missing_feature
 from manager.core.validate.services import check_service_spec
 from manager.core.validate.storable import SPEC_LIMIT_BYTES
+from skep.api.labels import COUNT_LIMIT
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.services import ReplicatedJob, ServiceMode, ServiceSpec
+from skep.api.types.tasks import TaskSpec
 
 
 def _check(data: bytes) -> None:

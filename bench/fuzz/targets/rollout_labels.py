@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from api.types.services import ServiceSpec
 from bench.fuzz.target import Shape, Target
 from manager.core.rollout.policy import (
     MAX_CHECKS,
@@ -15,6 +14,7 @@ from manager.core.rollout.policy import (
     validate_labels,
 )
 from manager.core.validate.storable import SPEC_LIMIT_BYTES
+from skep.api.types.services import ServiceSpec
 
 _CHECK_SHAPES = (
     Shape(unit=b"x+", suffix=b"x<1"),

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from bench.fuzz.http2_frames import END_HEADERS, PADDED, PREFACE, FrameType, pack, pack_settings
 from bench.fuzz.target import Shape, Target
-from transport.core.frames import FRAME_LIMIT_BYTES, Http2Error
-from transport.core.http2 import Http2Connection, Http2Stream
+from skep.transport.core.frames import FRAME_LIMIT_BYTES, Http2Error
+from skep.transport.core.http2 import Http2Connection, Http2Stream
 
 _OPEN = pack(FrameType.HEADERS, END_HEADERS, 1, b"\x83\x87\x84")
 _FULL_BLOCK_HEADER = pack(FrameType.HEADERS, END_HEADERS, 1, bytes(FRAME_LIMIT_BYTES))[:9]

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from api.http.bodies import JSON_LIMIT_BYTES
-from api.json_keys import VALUE_LIMIT
-from api.types.configs import ConfigSpec
-from api.types.container_spec import ContainerSpec
-from api.types.objects import Driver
 from bench.fuzz.target import Shape, Target
 from engine.core.logs.log_tag import check_tag
 from manager.core.validate.containers import check_container
 from manager.core.validate.secrets import CONFIG_LIMIT_BYTES, check_config_spec
 from manager.core.validate.storable import SPEC_LIMIT_BYTES
+from skep.api.http.bodies import JSON_LIMIT_BYTES
+from skep.api.json_keys import VALUE_LIMIT
+from skep.api.types.configs import ConfigSpec
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.objects import Driver
 
 _LOOP = b"{{range 1000000}}"
 _SHAPES = (

@@ -11,27 +11,27 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.access.fields.mounts import (
+from engine.core.containers.create_checks import joined_container
+from engine.core.networks.bindings import parse_port_requests
+from engine.core.runtime.mount_record import MountRecord
+from skep.api.access.fields.mounts import (
     list_bind_requirements,
     list_target_requirements,
     list_tmpfs_requirements,
     list_volume_requirements,
 )
-from api.access.fields.networks import list_endpoint_requirements, list_port_requirements
-from api.access.fields.process import (
+from skep.api.access.fields.networks import list_endpoint_requirements, list_port_requirements
+from skep.api.access.fields.process import (
     list_capability_requirements,
     list_log_requirements,
     list_oom_requirements,
     list_sysctl_requirements,
     list_ulimit_requirements,
 )
-from api.access.fields.rules import HARMLESS, FieldRule, apply_rules, require_if
-from api.access.rights import Requirement
-from api.types.access import AccessScope, Entitlement
-from api.types.containers import HostConfig
-from engine.core.containers.create_checks import joined_container
-from engine.core.networks.bindings import parse_port_requests
-from engine.core.runtime.mount_record import MountRecord
+from skep.api.access.fields.rules import HARMLESS, FieldRule, apply_rules, require_if
+from skep.api.access.rights import Requirement
+from skep.api.types.access import AccessScope, Entitlement
+from skep.api.types.containers import HostConfig
 
 JUDGED_ELSEWHERE: Final = HARMLESS
 

@@ -17,13 +17,13 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from api.errors import Internal, InvalidArgument, NoSpaceLeft, NotFound
 from engine.adapters.images.byte_queue import read_in_thread
 from engine.adapters.unpacking import tar
 from engine.adapters.unpacking.source import StreamSource, decompress_stream
 from engine.adapters.unpacking.tar import TarEntry
-from process.tasks import finish_in_thread, run_to_completion
-from registry.core.digest import algorithm_of, hex_of, parse_blob_path_algorithm
+from skep.api.errors import Internal, InvalidArgument, NoSpaceLeft, NotFound
+from skep.process.tasks import finish_in_thread, run_to_completion
+from skep.registry.core.digest import algorithm_of, hex_of, parse_blob_path_algorithm
 
 _MAX_MEMBERS = 20_000
 _MAX_LINK_DEPTH = 8

@@ -8,8 +8,8 @@ from collections import deque
 from collections.abc import AsyncIterator, Callable
 from typing import TypeVar
 
-from api.errors import Internal
-from process.tasks import run_to_completion
+from skep.api.errors import Internal
+from skep.process.tasks import run_to_completion
 
 Result = TypeVar("Result")
 

@@ -35,7 +35,6 @@ from typing import TypeVar, TypeVarTuple
 
 import structlog
 
-from api.errors import Internal, InvalidArgument, NoSpaceLeft, NotFound, SkepError
 from engine.adapters.ext4_topdir import set_topdir_flag
 from engine.adapters.images import docker_layout
 from engine.adapters.images.disk_usage import measure_writable_layer
@@ -48,9 +47,10 @@ from engine.adapters.trash import Trash
 from engine.core.images.chain import chain_id
 from engine.core.runtime.id_maps import IdMaps
 from engine.ports.storage import Layer
-from process.atomic_files import fsync_paths, replace_file
-from process.linux import IS_ROOTLESS, MS_RDONLY, ROOTLESS_OVERLAY_OPTIONS, mount
-from process.tasks import run_to_completion
+from skep.api.errors import Internal, InvalidArgument, NoSpaceLeft, NotFound, SkepError
+from skep.process.atomic_files import fsync_paths, replace_file
+from skep.process.linux import IS_ROOTLESS, MS_RDONLY, ROOTLESS_OVERLAY_OPTIONS, mount
+from skep.process.tasks import run_to_completion
 
 log = structlog.get_logger(__name__)
 

@@ -11,7 +11,6 @@ from pathlib import Path
 
 import msgspec
 
-from api.errors import Internal, InvalidArgument, NoSpaceLeft, SkepError, Unsupported
 from engine.adapters.unpacking.source import detect_compression
 from engine.adapters.worker_launcher import (
     ProcessRunner,
@@ -21,6 +20,7 @@ from engine.adapters.worker_launcher import (
     worker_command,
 )
 from engine.core.runtime.id_maps import IdMaps
+from skep.api.errors import Internal, InvalidArgument, NoSpaceLeft, SkepError, Unsupported
 
 _TIMEOUT_S = 3600.0
 _SHA256_HEX_LENGTH = 64

@@ -15,10 +15,10 @@ from typing import Any
 
 import structlog
 
-from api.errors import Unavailable
 from engine.core.logs.log_server import LogServer
-from process import linux
-from process.tasks import run_to_completion
+from skep.api.errors import Unavailable
+from skep.process import linux
+from skep.process.tasks import run_to_completion
 
 log = structlog.get_logger(__name__)
 

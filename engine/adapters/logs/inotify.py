@@ -12,7 +12,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
-from process import linux
+from skep.process import linux
 
 IN_MODIFY = 0x2
 IN_MOVED_TO = 0x80

@@ -9,15 +9,15 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, TypeVar
 
-from api.errors import Internal, Unavailable
-from api.outbound.tls import create_client_context, load_client_certificate
 from engine.adapters.logs.datagram_connection import DatagramConnection
 from engine.adapters.logs.log_growth import LogWriteWatcher
 from engine.adapters.logs.stream_connection import StreamConnection
 from engine.core.logs.log_server import LogServer, TlsOptions
 from engine.ports.log_delivery import LogConnection
-from process.atomic_files import replace_file_unsynced
-from process.tasks import run_to_completion
+from skep.api.errors import Internal, Unavailable
+from skep.api.outbound.tls import create_client_context, load_client_certificate
+from skep.process.atomic_files import replace_file_unsynced
+from skep.process.tasks import run_to_completion
 
 _CONNECT_TIMEOUT_S = 10.0
 _THREADS = 3

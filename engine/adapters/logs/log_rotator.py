@@ -16,9 +16,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TypeVar
 
-from api.errors import Internal
 from engine.adapters.logs.log_growth import LogWriteWatcher
 from engine.adapters.logs.log_segments import compress, list_rotated_files, shift_files
+from skep.api.errors import Internal
 
 T = TypeVar("T")
 

@@ -6,9 +6,9 @@ import asyncio
 import ssl
 from collections import deque
 
-from api.errors import Unavailable
 from engine.core.logs.log_server import LogServer
-from process.streams import send
+from skep.api.errors import Unavailable
+from skep.process.streams import send
 
 _BATCH_BYTES = 1 << 16
 _WRITE_TIMEOUT_S = 30.0

@@ -7,13 +7,13 @@ import threading
 from collections.abc import Collection
 from ipaddress import ip_interface
 
-from api.errors import InvalidArgument, SkepError
 from engine.adapters.network import netlink
 from engine.adapters.network.bridge_routes import BridgeRoutes
 from engine.adapters.network.host_links import delete_link, link_exists, translate_errors
 from engine.adapters.network.netlink_socket import NetlinkError, NetlinkSocket
 from engine.adapters.network.sysctl import read_sysctl, write_sysctl
 from engine.ports.network import BridgeSpec, Repairs
+from skep.api.errors import InvalidArgument, SkepError
 
 
 class NotABridge(InvalidArgument):

@@ -17,7 +17,7 @@ from engine.core.networks.dns_message import (
     is_answer_to,
     with_id,
 )
-from process.streams import send
+from skep.process.streams import send
 
 log = structlog.get_logger(__name__)
 

@@ -17,7 +17,6 @@ from typing import Any
 
 import structlog
 
-from api.errors import Internal
 from engine.adapters.network.dns_forwarder import DnsForwarder
 from engine.adapters.network.dns_probe import probe_resolver
 from engine.adapters.network.netns import enter_network
@@ -26,7 +25,8 @@ from engine.adapters.own_thread import run_in_new_thread
 from engine.core.networks.dns import ADDRESS, Forward, error_response
 from engine.core.networks.dns_message import REFUSED
 from engine.ports.name_server import QueryHandler
-from process.streams import send
+from skep.api.errors import Internal
+from skep.process.streams import send
 
 log = structlog.get_logger(__name__)
 

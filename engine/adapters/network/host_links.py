@@ -7,9 +7,9 @@ import socket
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from api.errors import Internal
 from engine.adapters.network import netlink
 from engine.adapters.network.netlink_socket import NetlinkError, NetlinkSocket
+from skep.api.errors import Internal
 
 _NOT_FOUND_ERRNOS = {errno.ENODEV, errno.ENOENT}
 # The kernel modules that are not named after their link kind.

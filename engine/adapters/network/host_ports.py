@@ -7,11 +7,11 @@ import resource
 import socket
 from contextlib import suppress
 
-from api.errors import Internal
 from engine.adapters.network.port_forwarder import PortForwarder
 from engine.adapters.network.sysctl import read_sysctl
 from engine.core.networks.bindings import HostAddressUnavailable, PortInUse
 from engine.core.networks.firewall import PortMapping
+from skep.api.errors import Internal
 
 _Key = tuple[str, str, int]  # protocol, host IP, host port
 

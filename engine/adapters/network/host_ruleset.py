@@ -13,8 +13,8 @@ from engine.adapters.network.nft_context import ENOENT_TEXT, FirewallFailed, Nft
 from engine.adapters.network.ruleset_watch import RulesetListener, RulesetWatch
 from engine.core.networks.table_journal import TableJournal, TableName
 from engine.ports.network import Repairs
-from process.malloc import schedule_malloc_trim
-from process.tasks import run_to_completion
+from skep.process.malloc import schedule_malloc_trim
+from skep.process.tasks import run_to_completion
 
 T = TypeVar("T")
 Arguments = TypeVarTuple("Arguments")

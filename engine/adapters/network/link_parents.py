@@ -6,7 +6,6 @@ import os
 import secrets
 from pathlib import Path
 
-from api.errors import InvalidArgument
 from engine.adapters.network import netlink
 from engine.adapters.network.host_links import (
     delete_link,
@@ -17,6 +16,7 @@ from engine.adapters.network.host_links import (
 from engine.adapters.network.netlink_socket import NetlinkMessage, NetlinkSocket
 from engine.core.networks.link_names import DUMMY_PREFIX
 from engine.ports.network import LinkSpec
+from skep.api.errors import InvalidArgument
 
 _MAX_VLAN_ID = 4094
 

@@ -11,7 +11,6 @@ from ipaddress import ip_interface
 from pathlib import Path
 from typing import TypeVar
 
-from api.subnet_choice import is_default_route
 from engine.adapters.network import host_links, loopback, namespaces, netlink
 from engine.adapters.network.bridges import HostBridges
 from engine.adapters.network.host_links import delete_link, link_exists, translate_errors
@@ -25,8 +24,9 @@ from engine.adapters.network.sysctl import read_sysctl, write_sysctl
 from engine.adapters.network.user_namespace import create_namespaces
 from engine.adapters.own_thread import run_in_new_thread
 from engine.ports.network import BridgeSpec, DefaultRoute, LinkSpec, Repairs, UserNamespace
-from process.lazy_imports import lazy_imports
-from process.tasks import finish_in_thread
+from skep.api.subnet_choice import is_default_route
+from skep.process.lazy_imports import lazy_imports
+from skep.process.tasks import finish_in_thread
 
 with lazy_imports():
     from engine.adapters.network import moved_links

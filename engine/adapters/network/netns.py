@@ -8,8 +8,8 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from engine.adapters.mounts import detach
-from process import linux
-from process.linux import mount
+from skep.process import linux
+from skep.process.linux import mount
 
 
 def unshare_network(path: Path) -> None:

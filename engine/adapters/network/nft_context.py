@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ctypes
 
-from api.errors import Internal
+from skep.api.errors import Internal
 
 _OUTPUT_JSON = 1 << 4
 ENOENT_TEXT = "No such file or directory"

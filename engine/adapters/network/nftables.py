@@ -9,7 +9,6 @@ from typing import Any
 
 import structlog
 
-from api.errors import Conflict
 from engine.adapters.network.host_ruleset import HostRuleset
 from engine.adapters.network.nft_context import ENOENT_TEXT, FirewallFailed
 from engine.core.networks.firewall import (
@@ -35,6 +34,7 @@ from engine.core.networks.nft_batch import delete_table_script
 from engine.core.networks.port_isolation import isolation_removal_script, isolation_script
 from engine.core.networks.routing_filter import allow_routing_script, block_routing_script
 from engine.ports.network import Repairs
+from skep.api.errors import Conflict
 
 log = structlog.get_logger(__name__)
 

@@ -17,7 +17,7 @@ from engine.adapters.forwarding.worker import ACK, FORWARD_COMMAND, MESSAGE_BYTE
 from engine.adapters.worker_launcher import (
     worker_command,
 )
-from process import linux
+from skep.process import linux
 
 log = structlog.get_logger(__name__)
 

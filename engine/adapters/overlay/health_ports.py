@@ -10,7 +10,7 @@ from functools import partial
 import structlog
 
 from engine.core.overlay.ingress_health import HEAD_LIMIT_BYTES, build_health_response
-from process.streams import send
+from skep.process.streams import send
 
 log = structlog.get_logger(__name__)
 

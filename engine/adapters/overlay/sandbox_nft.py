@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import Any
 from weakref import WeakValueDictionary
 
-from api.errors import SkepError
 from engine.adapters.network.host_links import translate_errors
 from engine.adapters.network.host_ruleset import HostRuleset
 from engine.adapters.network.netns import enter_network
@@ -19,7 +18,8 @@ from engine.adapters.network.nft_context import ENOENT_TEXT, FirewallFailed, Nft
 from engine.adapters.own_thread import run_in_new_thread
 from engine.core.networks.nft_batch import BRIDGE, INET
 from engine.ports.overlay import NftTransaction
-from process.malloc import schedule_malloc_trim
+from skep.api.errors import SkepError
+from skep.process.malloc import schedule_malloc_trim
 
 # An open libnftables context saves each change a switch of namespaces. It takes 0.15 MB.
 _MAX_CONTEXTS = 32

@@ -13,7 +13,6 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from api.errors import SkepError
 from engine.adapters.network.host_links import translate_errors
 from engine.adapters.network.netns import enter_network
 from engine.adapters.overlay.conntrack import Conntrack, TrackedFlow, open_conntrack
@@ -22,6 +21,7 @@ from engine.core.networks.dns import ADDRESS
 from engine.core.overlay.stuck_flows import StuckFlowDetector
 from engine.core.overlay.syn_ack import build_syn_ack
 from engine.ports.flows import FlowKind
+from skep.api.errors import SkepError
 
 _NO_NAMESPACE_ERRNOS = {errno.ENOENT, errno.EINVAL}  # EINVAL: the file is no longer a mount point
 _PROC_NET = Path("/proc/thread-self/net")

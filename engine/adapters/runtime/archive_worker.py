@@ -13,11 +13,11 @@ import socket
 import subprocess
 from collections.abc import AsyncIterator, Sequence
 
-from api.errors import Internal
 from engine.adapters.runtime import pidfd
 from engine.adapters.worker_launcher import parse_worker_error, worker_command
-from process import linux
-from process.tasks import run_to_completion
+from skep.api.errors import Internal
+from skep.process import linux
+from skep.process.tasks import run_to_completion
 
 _SOCKET_BUFFER_BYTES = 1 << 20
 _READ_BYTES = 256 << 10

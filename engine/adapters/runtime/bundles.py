@@ -17,12 +17,12 @@ from typing import Any
 
 import msgspec
 
-from api.errors import Internal
 from engine.adapters.mounts import detach, mount_private_tmpfs
 from engine.adapters.runtime.runtime_command import PRIVATE_STATE_DIRECTORY
 from engine.core.errors import RuntimeFailed
 from engine.settings import LiveSettings
-from process.tasks import finish_in_thread
+from skep.api.errors import Internal
+from skep.process.tasks import finish_in_thread
 
 
 class BundleDirectories:

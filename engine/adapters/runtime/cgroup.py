@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from process import linux
+from skep.process import linux
 
 MOUNT = Path("/sys/fs/cgroup")
 # Time between the two warm-up migrations. Each keeps later migrations fast for at least 10 ms, and

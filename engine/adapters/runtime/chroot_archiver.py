@@ -14,9 +14,6 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing
 from typing import TypeVar
 
-from api.errors import Conflict, Internal, InvalidArgument, NoSpaceLeft, SkepError
-from api.http.protocol import DetachedBody
-from api.http.request_body import RequestBody
 from engine.adapters.mounts import unshare_working_directory
 from engine.adapters.own_thread import run_in_new_thread
 from engine.adapters.runtime.archive_worker import ArchiveWorker
@@ -41,6 +38,9 @@ from engine.ports.archiver import (
     RunningRootfs,
     StoppedRootfs,
 )
+from skep.api.errors import Conflict, Internal, InvalidArgument, NoSpaceLeft, SkepError
+from skep.api.http.protocol import DetachedBody
+from skep.api.http.request_body import RequestBody
 
 Result = TypeVar("Result")
 

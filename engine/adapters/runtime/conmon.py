@@ -22,7 +22,6 @@ from pathlib import Path
 import msgspec
 import structlog
 
-from api.errors import Internal
 from engine.adapters.runtime import pidfd
 from engine.adapters.runtime.cgroup import MigrationWarmup
 from engine.adapters.runtime.conmon_files import (
@@ -56,7 +55,8 @@ from engine.ports.runtime import (
     MonitorSpec,
 )
 from engine.settings import LiveSettings, RuntimeBinary
-from process.tasks import finish_in_thread, run_to_completion
+from skep.api.errors import Internal
+from skep.process.tasks import finish_in_thread, run_to_completion
 
 log = structlog.get_logger(__name__)
 

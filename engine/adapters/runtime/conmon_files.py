@@ -7,7 +7,6 @@ from pathlib import Path
 
 import msgspec
 
-from api.errors import Internal
 from engine.adapters.runtime import pidfd
 from engine.adapters.runtime.cgroup import (
     count_oom_kills,
@@ -16,6 +15,7 @@ from engine.adapters.runtime.cgroup import (
     was_killed_in_scope,
 )
 from engine.ports.runtime import MonitoredProcess
+from skep.api.errors import Internal
 
 _IDENTITY_FILE = "monitor.json"
 

@@ -12,7 +12,6 @@ from pathlib import Path
 
 import msgspec
 
-from api.errors import Internal
 from engine.adapters.runtime import pidfd
 from engine.adapters.runtime.conmon_stream import ConmonStream, connect
 from engine.adapters.runtime.runtime_command import get_runtime_name
@@ -24,8 +23,9 @@ from engine.core.runtime.runtime_errors import (
     parse_last_error,
 )
 from engine.ports.runtime import ExecSpec, MonitorSpec
-from process import linux
-from process.tasks import run_to_completion
+from skep.api.errors import Internal
+from skep.process import linux
+from skep.process.tasks import run_to_completion
 
 CREATE_TIMEOUT_S = 120.0
 RUNTIME_LOG = "runtime.log"

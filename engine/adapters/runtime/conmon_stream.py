@@ -16,10 +16,10 @@ import socket
 from collections import deque
 from pathlib import Path
 
-from api.errors import Internal
 from engine.adapters.runtime.late_output import PostExitOutput
 from engine.adapters.runtime.pidfd import has_exited, resolve_future
-from process import linux
+from skep.api.errors import Internal
+from skep.process import linux
 
 _RECV_BYTES = 65536
 _STDIN_PACKET_BYTES = 32768

@@ -13,12 +13,12 @@ from pathlib import Path
 
 import structlog
 
-from api.errors import Internal, NotFound
 from engine.adapters.mounts import detach
 from engine.adapters.own_thread import run_in_new_thread
 from engine.adapters.runtime.live_mounts import mount_links, remount_socket
-from process.linux import mount
-from process.tasks import finish_in_thread
+from skep.api.errors import Internal, NotFound
+from skep.process.linux import mount
+from skep.process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
 

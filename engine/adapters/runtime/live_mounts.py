@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from contextlib import ExitStack
 
 from engine.adapters.mounts import detach, unshare_working_directory
-from process import linux
+from skep.process import linux
 
 
 def remount_socket(pid: int, source: str, destination: str, *, read_only: bool) -> None:

@@ -18,7 +18,7 @@ from msgspec import Struct
 from engine.adapters.mounts import unshare_mounts
 from engine.adapters.openat2 import open_in_root
 from engine.ports.archiver import BindMount, RootfsView, RunningRootfs, StoppedRootfs
-from process import linux
+from skep.process import linux
 
 _NOT_MOUNTED_ERRNOS = frozenset({errno.EINVAL, errno.ENOENT, errno.ENOTDIR})
 

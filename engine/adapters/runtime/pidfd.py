@@ -7,7 +7,7 @@ import contextlib
 import os
 import select
 
-from process import linux
+from skep.process import linux
 
 
 def start_time(pid: int) -> int | None:

@@ -12,9 +12,9 @@ from pathlib import Path
 
 import structlog
 
-from api.errors import Expired, InvalidArgument
 from engine.core.containers.process_table import DEFAULT_TITLES
-from process.commands import run_command
+from skep.api.errors import Expired, InvalidArgument
+from skep.process.commands import run_command
 
 log = structlog.get_logger(__name__)
 

@@ -9,9 +9,9 @@ import posixpath
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
-from api.errors import Internal, InvalidArgument, SkepError
 from engine.adapters.openat2 import open_in_root, open_regular_file
-from process.tasks import finish_in_thread
+from skep.api.errors import Internal, InvalidArgument, SkepError
+from skep.process.tasks import finish_in_thread
 
 _NOT_FOUND_ERRNOS = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.EACCES, errno.ENXIO})
 _DIRECTORY_FLAGS = os.O_PATH | os.O_DIRECTORY

@@ -18,7 +18,6 @@ from typing import Any
 
 import msgspec
 
-from api.errors import Internal
 from engine.adapters.runtime import pidfd
 from engine.adapters.runtime.freezer import set_frozen
 from engine.adapters.runtime.runtime_command import (
@@ -31,9 +30,10 @@ from engine.core.errors import RuntimeFailed
 from engine.core.runtime.block_limits import cgroup_writes
 from engine.core.runtime.runtime_errors import exit_code_for_error, parse_last_error
 from engine.settings import LiveSettings, RuntimeBinary
-from process import linux
-from process.commands import run_command
-from process.tasks import finish_in_thread
+from skep.api.errors import Internal
+from skep.process import linux
+from skep.process.commands import run_command
+from skep.process.tasks import finish_in_thread
 
 _TIMEOUT_S = 60.0
 _START_TIMEOUT_S = 10.0

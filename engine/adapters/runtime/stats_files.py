@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from engine.ports.stats import Counters, StatsTarget
-from process import linux
+from skep.process import linux
 
 _CGROUP_ROOT = Path("/sys/fs/cgroup")
 _MAX_BYTES = 1 << 20

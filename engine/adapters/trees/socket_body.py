@@ -1,6 +1,6 @@
 """Read the rest of an HTTP request's body from the client's socket. Source: RFC 9112, section 7.1.
 
-The daemon has read the request's head and the start of its body (`api/http/request_body.py`).
+The daemon has read the request's head and the start of its body (`skep/api/http/request_body.py`).
 """
 
 from __future__ import annotations

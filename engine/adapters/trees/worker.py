@@ -143,7 +143,7 @@ def _extract(
 
 def _enter_user_namespace(namespace: int) -> None:
     """Enter a user namespace, and drop all capabilities that its own root lacks."""
-    from process import linux  # noqa: PLC0415 the other operations do not need ctypes
+    from skep.process import linux  # noqa: PLC0415 the other operations do not need ctypes
 
     try:
         linux.setns(namespace, linux.CLONE_NEWUSER)

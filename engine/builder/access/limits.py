@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from api.access.rights import Requirement
-from api.errors import PermissionDenied
 from engine.access.containers import ContainerGuard
 from engine.builder.access.core.requirements import (
     REMOTE_SOURCE,
@@ -16,6 +14,8 @@ from engine.builder.access.core.requirements import (
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.steps import BuildPlan
 from engine.containers.record import ContainerRecord
+from skep.api.access.rights import Requirement
+from skep.api.errors import PermissionDenied
 
 
 @dataclass(frozen=True, slots=True)

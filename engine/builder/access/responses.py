@@ -12,8 +12,8 @@ from typing import Any, Final, TypeVar
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 
-from api.access.redaction import HIDDEN
-from api.access.visibility import ADMIN, LOGS, FieldClass, Visibility, classify
+from skep.api.access.redaction import HIDDEN
+from skep.api.access.visibility import ADMIN, LOGS, FieldClass, Visibility, classify
 
 M = TypeVar("M", bound=Message)
 

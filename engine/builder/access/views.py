@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from api.access.operation import Action
-from api.access.rights import MissingRight, Rights
-from api.access.unrestricted import UNRESTRICTED
 from engine.access.containers import ContainerGuard
 from engine.builder.access.limits import BuildAccess
 from engine.builder.env import BuildEnv
 from engine.images.access.views import get_home, list_scopes, restrict_to_scopes
+from skep.api.access.operation import Action
+from skep.api.access.rights import MissingRight, Rights
+from skep.api.access.unrestricted import UNRESTRICTED
 
 
 def restrict_builds(env: BuildEnv, rights: Rights, verb: Action) -> BuildEnv:

@@ -8,8 +8,6 @@ from contextlib import asynccontextmanager
 
 import msgspec
 
-from api.errors import InvalidArgument
-from api.ids import new_id
 from engine.builder.attestations.core.provenance import build_provenance, get_predicate_type
 from engine.builder.attestations.core.statement import (
     Attestation,
@@ -24,8 +22,10 @@ from engine.builder.plan.sbom_scan import SBOM_OUTPUT_DIR
 from engine.builder.plan.steps import CopyFiles, CopyPart, InlineFiles
 from engine.builder.requests import BuildResult, BuiltImage
 from engine.builder.snapshots.views import view_layers
-from process.tasks import run_to_completion
-from registry.core.manifest import Descriptor
+from skep.api.errors import InvalidArgument
+from skep.api.ids import new_id
+from skep.process.tasks import run_to_completion
+from skep.registry.core.manifest import Descriptor
 
 _PROVENANCE_FILE = "provenance.json"
 _STATEMENT_MODE = 0o600

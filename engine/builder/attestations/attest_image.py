@@ -7,8 +7,6 @@ from contextlib import ExitStack
 
 from msgspec.structs import replace
 
-from api.errors import SkepError
-from api.references import Reference
 from engine.builder.attestations.attest import create_attestations, is_explicitly_requested
 from engine.builder.attestations.core.manifest import create_attestation_manifest, to_oci_manifest
 from engine.builder.attestations.core.purl import format_image_purl
@@ -22,7 +20,9 @@ from engine.images.manifests import get_manifest
 from engine.images.record import ImageRecord, IndexEntry
 from engine.images.upload import PushTarget
 from engine.images.upload_document import upload_document
-from registry.core.manifest import (
+from skep.api.errors import SkepError
+from skep.api.references import Reference
+from skep.registry.core.manifest import (
     OCI_INDEX,
     OCI_MANIFEST,
     Descriptor,

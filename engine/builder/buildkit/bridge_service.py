@@ -6,7 +6,6 @@ import asyncio
 from collections.abc import Mapping
 from contextlib import suppress
 
-from api.errors import InvalidArgument, NotFound, Unsupported
 from engine.builder.buildkit.builds import BuildRegistry, ClientBuild
 from engine.builder.buildkit.http2.call import Call
 from engine.builder.buildkit.http2.methods import unary_handler
@@ -17,6 +16,7 @@ from engine.builder.buildkit.solver import BuildKitSolver
 from engine.builder.buildkit.worker import describe_worker
 from engine.builder.env import BuildEnv
 from protos.buildkit import gateway_pb2 as wire
+from skep.api.errors import InvalidArgument, NotFound, Unsupported
 
 _BUILD_ID_HEADER = "buildkit-controlapi-buildid"
 # Clients need `return` to finish a build, and `reference.output` to base one build on another.

@@ -13,12 +13,12 @@ from contextlib import ExitStack, contextmanager, suppress
 from itertools import count
 from typing import Any, TypeVar
 
-from api.errors import Conflict, InvalidArgument, NotFound
 from engine.builder.buildkit.readable_refs import ReadableRef
 from engine.builder.progress.journal import ProgressJournal
 from engine.builder.requests import BuildResult, BuiltImage
 from protos.buildkit.control_pb2 import SolveRequest
 from protos.buildkit.gateway_pb2 import ReturnRequest
+from skep.api.errors import Conflict, InvalidArgument, NotFound
 
 _START_TIMEOUT_S = 5.0
 _GATEWAY_TIMEOUT_S = 30.0

@@ -8,7 +8,6 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from api.errors import InvalidArgument, NotFound, SkepError, Unsupported
 from engine.builder.buildkit.headers import encode_headers
 from engine.builder.buildkit.http2.call import Call
 from engine.builder.buildkit.receive_directory import receive_directory
@@ -20,11 +19,12 @@ from engine.builder.buildkit.small_files import read_files
 from engine.builder.cache.directories import CacheDirectories
 from engine.builder.client import BuildClient, LocalFilesRequest, RegistryCredentials
 from engine.builder.plan.options import CONTEXT
-from process.tasks import cancel
 from protos.buildkit.secrets_pb2 import GetSecretRequest, GetSecretResponse
 from protos.buildkit.session_pb2 import BytesMessage
 from protos.buildkit.ssh_pb2 import CheckAgentRequest, CheckAgentResponse
-from registry.port import Registry
+from skep.api.errors import InvalidArgument, NotFound, SkepError, Unsupported
+from skep.process.tasks import cancel
+from skep.registry.port import Registry
 
 _FILE_SYNC = "/moby.filesync.v1.FileSync/DiffCopy"
 _FILE_SEND = "/moby.filesync.v1.FileSend/DiffCopy"

@@ -5,7 +5,6 @@ from __future__ import annotations
 import time
 from collections.abc import AsyncGenerator, Mapping
 
-from api.errors import SkepError, Unsupported
 from engine.builder.buildkit.builds import BuildRegistry, ClientBuild
 from engine.builder.buildkit.errors import ClientReportedError, to_status
 from engine.builder.buildkit.history import BuildHistory
@@ -25,9 +24,10 @@ from engine.builder.env import BuildEnv
 from engine.builder.exporters.export import check_exports
 from engine.builder.plan.export_options import check_exporter
 from engine.builder.progress.events import CANCELED
-from process.tasks import run_to_completion
 from protos.buildkit import control_pb2 as wire
 from protos.buildkit.status_pb2 import Status
+from skep.api.errors import SkepError, Unsupported
+from skep.process.tasks import run_to_completion
 
 # Each message costs both sides a window update and a ping, so progress is sent in batches.
 _STATUS_INTERVAL_S = 0.05

@@ -15,10 +15,10 @@ from typing import NamedTuple
 
 from google.protobuf.message import DecodeError
 
-from api.errors import InvalidArgument
 from engine.adapters.trash import delete_tree_or_raise
 from engine.builder.buildkit.file_modes import from_go_mode
 from protos.buildkit.files_pb2 import Packet, Stat
+from skep.api.errors import InvalidArgument
 
 _MAX_OPEN_FILES = 64
 _CREATE_FLAGS = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC

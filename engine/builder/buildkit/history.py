@@ -12,11 +12,11 @@ import msgspec
 import structlog
 from msgspec.structs import replace
 
-from api.errors import NotFound
 from engine.builder.progress.events import ProgressEvent
-from process.atomic_files import replace_file_unsynced
-from process.notifier import Notifier
-from process.tasks import finish_in_thread
+from skep.api.errors import NotFound
+from skep.process.atomic_files import replace_file_unsynced
+from skep.process.notifier import Notifier
+from skep.process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
 

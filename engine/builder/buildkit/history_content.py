@@ -8,7 +8,6 @@ from __future__ import annotations
 import hashlib
 from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping
 
-from api.errors import NotFound
 from engine.builder.buildkit.history import BuildHistory
 from engine.builder.buildkit.http2.call import Call
 from engine.builder.buildkit.http2.methods import server_streaming_handler, unary_handler
@@ -16,6 +15,7 @@ from engine.builder.buildkit.http2.server import Handler
 from engine.builder.buildkit.progress import to_status_responses
 from engine.builder.progress.events import ProgressEvent
 from protos.buildkit import content_pb2 as wire
+from skep.api.errors import NotFound
 
 LOG_MEDIA_TYPE = "application/vnd.buildkit.status.v0"
 

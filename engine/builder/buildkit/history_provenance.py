@@ -14,7 +14,7 @@ from engine.builder.buildkit.builds import ClientBuild
 from engine.builder.buildkit.history import HistoryProvenance, HistoryRecord
 from engine.core.images.platform import format_platform
 from protos.buildkit.control_pb2 import BuildResultInfo, Descriptor
-from registry.core.digest import digest_of
+from skep.registry.core.digest import digest_of
 
 _MAX_MODE_OPTIONS = ProvenanceOptions(is_max_mode=True)
 _MAX_DOCUMENT_BYTES = 8 << 20

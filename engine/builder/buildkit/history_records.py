@@ -5,14 +5,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, Mapping
 
-from api.url_credentials import redact_credentials
 from engine.builder.buildkit.builds import BuildRegistry, ClientBuild
 from engine.builder.buildkit.history import BuildHistory, HistoryExport, HistoryRecord
 from engine.builder.buildkit.history_content import LOG_MEDIA_TYPE, compute_log_digest
 from engine.builder.buildkit.history_provenance import generate_provenance, to_result_fields
 from engine.builder.buildkit.progress import to_timestamp
 from engine.builder.progress.events import Vertex, VertexWarning
-from process.tasks import cancel
 from protos.buildkit.control_pb2 import (
     COMPLETE,
     DELETED,
@@ -24,6 +22,8 @@ from protos.buildkit.control_pb2 import (
     Exporter,
 )
 from protos.buildkit.status_pb2 import Status
+from skep.api.url_credentials import redact_credentials
+from skep.process.tasks import cancel
 
 
 async def create_history_record(

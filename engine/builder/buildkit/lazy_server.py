@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, cast
 
 from msgspec import Struct
 
-from api.access.control import CallCheck
-from api.access.request import AccessRequest
-from api.http.hijack import Duplex
 from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
 from engine.builder.progress.events import ProgressEvent
+from skep.api.access.control import CallCheck
+from skep.api.access.request import AccessRequest
+from skep.api.http.hijack import Duplex
 
 if TYPE_CHECKING:
     from engine.builder.buildkit.server import BuildKitServer

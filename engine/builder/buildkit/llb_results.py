@@ -10,9 +10,9 @@ import hashlib
 
 from google.protobuf.message import DecodeError
 
-from api.errors import InvalidArgument
 from protos.buildkit.gateway_pb2 import Ref
 from protos.buildkit.operations_pb2 import Definition, Input, Op, OpMetadata, SourceOp
+from skep.api.errors import InvalidArgument
 
 _SCHEME = "skep-result://"
 

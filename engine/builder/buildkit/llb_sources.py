@@ -16,9 +16,9 @@ from urllib.parse import urlencode
 from google.protobuf.message import DecodeError
 from google.protobuf.unknown_fields import UnknownFieldSet
 
-from api.errors import InvalidArgument, Unsupported
 from engine.builder.plan.git_url import is_http_url
 from protos.buildkit.operations_pb2 import Definition, FileActionCopy, Op, SourceOp
+from skep.api.errors import InvalidArgument, Unsupported
 
 _SCRATCH = -1  # LLB's input index for an empty file system
 _MAX_DEPTH = 4

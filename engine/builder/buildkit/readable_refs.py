@@ -9,10 +9,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
 
-from api.errors import InvalidArgument, NotFound
 from engine.adapters.openat2 import open_in_root
 from engine.builder.buildkit.file_modes import to_go_mode
 from protos.buildkit.files_pb2 import Stat
+from skep.api.errors import InvalidArgument, NotFound
 
 _MAX_READ_BYTES = 15 << 20  # clients accept messages of 16 MiB
 

@@ -9,10 +9,10 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TypeVar
 
-from api.errors import Internal, NoSpaceLeft, Unavailable
 from engine.builder.buildkit.file_sync import DirectorySync
 from engine.builder.buildkit.http2.call import Call
-from process.tasks import finish_in_thread
+from skep.api.errors import Internal, NoSpaceLeft, Unavailable
+from skep.process.tasks import finish_in_thread
 
 T = TypeVar("T")
 

@@ -8,9 +8,6 @@ from functools import partial
 from pathlib import Path
 from weakref import WeakValueDictionary
 
-from api.access.request import AccessRequest
-from api.access.unrestricted import UNRESTRICTED
-from api.http.hijack import Duplex
 from engine.builder.build import release_result
 from engine.builder.buildkit.bridge_service import BridgeService
 from engine.builder.buildkit.builds import BuildRegistry
@@ -28,6 +25,9 @@ from engine.builder.buildkit.solver import BuildKitSolver
 from engine.builder.buildkit.tunnel import SessionTunnel
 from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
+from skep.api.access.request import AccessRequest
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.http.hijack import Duplex
 
 SESSION_METHOD = "/moby.buildkit.v1.Control/Session"
 
@@ -113,7 +113,7 @@ def _restrict_responses(call: Call, request: AccessRequest | None) -> None:
     if request is None or (rights := request.rights) is UNRESTRICTED:
         return
     if request.operation.action in ("list", "inspect", "watch", "delete"):
-        from api.access.redactor import Redactor  # noqa: PLC0415 - off in most clusters
         from engine.builder.access.responses import render_message  # noqa: PLC0415 - as above
+        from skep.api.access.redactor import Redactor  # noqa: PLC0415 - off in most clusters
 
         call.render = partial(render_message, clearance=Redactor(request, rights).clearance)

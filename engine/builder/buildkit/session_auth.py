@@ -16,12 +16,12 @@ from dataclasses import dataclass
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
-from api.errors import Forbidden, Unavailable, Unsupported
-from api.types.registry import AuthConfig
 from engine.builder.buildkit.sessions import Session
 from engine.builder.client import RegistryCredentials
 from protos.buildkit import session_pb2 as wire
-from registry.core.auth import BearerToken, new_token
+from skep.api.errors import Forbidden, Unavailable, Unsupported
+from skep.api.types.registry import AuthConfig
+from skep.registry.core.auth import BearerToken, new_token
 
 _SERVICE = "/moby.filesync.v1.Auth"
 _CREDENTIALS = f"{_SERVICE}/Credentials"

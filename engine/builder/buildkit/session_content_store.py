@@ -9,18 +9,18 @@ from typing import Any
 
 from google.protobuf.message import DecodeError
 
-from api.errors import Conflict, InvalidArgument, NotFound, SkepError, Unavailable, Unsupported
-from api.ids import new_id
-from api.references import Reference
-from api.types.registry import AuthConfig
 from engine.builder.buildkit.http2.call import Call
 from engine.builder.buildkit.sessions import Session
 from protos.buildkit import content_pb2 as wire
-from registry.core.digest import algorithm_of, digest_of
-from registry.core.manifest import MAX_MANIFEST_BYTES, Descriptor
-from registry.core.search import SearchResult
-from registry.download import BlobFile
-from registry.port import BlobSource, FetchedManifest, FetchedPage
+from skep.api.errors import Conflict, InvalidArgument, NotFound, SkepError, Unavailable, Unsupported
+from skep.api.ids import new_id
+from skep.api.references import Reference
+from skep.api.types.registry import AuthConfig
+from skep.registry.core.digest import algorithm_of, digest_of
+from skep.registry.core.manifest import MAX_MANIFEST_BYTES, Descriptor
+from skep.registry.core.search import SearchResult
+from skep.registry.download import BlobFile
+from skep.registry.port import BlobSource, FetchedManifest, FetchedPage
 
 _SERVICE = "/containerd.services.content.v1.Content"
 _INFO, _READ, _WRITE, _ABORT = (f"{_SERVICE}/{name}" for name in ("Info", "Read", "Write", "Abort"))

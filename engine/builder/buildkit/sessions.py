@@ -10,14 +10,14 @@ from typing import TypeVar
 import structlog
 from google.protobuf.message import DecodeError, Message
 
-from api.access.control import CallCheck
-from api.errors import NotFound, SkepError, Unavailable, Unsupported
 from engine.builder.buildkit.http2.call import Call, Headers
 from engine.builder.buildkit.http2.client import GrpcClient
 from engine.builder.buildkit.http2.connection import ByteTransport
-from process.notifier import Notifier
-from process.tasks import race
 from protos.buildkit.health_pb2 import HealthCheckRequest
+from skep.api.access.control import CallCheck
+from skep.api.errors import NotFound, SkepError, Unavailable, Unsupported
+from skep.process.notifier import Notifier
+from skep.process.tasks import race
 
 log = structlog.get_logger(__name__)
 

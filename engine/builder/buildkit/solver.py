@@ -8,7 +8,6 @@ from dataclasses import dataclass, replace
 
 import msgspec
 
-from api.errors import InvalidArgument
 from engine.builder.build import build as run_build
 from engine.builder.buildkit.builds import BuildRegistry, ClientBuild
 from engine.builder.buildkit.client import SessionClient
@@ -33,6 +32,7 @@ from engine.core.images.platform import format_platform
 from protos.buildkit.control_pb2 import CacheOptions, CacheOptionsEntry, SolveRequest
 from protos.buildkit.gateway_pb2 import RefMap, Result
 from protos.buildkit.operations_pb2 import Definition
+from skep.api.errors import InvalidArgument
 
 _CONFIG_KEY = "containerimage.config"
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping
 
-from api.errors import InvalidArgument
 from engine.builder.buildkit.progress import to_timestamp
 from engine.builder.cache.core.usage import CacheUsage, PruneRule
 from protos.buildkit.control_pb2 import PruneRequest, UsageRecord
+from skep.api.errors import InvalidArgument
 
 _FILTER = re.compile(r"([a-z]+)(?:(==|~=)(.*))?")
 

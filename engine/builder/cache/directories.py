@@ -15,8 +15,8 @@ from msgspec.structs import replace
 from engine.builder.cache.record import LOCAL_COPY_PREFIX, CacheDirRecord
 from engine.builder.mounts import FilePermissions, StepMounts
 from engine.ports.records import RecordChange, Records
-from process.clock import Clock
-from process.tasks import run_to_completion
+from skep.process.clock import Clock
+from skep.process.tasks import run_to_completion
 
 Populate = Callable[[Path], Awaitable[None]]
 """Writes the initial content of a new cache directory."""

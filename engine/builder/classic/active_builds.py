@@ -7,8 +7,8 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass, field
 
-from api.errors import Conflict, NotFound, SkepError, Unavailable
 from engine.builder.progress.events import CANCELED
+from skep.api.errors import Conflict, NotFound, SkepError, Unavailable
 
 _UPLOAD_TIMEOUT_S = 60.0
 

@@ -9,8 +9,6 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field, replace
 from enum import Enum
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import InvalidArgument, SkepError
 from engine.builder.build import build, release_result
 from engine.builder.classic.clients import BuildSessions, UploadWithSession
 from engine.builder.classic.output import ClassicOutput
@@ -23,6 +21,8 @@ from engine.builder.exporters.export import check_exports, export
 from engine.builder.progress.journal import ProgressJournal
 from engine.builder.requests import BuildRequest, Export
 from engine.builder.sources.read_dockerfile import list_dockerfile_candidates, parse_in_thread
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import InvalidArgument, SkepError
 
 _FAILED_COMMAND = re.compile(r'process "(.*)" did not complete successfully', re.DOTALL)
 _EVENTS_PER_BATCH = 500  # yield to the event loop after each batch

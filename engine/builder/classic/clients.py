@@ -11,7 +11,7 @@ from typing import Protocol
 from engine.builder.buildkit.lazy_server import TraceEncoder
 from engine.builder.client import BuildClient, LocalFilesRequest, RegistryCredentials
 from engine.builder.env import BuildEnv
-from registry.port import Registry
+from skep.registry.port import Registry
 
 
 class BuildSessions(Protocol):

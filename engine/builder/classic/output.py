@@ -9,7 +9,6 @@ import codecs
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
-from api.url_credentials import redact_credentials
 from engine.builder.dockerfile.instructions import Dockerfile, Instruction, Stage
 from engine.builder.progress.events import (
     IMAGE_EXISTS,
@@ -19,6 +18,7 @@ from engine.builder.progress.events import (
     VertexStatus,
     VertexWarning,
 )
+from skep.api.url_credentials import redact_credentials
 
 _USING_CACHE_LINE = " ---> Using cache\n"
 _STDERR = 2

@@ -6,11 +6,11 @@ import base64
 from collections.abc import Mapping, Sequence
 from typing import Protocol
 
-from api.references import parse_normalized
 from engine.builder.buildkit.lazy_server import TraceEncoder
 from engine.builder.classic.output import ClassicOutput
 from engine.builder.progress.events import ProgressEvent, VertexStatus
 from engine.builder.requests import STAGE_IDS
+from skep.api.references import parse_normalized
 
 _TRACE_AUX_ID = "moby.buildkit.trace"
 _IMAGE_AUX_ID = "moby.image.id"

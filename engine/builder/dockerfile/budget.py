@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from api.errors import InvalidArgument
+from skep.api.errors import InvalidArgument
 
 LIMIT_BYTES = 40 << 20
 ITEM_OVERHEAD_BYTES = 64

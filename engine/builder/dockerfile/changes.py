@@ -10,8 +10,6 @@ from collections.abc import Callable, Sequence
 
 from msgspec.structs import replace
 
-from api.errors import InvalidArgument
-from api.types.containers import ContainerConfig
 from engine.builder.dockerfile.expand import expand
 from engine.builder.dockerfile.healthcheck import parse_healthcheck
 from engine.builder.dockerfile.image_config import (
@@ -27,6 +25,8 @@ from engine.builder.dockerfile.image_config import (
     with_workdir,
 )
 from engine.builder.dockerfile.words import parse_json_array, parse_key_values
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import ContainerConfig
 
 _CONTINUATION = re.compile(r"\\[ \t]*(?:\n|$)")
 

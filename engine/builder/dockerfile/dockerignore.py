@@ -8,9 +8,9 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Sequence
 
-from api.errors import InvalidArgument
 from engine.builder.dockerfile.path_patterns import PathPatterns
 from engine.builder.dockerfile.wildcards import escape_wildcards
+from skep.api.errors import InvalidArgument
 
 IGNORE_FILE = ".dockerignore"
 

@@ -9,10 +9,10 @@ import re
 from collections.abc import Mapping
 from functools import cache
 
-from api.errors import InvalidArgument
 from engine.builder.dockerfile.budget import ExpansionBudget
 from engine.builder.dockerfile.glob import replace_glob, trim_prefix, trim_suffix
 from engine.builder.dockerfile.words import BACKSLASH
+from skep.api.errors import InvalidArgument
 
 _NAME = re.compile(r"[0-9]+|[@*#?$!-]|\w+")
 _PATTERN_OVERHEAD_CHARS = 8  # the fixed cost of a compiled pattern, in characters

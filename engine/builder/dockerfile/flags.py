@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from api.errors import InvalidArgument
 from engine.builder.dockerfile.suggest import suggest
+from skep.api.errors import InvalidArgument
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -10,8 +10,8 @@ from __future__ import annotations
 
 import re2
 
-from api.errors import InvalidArgument
 from engine.builder.dockerfile.budget import ExpansionBudget
+from skep.api.errors import InvalidArgument
 
 
 def trim_prefix(value: str, pattern: str, *, greedy: bool) -> str:

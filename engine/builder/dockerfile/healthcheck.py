@@ -5,11 +5,11 @@ Source:  the Dockerfile reference.
 
 from __future__ import annotations
 
-from api.errors import InvalidArgument
-from api.types.containers import HealthConfig
 from engine.builder.dockerfile.flags import FlagSpec, parse_flags
 from engine.builder.dockerfile.words import BACKSLASH, parse_json_array, split_flags
-from process.durations import parse_duration_ns
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import HealthConfig
+from skep.process.durations import parse_duration_ns
 
 _FIELD_BY_FLAG = {
     "retries": "Retries",

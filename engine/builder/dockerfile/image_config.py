@@ -11,9 +11,9 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from api.errors import InvalidArgument
-from api.signals import parse_signal
-from api.types.containers import ContainerConfig
+from skep.api.errors import InvalidArgument
+from skep.api.signals import parse_signal
+from skep.api.types.containers import ContainerConfig
 
 _DEFAULT_SHELL = ["/bin/sh", "-c"]
 _MAX_PORTS = 2 * 65535

@@ -11,11 +11,11 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from itertools import islice
 
-from api.errors import InvalidArgument
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.heredocs import HeredocMarker, find_heredoc_markers
 from engine.builder.dockerfile.instructions import Heredoc, LineRange
 from engine.builder.dockerfile.words import BACKSLASH
+from skep.api.errors import InvalidArgument
 
 _MAX_BYTES = 16 << 20
 _MAX_LINES = 100_000

@@ -9,12 +9,12 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 
-from api.errors import InvalidArgument
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.instructions import Arg, Dockerfile, Instruction, LineRange, Stage
 from engine.builder.dockerfile.lexer import SourceLines, Statement, decode_source, read_statements
 from engine.builder.dockerfile.parse_statement import check_trigger, parse_statement
 from engine.builder.dockerfile.words import BACKSLASH
+from skep.api.errors import InvalidArgument
 
 _BUILTIN_FRONTEND = re.compile(r"(?:[^@]*/)?docker/dockerfile(?:-upstream)?(?::[^/@]+)?(?:@\S+)?")
 

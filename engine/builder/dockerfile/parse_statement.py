@@ -9,7 +9,6 @@ import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from api.errors import InvalidArgument
 from engine.builder.dockerfile.flags import Flags, FlagSpec, parse_flags
 from engine.builder.dockerfile.healthcheck import parse_healthcheck
 from engine.builder.dockerfile.heredocs import parse_heredoc_marker
@@ -40,6 +39,7 @@ from engine.builder.dockerfile.words import (
     split_flags,
     split_words,
 )
+from skep.api.errors import InvalidArgument
 
 _STAGE_NAME = re.compile(r"[a-z][a-z0-9_.-]*")
 _PERMISSION_FLAGS = ["chown", "chmod"]

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from api.errors import InvalidArgument
 from engine.builder.dockerfile.suggest import suggest
+from skep.api.errors import InvalidArgument
 
 _RESET_FIELDS = (
     "all", "cmd", "entrypoint", "env", "expose", "healthcheck", "label", "onbuild", "shell",

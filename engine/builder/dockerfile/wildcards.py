@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import re2
 
-from api.errors import InvalidArgument
+from skep.api.errors import InvalidArgument
 
 _OPTIONS = re2.Options()
 _OPTIONS.log_errors = False

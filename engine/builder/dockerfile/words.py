@@ -10,7 +10,7 @@ import json
 import re
 from functools import cache
 
-from api.errors import InvalidArgument
+from skep.api.errors import InvalidArgument
 
 BACKSLASH = "\\"
 

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import structlog
 
-from api.errors import Internal
 from engine.adapters.runtime.cgroup import MOUNT, is_unified, list_hierarchies
 from engine.builder.executor.cgroup_limits import SWAP_FILES, CgroupLimits, render_limit_files
-from process.tasks import finish_in_thread
+from skep.api.errors import Internal
+from skep.process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
 

@@ -7,7 +7,6 @@ import re
 from collections.abc import Sequence
 from pathlib import Path
 
-from api.errors import Unsupported
 from engine.builder.env import BuildEnv
 from engine.builder.executor.runc import OutputHandler
 from engine.containers.env import ContainersEnv
@@ -18,7 +17,8 @@ from engine.core.images.binfmt import (
     parse_handlers,
 )
 from engine.core.images.platform import format_platform, matches_platform
-from registry.core.manifest import OciPlatform
+from skep.api.errors import Unsupported
+from skep.registry.core.manifest import OciPlatform
 
 _STDERR = 2
 _TAIL_BYTES = 300

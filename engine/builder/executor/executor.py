@@ -6,7 +6,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
-from api.types.containers import HostConfig
 from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
 from engine.builder.executor.limits import limit_resources
@@ -15,7 +14,8 @@ from engine.builder.executor.step_container import create_host_config
 from engine.builder.fileops.file_tree import FileTree
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.steps import Source
-from process.tasks import run_to_completion
+from skep.api.types.containers import HostConfig
+from skep.process.tasks import run_to_completion
 
 
 @dataclass(frozen=True, slots=True)

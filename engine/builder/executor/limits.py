@@ -9,11 +9,11 @@ from contextlib import asynccontextmanager
 
 from msgspec.structs import replace
 
-from api.errors import Expired
-from api.types.containers import HostConfig
 from engine.builder.env import BuildEnv
 from engine.builder.executor.cgroup_limits import CgroupLimits
 from engine.containers.cgroups import resolve_cgroups_path
+from skep.api.errors import Expired
+from skep.api.types.containers import HostConfig
 
 
 @asynccontextmanager

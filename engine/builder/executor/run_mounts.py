@@ -11,8 +11,6 @@ from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from api.errors import InvalidArgument
-from api.ids import new_id
 from engine.builder.cache.record import LayerChain
 from engine.builder.executor.executor import RunExecutor
 from engine.builder.fileops.file_tree import FileTree, NewLayer
@@ -20,6 +18,8 @@ from engine.builder.mounts import FilePermissions
 from engine.builder.plan.steps import CopyFiles, CopyPart, Mount, Source, StepFiles
 from engine.builder.snapshots.mount_points import MountStub
 from engine.core.runtime.oci_mounts import SpecMount
+from skep.api.errors import InvalidArgument
+from skep.api.ids import new_id
 
 _SSH_AUTH_SOCK = "SSH_AUTH_SOCK"
 

@@ -10,8 +10,6 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import Expired
 from engine.builder.cache.record import LayerChain
 from engine.builder.dockerfile.errors import StepFailed
 from engine.builder.executor.emulation import StderrTail, check_binary_platform
@@ -33,7 +31,9 @@ from engine.core.errors import RuntimeFailed
 from engine.core.runtime.oci_mounts import SpecMount
 from engine.core.runtime.users import ProcessUser
 from engine.networks.sandbox import Sandbox
-from process.tasks import run_to_completion
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import Expired
+from skep.process.tasks import run_to_completion
 
 _ETC_FILES = ("hosts", "resolv.conf")
 # These mount points are kept out of the layer. As in BuildKit, /dev, /proc and /sys end up in it.

@@ -17,7 +17,6 @@ from pathlib import Path
 import structlog
 from msgspec import Struct
 
-from api.errors import Internal
 from engine.adapters.runtime import pidfd
 from engine.adapters.runtime.cgroup import MigrationWarmup
 from engine.adapters.runtime.runtime_command import (
@@ -29,8 +28,9 @@ from engine.adapters.runtime.runtime_command import (
 from engine.core.errors import RuntimeFailed
 from engine.core.runtime.runtime_errors import exit_code_for_error, parse_last_error
 from engine.settings import LiveSettings, RuntimeBinary
-from process import linux
-from process.tasks import run_to_completion
+from skep.api.errors import Internal
+from skep.process import linux
+from skep.process.tasks import run_to_completion
 
 log = structlog.get_logger(__name__)
 

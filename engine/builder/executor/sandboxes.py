@@ -9,13 +9,13 @@ from dataclasses import replace
 
 import structlog
 
-from api.errors import SkepError
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.containers.sandbox import open_network
 from engine.events.bus import EventBus
 from engine.networks.close_sandbox import close_sandbox
 from engine.networks.sandbox import Sandbox
+from skep.api.errors import SkepError
 
 log = structlog.get_logger(__name__)
 

@@ -11,9 +11,6 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from api.errors import Forbidden
-from api.types.containers import ContainerConfig, HostConfig, Ulimit
-from api.types.networks import EndpointSettings
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.steps import RunCommand
 from engine.containers.cgroups import default_cgroupns_mode
@@ -27,6 +24,9 @@ from engine.core.containers.etc_files import build_hosts_file
 from engine.core.runtime.oci_mounts import SpecMount
 from engine.core.runtime.oci_spec import build_spec
 from engine.networks.sandbox import Sandbox
+from skep.api.errors import Forbidden
+from skep.api.types.containers import ContainerConfig, HostConfig, Ulimit
+from skep.api.types.networks import EndpointSettings
 
 HOSTNAME = "buildkitsandbox"
 _LOOPBACK = "127.0.0.1"

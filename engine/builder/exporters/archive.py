@@ -8,8 +8,6 @@ from contextlib import ExitStack
 
 import msgspec
 
-from api.errors import Unsupported
-from api.references import Reference
 from engine.builder.attestations.attest import needs_attestations
 from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
@@ -31,7 +29,9 @@ from engine.images.record import ImageRecord
 from engine.images.release import release
 from engine.images.save import SavedImage, select_index, write_archive
 from engine.images.upload import StoredBlobSource
-from registry.core.manifest import Descriptor
+from skep.api.errors import Unsupported
+from skep.api.references import Reference
+from skep.registry.core.manifest import Descriptor
 
 _STORE_NAME = "export"  # the name of the client's content store
 

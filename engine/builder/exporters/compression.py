@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from contextlib import ExitStack
 
-from api.errors import Unsupported
 from engine.builder.env import BuildEnv
 from engine.core.images.push_plan import detect_compression
+from skep.api.errors import Unsupported
 
 GZIP, UNCOMPRESSED = "gzip", "uncompressed"
 

@@ -6,8 +6,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 
-from api.access.unrestricted import UNRESTRICTED
-from api.references import Reference
 from engine.builder.attestations.attest import needs_attestations
 from engine.builder.attestations.attest_image import Attester
 from engine.builder.attestations.core.manifest import annotate_manifest
@@ -34,7 +32,9 @@ from engine.builder.sources.credentials import get_registry_auth
 from engine.core.images.image_names import parse_new_tag
 from engine.images.push import ManifestHook, push
 from engine.images.upload import PushTarget
-from registry.core.manifest import OCI_MANIFEST, OciPlatform
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.references import Reference
+from skep.registry.core.manifest import OCI_MANIFEST, OciPlatform
 
 _STORE_EXPORTERS = frozenset({"moby", "image"})
 _TITLES = {

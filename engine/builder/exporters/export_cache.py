@@ -8,8 +8,6 @@ from dataclasses import dataclass, field
 
 import msgspec
 
-from api.errors import InvalidArgument, SkepError, Unsupported
-from api.references import parse_normalized
 from engine.builder.cache.core.manifest import (
     CACHE_CONFIG,
     CacheConfig,
@@ -35,8 +33,10 @@ from engine.images.register import LayerBlob
 from engine.images.release import release
 from engine.images.upload import LayerToPush, PushTarget, detect_layer_compression, push_layer
 from engine.images.upload_document import BytesBlobSource
-from registry.core.digest import digest_of
-from registry.core.manifest import OCI_LAYER, OCI_MANIFEST, Descriptor, Manifest
+from skep.api.errors import InvalidArgument, SkepError, Unsupported
+from skep.api.references import parse_normalized
+from skep.registry.core.digest import digest_of
+from skep.registry.core.manifest import OCI_LAYER, OCI_MANIFEST, Descriptor, Manifest
 
 INLINE, _LOCAL = "inline", "local"
 _MANIFEST_RESPONSE_KEY = "cache.manifest"

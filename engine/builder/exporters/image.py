@@ -8,7 +8,6 @@ from contextlib import ExitStack
 
 from msgspec.structs import replace
 
-from api.references import Reference
 from engine.builder.env import BuildEnv
 from engine.builder.exporters.core.image_config import finalize_config
 from engine.builder.exporters.export_cache import embed_inline_cache
@@ -21,7 +20,8 @@ from engine.images.events import publish_event
 from engine.images.record import ImageRecord
 from engine.images.register import LayerBlob, register_image, single_chunk
 from engine.images.release import release
-from registry.core.digest import digest_of
+from skep.api.references import Reference
+from skep.registry.core.digest import digest_of
 
 _SECOND_NS = 10**9
 

@@ -7,7 +7,6 @@ from contextlib import ExitStack
 
 from msgspec.structs import replace
 
-from api.references import Reference
 from engine.builder.attestations.attest_image import Attester
 from engine.builder.attestations.core.manifest import annotate_manifest
 from engine.builder.env import BuildEnv
@@ -24,6 +23,7 @@ from engine.images.record import ImageRecord, IndexRecord
 from engine.images.release import release
 from engine.images.tag_index import rollback_on_failure, tag_index
 from engine.images.upload import detect_layer_compression
+from skep.api.references import Reference
 
 
 async def export_index(

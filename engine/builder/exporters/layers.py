@@ -8,7 +8,6 @@ from contextlib import AsyncExitStack, ExitStack
 
 from msgspec.structs import replace
 
-from api.errors import Conflict
 from engine.builder.cache.prune import remove_duplicate_layers
 from engine.builder.cache.record import StepRecord
 from engine.builder.env import BuildEnv
@@ -17,7 +16,8 @@ from engine.images.record import LayerRecord
 from engine.images.register import LayerBlob, unpack_layer
 from engine.ports.archiver import LayerPaths
 from engine.ports.storage import Layer
-from process.tasks import run_to_completion
+from skep.api.errors import Conflict
+from skep.process.tasks import run_to_completion
 
 _MAX_CONCURRENT_ARCHIVES = 8  # each keeps all its parent layers open
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Mapping, Sequence
 
-from api.errors import Conflict
 from engine.builder.attestations.attest import mount_with_attestations
 from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
@@ -14,6 +13,7 @@ from engine.builder.requests import BuildResult, BuiltImage, Export
 from engine.builder.snapshots.views import view_layers
 from engine.core.images.platform import format_platform
 from engine.ports.archiver import StoppedRootfs
+from skep.api.errors import Conflict
 
 
 async def export_directory(

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import errno
 
-from api.errors import Internal, InvalidArgument, SkepError
 from engine.builder.fileops.layer_directory import CopyConflict
 from engine.builder.fileops.select_sources import MissingPath
+from skep.api.errors import Internal, InvalidArgument, SkepError
 
 _NO_SPACE_ERRNOS = frozenset({errno.ENOSPC, errno.EDQUOT})
 _INVALID_PATH_ERRNOS = frozenset(
@@ -33,8 +33,8 @@ def encode_error(error: Exception) -> str:
 
 def decode_error(text: str) -> SkepError:
     """Convert an encoded error to the exception that the builder raises."""
-    from api.errors import NoSpaceLeft  # noqa: PLC0415 as above
     from engine.builder.dockerfile.errors import NoSuchSource  # noqa: PLC0415 slow to import
+    from skep.api.errors import NoSpaceLeft  # noqa: PLC0415 as above
 
     kind, _, rest = text.partition(" ")
     match kind:

@@ -11,7 +11,6 @@ from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
-from api.errors import InvalidArgument
 from engine.adapters.tree_delete import delete_tree_best_effort
 from engine.adapters.worker_launcher import (
     ProcessRunner,
@@ -31,7 +30,8 @@ from engine.builder.fileops.layer_directory import CopyConflict
 from engine.builder.fileops.process import run_job
 from engine.builder.fileops.select_sources import MissingPath, read_small_file
 from engine.core.runtime.id_maps import IdMaps, UnmappedId
-from process.lazy_imports import lazy_imports
+from skep.api.errors import InvalidArgument
+from skep.process.lazy_imports import lazy_imports
 
 with lazy_imports():
     from engine.builder.dockerfile import wildcards

@@ -13,7 +13,7 @@ import os
 import time
 import zlib
 
-from process.atomic_files import replace_file_unsynced
+from skep.process.atomic_files import replace_file_unsynced
 
 TYPE_CHECKING = False  # importing typing and pathlib would slow down the worker process
 if TYPE_CHECKING:

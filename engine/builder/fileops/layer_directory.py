@@ -13,7 +13,7 @@ import stat
 
 from engine.builder.fileops.select_sources import DIRECTORY_FLAGS, MAX_DEPTH
 from engine.builder.fileops.xattrs import read_xattrs, set_xattr
-from process.linux import IS_ROOTLESS
+from skep.process.linux import IS_ROOTLESS
 
 _NO_FD = -1
 _MAX_SYMLINKS = 40

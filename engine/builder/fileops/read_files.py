@@ -6,13 +6,13 @@ import hashlib
 import os
 import stat
 
-from api.errors import InvalidArgument
 from engine.builder.fileops.select_sources import (
     DIRECTORY_FLAGS,
     MissingPath,
     open_source,
     read_small_file,
 )
+from skep.api.errors import InvalidArgument
 
 _MAX_DIRECTORY_BYTES = 256 << 20
 

@@ -6,7 +6,6 @@ import re
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 
-from api.errors import InvalidArgument
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.instructions import (
     Arg,
@@ -20,6 +19,7 @@ from engine.builder.linter import rules
 from engine.builder.linter.instruction_checks import check_instruction, check_repeated_instructions
 from engine.builder.linter.stage_checks import check_bases, check_stage_names
 from engine.builder.linter.warnings import Linter, parse_lint_config
+from skep.api.errors import InvalidArgument
 
 _CHECK_COMMENT = re.compile(r"check\s*=\s*(\S.*)")
 

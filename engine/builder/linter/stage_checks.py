@@ -5,8 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from api.errors import InvalidArgument
-from api.references import parse_normalized
 from engine.builder.dockerfile.budget import ExpansionBudget
 from engine.builder.dockerfile.expand import expand
 from engine.builder.dockerfile.instructions import Dockerfile, Stage
@@ -14,6 +12,8 @@ from engine.builder.dockerfile.suggest import suggest
 from engine.builder.linter import rules
 from engine.builder.linter.plan_checks import may_suggest
 from engine.builder.linter.warnings import Linter
+from skep.api.errors import InvalidArgument
+from skep.api.references import parse_normalized
 
 _RESERVED_STAGE_NAMES = frozenset({"context", "scratch"})
 _TARGET_PLATFORM = re.compile(r"\$TARGETPLATFORM|\$\{TARGETPLATFORM\}")

@@ -11,13 +11,13 @@ from typing import Any
 
 import msgspec
 
-from api.errors import InvalidArgument
-from api.go_text import parse_bool
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.instructions import Dockerfile, LineRange
 from engine.builder.linter import rules as check_rules
 from engine.builder.linter.rules import LintRule
 from engine.builder.progress.events import VertexWarning
+from skep.api.errors import InvalidArgument
+from skep.api.go_text import parse_bool
 
 _ALL = "all"
 _RULE_NAMES = frozenset(

@@ -7,7 +7,6 @@ from dataclasses import replace
 
 from msgspec import UNSET, structs
 
-from api.types.containers import ContainerConfig
 from engine.builder.dockerfile.image_config import get_variables, with_variables
 from engine.builder.dockerfile.instructions import Copy, Instruction, Run, SimpleInstruction
 from engine.builder.linter.plan_checks import check_base_platform
@@ -30,7 +29,8 @@ from engine.builder.plan.steps import (
 from engine.builder.plan.unset import apply_reset
 from engine.core.images.image_config import ConfigRootFS, ImageConfigFile
 from engine.core.images.platform import normalize_platform
-from registry.core.manifest import OciPlatform
+from skep.api.types.containers import ContainerConfig
+from skep.registry.core.manifest import OciPlatform
 
 _DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 

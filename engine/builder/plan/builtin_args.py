@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from api.go_text import parse_bool
 from engine.builder.dockerfile.instructions import Arg, Dockerfile
+from skep.api.go_text import parse_bool
 
 CACHE_MOUNT_NS = "BUILDKIT_CACHE_MOUNT_NS"
 HOSTNAME = "BUILDKIT_SANDBOX_HOSTNAME"

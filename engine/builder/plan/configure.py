@@ -11,8 +11,6 @@ from dataclasses import replace
 
 from msgspec import UNSET, structs
 
-from api.errors import InvalidArgument
-from api.types.containers import HealthConfig
 from engine.builder.dockerfile.healthcheck import parse_healthcheck
 from engine.builder.dockerfile.image_config import (
     build_shell_command,
@@ -32,6 +30,8 @@ from engine.builder.dockerfile.instructions import (
 )
 from engine.builder.plan.state import StageState
 from engine.core.containers.health import format_duration
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import HealthConfig
 
 _PORT_BYTES = 200  # estimated memory per exposed port, charged to the expansion budget
 

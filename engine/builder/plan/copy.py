@@ -6,8 +6,6 @@ import re
 from dataclasses import replace
 from itertools import groupby
 
-from api.errors import InvalidArgument
-from api.url_credentials import redact_credentials
 from engine.builder.dockerfile.expand import expand
 from engine.builder.dockerfile.image_config import with_workdir
 from engine.builder.dockerfile.instructions import Add, Copy, Heredoc, SimpleInstruction
@@ -27,6 +25,8 @@ from engine.builder.plan.steps import (
     RemoteFile,
     Source,
 )
+from skep.api.errors import InvalidArgument
+from skep.api.url_credentials import redact_credentials
 
 _NUMERIC_OWNER = re.compile(r"(?:[0-9]+(?::[0-9]+)?)?")
 

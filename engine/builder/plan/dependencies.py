@@ -6,7 +6,6 @@ import csv
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from api.errors import InvalidArgument
 from engine.builder.dockerfile.budget import ITEM_OVERHEAD_BYTES
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.instructions import Copy, Instruction, LineRange, OnBuild, Run
@@ -15,6 +14,7 @@ from engine.builder.plan.resolve_name import FromTarget, resolve_external_name
 from engine.builder.plan.scope import PlatformScope
 from engine.builder.plan.stages import ResolvedStage, find_stage
 from engine.builder.plan.steps import ImageRequest
+from skep.api.errors import InvalidArgument
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,10 +11,10 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
-from api.errors import InvalidArgument, Unsupported
-from api.go_text import parse_bool
 from engine.core.images.platform import normalize_platform, parse_platform
-from registry.core.manifest import OciPlatform
+from skep.api.errors import InvalidArgument, Unsupported
+from skep.api.go_text import parse_bool
+from skep.registry.core.manifest import OciPlatform
 
 _ANNOTATION = re.compile(r"annotation(?:-([a-z-]+))?(?:\[([\w/.-]+)\])?\.(\S+)")
 _ANNOTATION_LEVELS = frozenset({"manifest", "index", "manifest-descriptor", "index-descriptor"})

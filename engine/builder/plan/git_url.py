@@ -12,8 +12,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from urllib.parse import parse_qsl, urlsplit, urlunsplit
 
-from api.errors import InvalidArgument
-from api.url_credentials import redact_credentials
+from skep.api.errors import InvalidArgument
+from skep.api.url_credentials import redact_credentials
 
 _SCP_STYLE = re.compile(
     r"(?P<user>[\w.-]+)@(?P<host>[\w.-]+):(?P<path>[^?#]+)(?P<rest>.*)", re.DOTALL

@@ -11,10 +11,10 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
-from api.errors import InvalidArgument
-from api.go_text import parse_bool, parse_size
 from engine.builder.dockerfile.suggest import suggest
 from engine.builder.plan.steps import Mount
+from skep.api.errors import InvalidArgument
+from skep.api.go_text import parse_bool, parse_size
 
 _MOUNT_TYPES = ("bind", "cache", "tmpfs", "secret", "ssh")
 _SHARING_MODES = ("shared", "private", "locked")

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 
 from engine.builder.plan.git_url import is_http_url
-from registry.core.manifest import OciPlatform
+from skep.registry.core.manifest import OciPlatform
 
 CONTEXT = "context"  # the name of the main build context among the local contexts
 CPU_PERIOD_US = 100_000  # the kernel's default

@@ -12,7 +12,6 @@ from typing import Any
 
 import msgspec
 
-from api.errors import InvalidArgument
 from engine.builder.dockerfile.expand import expand
 from engine.builder.dockerfile.instructions import Arg, Dockerfile, LineRange
 from engine.builder.dockerfile.lexer import decode_source, read_statements
@@ -20,7 +19,8 @@ from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.scope import PlatformScope, create_scopes
 from engine.builder.plan.steps import BaseImage, ImageRequest, MissingImages, RunCommand
 from engine.builder.plan.walk_stages import PlannedStages, plan_stages
-from registry.core.manifest import OciPlatform
+from skep.api.errors import InvalidArgument
+from skep.registry.core.manifest import OciPlatform
 
 Row = dict[str, Any]
 

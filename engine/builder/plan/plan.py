@@ -25,7 +25,7 @@ from engine.builder.plan.steps import (
 )
 from engine.builder.plan.walk_stages import plan_stages
 from engine.core.images.image_config import ImageConfigFile
-from registry.core.manifest import OciPlatform
+from skep.registry.core.manifest import OciPlatform
 
 
 def plan_build(

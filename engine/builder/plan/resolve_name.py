@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-from api.errors import InvalidArgument
-from api.references import parse_normalized
-from api.url_credentials import redact_credentials
 from engine.builder.plan.git_url import is_git_url
 from engine.builder.plan.options import CONTEXT, BuildOptions
 from engine.builder.plan.steps import (
@@ -15,7 +12,10 @@ from engine.builder.plan.steps import (
     Source,
 )
 from engine.core.images.platform import format_platform
-from registry.core.manifest import OciPlatform
+from skep.api.errors import InvalidArgument
+from skep.api.references import parse_normalized
+from skep.api.url_credentials import redact_credentials
+from skep.registry.core.manifest import OciPlatform
 
 SCRATCH = "scratch"
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 from itertools import chain
 
-from api.errors import InvalidArgument
 from engine.builder.dockerfile.heredocs import build_shell_script, find_script_heredoc
 from engine.builder.dockerfile.instructions import CommandSpec, Run
 from engine.builder.plan.bases import resolve_from_source
@@ -15,6 +14,7 @@ from engine.builder.plan.mount_flags import MountFlag, parse_mounts
 from engine.builder.plan.options import CONTEXT, ContextKind
 from engine.builder.plan.state import StageState
 from engine.builder.plan.steps import InlineFiles, LocalFiles, Mount, RunCommand
+from skep.api.errors import InvalidArgument
 
 _SCRIPT_DIR = "/dev/pipes"
 _PROXY_ARGS = ("http_proxy", "https_proxy", "ftp_proxy", "no_proxy", "all_proxy")

@@ -7,9 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from api.errors import InvalidArgument
-from api.go_text import parse_bool
-from api.references import parse_normalized
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.image_config import get_variables
 from engine.builder.plan.options import CONTEXT, BuildOptions
@@ -32,7 +29,10 @@ from engine.builder.plan.steps import (
 )
 from engine.builder.plan.walk_stages import PlannedStages
 from engine.core.images.platform import format_platform
-from registry.core.manifest import OciPlatform
+from skep.api.errors import InvalidArgument
+from skep.api.go_text import parse_bool
+from skep.api.references import parse_normalized
+from skep.registry.core.manifest import OciPlatform
 
 SBOM_OUTPUT_DIR = "/run/out"
 MAIN_SBOM_NAME = "sbom"

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Container, Mapping
 from dataclasses import dataclass, field
 
-from api.errors import InvalidArgument
 from engine.builder.dockerfile.budget import ITEM_OVERHEAD_BYTES, ExpansionBudget
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.expand import expand
@@ -15,7 +14,8 @@ from engine.builder.plan.export_options import parse_epoch_s
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.steps import BaseImage, ImageRequest
 from engine.core.images.platform import format_platform, normalize_platform
-from registry.core.manifest import OciPlatform
+from skep.api.errors import InvalidArgument
+from skep.registry.core.manifest import OciPlatform
 
 _EPOCH_ARG = "SOURCE_DATE_EPOCH"
 

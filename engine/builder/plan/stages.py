@@ -6,7 +6,6 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from api.errors import InvalidArgument
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.expand import expand
 from engine.builder.dockerfile.instructions import Copy, Dockerfile, Instruction, Run, Stage
@@ -14,7 +13,8 @@ from engine.builder.dockerfile.suggest import suggest
 from engine.builder.plan.resolve_name import FromTarget, find_named_context, resolve_external_name
 from engine.builder.plan.scope import PlatformScope
 from engine.core.images.platform import parse_platform
-from registry.core.manifest import OciPlatform
+from skep.api.errors import InvalidArgument
+from skep.registry.core.manifest import OciPlatform
 
 _STAGE_BYTES = 512  # estimated memory per stage, charged to the expansion budget
 _MAX_INDEX_DIGITS = 20

@@ -9,7 +9,6 @@ from dataclasses import dataclass, field, replace
 
 from msgspec import structs
 
-from api.types.containers import ContainerConfig
 from engine.builder.dockerfile.budget import ITEM_OVERHEAD_BYTES
 from engine.builder.dockerfile.expand import expand
 from engine.builder.dockerfile.image_config import with_variables
@@ -28,6 +27,7 @@ from engine.builder.plan.steps import (
     UseImage,
 )
 from engine.core.images.image_config import History, ImageConfigFile
+from skep.api.types.containers import ContainerConfig
 
 _HISTORY_COMMENT = "buildkit.dockerfile.v0"
 _POINTER_BYTES = 8  # the cost of copying a reference to a history entry

@@ -5,14 +5,14 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from api.errors import InvalidArgument
-from api.url_credentials import redact_credentials
 from engine.builder.dockerfile.budget import BudgetExceeded, ExpansionBudget
 from engine.builder.dockerfile.expand import expand
 from engine.builder.dockerfile.heredocs import find_script_heredoc
 from engine.builder.dockerfile.instructions import Instruction, Run
 from engine.core.images.platform import format_platform
-from registry.core.manifest import OciPlatform
+from skep.api.errors import InvalidArgument
+from skep.api.url_credentials import redact_credentials
+from skep.registry.core.manifest import OciPlatform
 
 # Single quotes and the escape character prevent expansion.
 _VARIABLE = re.compile(r"'[^']*'|\\.|\$(?:(\w+)|\{(\w+)\})", re.DOTALL)

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 
 from engine.builder.dockerfile.instructions import LineRange
 from engine.core.images.image_config import ImageConfigFile
-from registry.core.manifest import OciPlatform
+from skep.registry.core.manifest import OciPlatform
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

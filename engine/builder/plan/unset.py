@@ -11,11 +11,11 @@ from dataclasses import replace
 
 from msgspec import structs
 
-from api.errors import InvalidArgument
-from api.types.containers import ContainerConfig
 from engine.builder.dockerfile.image_config import get_variables
 from engine.builder.dockerfile.instructions import Unset
 from engine.builder.plan.state import StageState
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import ContainerConfig
 
 # Maps the values of `FROM --reset` to config fields.
 _RESET_FIELDS = {

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
-from api.errors import InvalidArgument
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.plan.bases import start_stage
 from engine.builder.plan.dependencies import find_dependencies, parse_triggers
@@ -14,6 +13,7 @@ from engine.builder.plan.scope import PlatformScope
 from engine.builder.plan.stages import ResolvedStage, get_target_stage, resolve_stages
 from engine.builder.plan.state import StageState
 from engine.builder.plan.steps import MissingImages
+from skep.api.errors import InvalidArgument
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 from contextlib import suppress
 
 from engine.builder.progress.events import ProgressEvent, VertexLog
-from process.notifier import Notifier
+from skep.process.notifier import Notifier
 
 _MAX_STEP_LOG_BYTES = 2 << 20  # BuildKit's limit
 _MAX_BUILD_LOG_BYTES = 128 << 20

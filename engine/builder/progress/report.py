@@ -8,9 +8,9 @@ from contextlib import contextmanager
 
 from msgspec.structs import replace
 
-from api.errors import SkepError
 from engine.builder.progress.events import CANCELED, Vertex, VertexStatus, VertexWarning
 from engine.builder.progress.journal import ProgressJournal
+from skep.api.errors import SkepError
 
 _UPDATE_INTERVAL_NS = 100_000_000
 

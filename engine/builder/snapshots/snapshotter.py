@@ -15,15 +15,15 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from api.errors import InvalidArgument
 from engine.adapters.images.disk_usage import measure_usage
 from engine.adapters.images.overlayfs import OverlaySnapshotter, new_staging_path
 from engine.adapters.mounts import detach
 from engine.builder.fileops.file_tree import NewLayer
 from engine.builder.snapshots.mount_points import MountStub, create_mount_points
-from process.linux import mount
-from process.tasks import run_to_completion
-from registry.core.manifest import MAX_LAYERS
+from skep.api.errors import InvalidArgument
+from skep.process.linux import mount
+from skep.process.tasks import run_to_completion
+from skep.registry.core.manifest import MAX_LAYERS
 
 _VOLATILE = ",volatile"
 

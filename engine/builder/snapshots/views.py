@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 
-from api.ids import new_id
 from engine.builder.env import BuildEnv
 from engine.builder.fileops.file_tree import FileTree
+from skep.api.ids import new_id
 
 
 @asynccontextmanager

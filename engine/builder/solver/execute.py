@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from contextlib import AsyncExitStack
 
-from api.ids import new_id
 from engine.builder.cache.record import LayerChain, StepRecord
 from engine.builder.executor.run_step import run_command
 from engine.builder.executor.runc import OutputHandler
@@ -14,7 +13,8 @@ from engine.builder.snapshots.views import view_layers
 from engine.builder.solver.cache_lookup import CacheQuery
 from engine.builder.solver.commit import commit_layer
 from engine.builder.solver.job import BuildJob
-from process.tasks import run_to_completion
+from skep.api.ids import new_id
+from skep.process.tasks import run_to_completion
 
 
 async def execute_step(

@@ -8,9 +8,6 @@ from dataclasses import dataclass, replace
 
 from msgspec import structs
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import InvalidArgument, NoSuchImage, SkepError, Unsupported
-from api.references import parse_normalized
 from engine.builder.cache.core.manifest import (
     CACHE_CONFIG,
     MAX_CACHE_BYTES,
@@ -35,8 +32,11 @@ from engine.core.images.chain import chain_id
 from engine.core.images.pull_plan import LayerPlan
 from engine.images.record import ImageRecord
 from engine.images.release import release
-from registry.core.digest import is_canonical
-from registry.core.manifest import Descriptor
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import InvalidArgument, NoSuchImage, SkepError, Unsupported
+from skep.api.references import parse_normalized
+from skep.registry.core.digest import is_canonical
+from skep.registry.core.manifest import Descriptor
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,6 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
-from api.errors import SkepError
 from engine.builder.cache.core.keys import list_inputs
 from engine.builder.cache.record import LayerChain
 from engine.builder.dockerfile.errors import DockerfileError
@@ -20,8 +19,9 @@ from engine.builder.solver.cache_lookup import create_query, find_cached
 from engine.builder.solver.commit import write_records
 from engine.builder.solver.execute import execute_step
 from engine.builder.solver.job import BuildJob
-from process.error_groups import unwrap_group
-from process.tasks import run_to_completion
+from skep.api.errors import SkepError
+from skep.process.error_groups import unwrap_group
+from skep.process.tasks import run_to_completion
 
 _STEPS_PER_BATCH = 100
 

@@ -5,8 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 
-from api.errors import NoSuchImage, NotFound, SkepError
-from api.references import parse_normalized
 from engine.builder.cache.core.keys import compute_layers_digest
 from engine.builder.client import BuildClient
 from engine.builder.dockerfile.errors import DockerfileError
@@ -24,7 +22,9 @@ from engine.images.pull import pull
 from engine.images.record import ImageRecord
 from engine.images.release import release
 from engine.images.select_platform import choose_image
-from process.error_groups import unwrap_group
+from skep.api.errors import NoSuchImage, NotFound, SkepError
+from skep.api.references import parse_normalized
+from skep.process.error_groups import unwrap_group
 
 _INPUT_PREFIX = "input:"
 _FINAL_STATUSES = {"Pull complete", "Already exists"}

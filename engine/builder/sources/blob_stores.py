@@ -4,10 +4,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from api.errors import InvalidArgument
-from api.ids import new_id
-from api.references import Reference
-from api.types.registry import AuthConfig
 from engine.builder.client import BuildClient
 from engine.builder.sources.credentials import get_registry_auth
 from engine.core.images.pull_plan import LayerPlan, choose_manifest
@@ -15,8 +11,12 @@ from engine.images.env import ImagesEnv
 from engine.images.fetch import fetch_layer
 from engine.images.progress import ProgressOutput
 from engine.ports.storage import Layer
-from registry.core.digest import algorithm_of, digest_of
-from registry.core.manifest import (
+from skep.api.errors import InvalidArgument
+from skep.api.ids import new_id
+from skep.api.references import Reference
+from skep.api.types.registry import AuthConfig
+from skep.registry.core.digest import algorithm_of, digest_of
+from skep.registry.core.manifest import (
     Descriptor,
     ImageIndex,
     Manifest,

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from api.references import DEFAULT_DOMAIN, Reference
-from api.types.registry import AuthConfig
 from engine.builder.client import BuildClient
+from skep.api.references import DEFAULT_DOMAIN, Reference
+from skep.api.types.registry import AuthConfig
 
 # The host under which clients store their Docker Hub credentials.
 _DOCKER_HUB_HOST = "registry-1.docker.io"

@@ -10,8 +10,6 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from api.errors import InvalidArgument
-from api.url_credentials import redact_credentials
 from engine.builder.client import SMALL_FILE_BYTES
 from engine.builder.fileops.archives import open_archive
 from engine.builder.fileops.errors import decode_error, encode_error
@@ -28,9 +26,11 @@ from engine.builder.sources.provider import (
     SourceLease,
 )
 from engine.builder.sources.source_cache import SourceCache, SourceMetadata
-from process.clock import Clock
-from process.lazy_imports import lazy_imports
-from process.tasks import finish_in_thread
+from skep.api.errors import InvalidArgument
+from skep.api.url_credentials import redact_credentials
+from skep.process.clock import Clock
+from skep.process.lazy_imports import lazy_imports
+from skep.process.tasks import finish_in_thread
 
 with lazy_imports():
     from engine.builder.plan import steps

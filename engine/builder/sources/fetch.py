@@ -9,10 +9,6 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import InvalidArgument
-from api.ids import new_id
-from api.url_credentials import redact_credentials
 from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
 from engine.builder.fileops.file_tree import FileTree
@@ -28,6 +24,10 @@ from engine.builder.sources.provider import (
     SourceLease,
     SourceProvider,
 )
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import InvalidArgument
+from skep.api.ids import new_id
+from skep.api.url_credentials import redact_credentials
 
 FetchedSource = InlineFiles | RemoteFile | GitFiles
 

@@ -20,9 +20,6 @@ from weakref import WeakValueDictionary
 
 from msgspec import Struct
 
-from api.errors import InvalidArgument, NotFound, Unsupported
-from api.outbound.route import build_curl_environment
-from api.url_credentials import redact_credentials, strip_credentials
 from engine.adapters.openat2 import open_beneath
 from engine.adapters.tree_delete import delete_tree_best_effort
 from engine.adapters.worker_launcher import (
@@ -38,6 +35,9 @@ from engine.builder.plan.git_url import (
 )
 from engine.builder.sources.provider import GitCredentials, SourceLease
 from engine.builder.sources.source_cache import SourceCache, SourceMetadata
+from skep.api.errors import InvalidArgument, NotFound, Unsupported
+from skep.api.outbound.route import build_curl_environment
+from skep.api.url_credentials import redact_credentials, strip_credentials
 
 _SOURCE_KIND = "source.git.checkout"
 _MAX_THREADS = 4

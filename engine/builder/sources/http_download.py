@@ -15,17 +15,17 @@ from weakref import WeakValueDictionary
 
 import aiohttp
 
-from api.errors import InvalidArgument
-from api.references import is_digest
-from api.url_credentials import redact_credentials
 from engine.builder.plan.git_url import compute_url_cache_key
 from engine.builder.plan.steps import RemoteFile
 from engine.builder.sources.provider import DownloadProgress, SourceLease
 from engine.builder.sources.source_cache import SourceCache, SourceMetadata
-from process.tasks import finish_in_thread
-from registry.download import BlobFile
-from registry.session import translate_errors
-from registry.url_client import UrlClient, check_status
+from skep.api.errors import InvalidArgument
+from skep.api.references import is_digest
+from skep.api.url_credentials import redact_credentials
+from skep.process.tasks import finish_in_thread
+from skep.registry.download import BlobFile
+from skep.registry.session import translate_errors
+from skep.registry.url_client import UrlClient, check_status
 
 _SOURCE_KIND = "source.http"
 _MAX_BYTES = 100 << 30

@@ -16,7 +16,7 @@ from engine.builder.plan.options import CONTEXT
 from engine.builder.progress.events import Vertex
 from engine.builder.progress.journal import ProgressJournal
 from engine.builder.progress.report import TransferProgress, compute_vertex_id, report_step
-from process.tasks import cancel
+from skep.process.tasks import cancel
 
 
 class LocalContexts:

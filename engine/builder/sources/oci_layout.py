@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
-from api.errors import InvalidArgument
 from engine.builder.cache.record import StepRecord
 from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
@@ -16,7 +15,8 @@ from engine.core.images.platform import parse_platform
 from engine.core.images.pull_plan import LayerPlan, check_image, plan_layers
 from engine.images.progress import ProgressOutput
 from engine.images.release import release
-from process.error_groups import unwrap_group
+from skep.api.errors import InvalidArgument
+from skep.process.error_groups import unwrap_group
 
 OCI_LAYOUT_SCHEME = "oci-layout://"
 

@@ -7,7 +7,6 @@ import posixpath
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from api.errors import NotFound
 from engine.builder.client import BuildClient
 from engine.builder.dockerfile.dockerignore import (
     IGNORE_FILE,
@@ -24,6 +23,7 @@ from engine.builder.progress.events import Vertex
 from engine.builder.progress.journal import ProgressJournal
 from engine.builder.progress.report import TransferProgress, compute_vertex_id, report_step
 from engine.builder.requests import BuildRequest
+from skep.api.errors import NotFound
 
 _DEFAULT_NAME = "Dockerfile"
 

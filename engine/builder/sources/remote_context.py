@@ -13,7 +13,7 @@ from engine.builder.plan.options import CONTEXT, ContextKind
 from engine.builder.requests import BuildRequest
 from engine.builder.sources.fetch import SourceFetcher
 from engine.builder.sources.provider import SourceProvider
-from registry.port import Registry
+from skep.registry.port import Registry
 
 
 class RemoteContext:

@@ -20,9 +20,9 @@ from engine.adapters.syncfs import sync_filesystems
 from engine.adapters.trash import Trash
 from engine.builder.fileops.file_tree import FileTree
 from engine.builder.sources.provider import CachedSource, SourceLease
-from process.atomic_files import replace_file
-from process.clock import Clock
-from process.tasks import finish_in_thread
+from skep.process.atomic_files import replace_file
+from skep.process.clock import Clock
+from skep.process.tasks import finish_in_thread
 
 _TRASH = "trash"
 

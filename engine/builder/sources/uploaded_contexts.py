@@ -8,8 +8,6 @@ from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
-from api.errors import InvalidArgument, NotFound, Unsupported
-from api.ids import new_id
 from engine.adapters.openat2 import open_regular_file
 from engine.adapters.trash import Trash
 from engine.adapters.unpacking.source import detect_compression
@@ -23,10 +21,12 @@ from engine.builder.client import (
 from engine.builder.fileops.xattrs import remove_xattrs
 from engine.builder.plan.options import CONTEXT
 from engine.ports.archiver import Archiver, ExtractRequest, StoppedRootfs
-from process.lazy_imports import lazy_imports
-from process.tasks import finish_in_thread
-from registry.core.auth import registry_domain
-from registry.port import Registry
+from skep.api.errors import InvalidArgument, NotFound, Unsupported
+from skep.api.ids import new_id
+from skep.process.lazy_imports import lazy_imports
+from skep.process.tasks import finish_in_thread
+from skep.registry.core.auth import registry_domain
+from skep.registry.port import Registry
 
 with lazy_imports():
     from engine.builder.dockerfile import path_patterns

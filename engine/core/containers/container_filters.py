@@ -10,10 +10,10 @@ from dataclasses import dataclass, field
 
 from msgspec import Struct
 
-from api.errors import InvalidArgument
-from api.filters import Filters, InvalidFilter, has_labels
-from api.name_patterns import matches_any
 from engine.core.containers.container_state import Status
+from skep.api.errors import InvalidArgument
+from skep.api.filters import Filters, InvalidFilter, has_labels
+from skep.api.name_patterns import matches_any
 
 ContainerFilters = Mapping[str, Collection[str]]
 

@@ -9,8 +9,8 @@ import stat
 import msgspec
 from msgspec import Struct
 
-from api.errors import Forbidden, InvalidArgument, NotFound
 from engine.core.timestamps import format_utc
+from skep.api.errors import Forbidden, InvalidArgument, NotFound
 
 # The bits of Go's os.FileMode.
 _DIRECTORY, _SYMLINK, _DEVICE, _PIPE, _SOCKET = 1 << 31, 1 << 27, 1 << 26, 1 << 25, 1 << 24

@@ -13,7 +13,7 @@ from enum import StrEnum
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.errors import Conflict, NotModified
+from skep.api.errors import Conflict, NotModified
 
 
 class Status(StrEnum):

@@ -5,11 +5,11 @@ Limits and mounts have their own rules (oci_limits, mount_points). Messages are 
 
 from __future__ import annotations
 
-from api.errors import InvalidArgument
-from api.signals import parse_signal
-from api.types.containers import ContainerConfig, HostConfig
 from engine.core.containers import restart
 from engine.core.logs.log_options import check_log_config
+from skep.api.errors import InvalidArgument
+from skep.api.signals import parse_signal
+from skep.api.types.containers import ContainerConfig, HostConfig
 
 _MAX_HOSTNAME_BYTES = 64  # sethostname(2)
 _MIN_HEALTH_DURATION_NS = 1_000_000

@@ -8,12 +8,12 @@ from __future__ import annotations
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from api.errors import InvalidArgument
-from api.newer_fields import without_newer_fields
-from api.types.containers import ContainerCreateRequest, HostConfig, Mount
-from api.types.networks import PortBinding
-from api.versions import Version, format_version
 from engine.core.containers.create_checks import joined_container, network_mode
+from skep.api.errors import InvalidArgument
+from skep.api.newer_fields import without_newer_fields
+from skep.api.types.containers import ContainerCreateRequest, HostConfig, Mount
+from skep.api.types.networks import PortBinding
+from skep.api.versions import Version, format_version
 
 PLATFORM_SINCE = (1, 41)
 RECURSIVE_READ_ONLY_SINCE = (1, 44)

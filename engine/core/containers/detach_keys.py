@@ -5,7 +5,7 @@ Source: Engine API, `detachKeys`: single characters, or `ctrl-` with one of a-z 
 
 from __future__ import annotations
 
-from api.errors import InvalidArgument
+from skep.api.errors import InvalidArgument
 
 DEFAULT_DETACH_KEYS = "ctrl-p,ctrl-q"
 

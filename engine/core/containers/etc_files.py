@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from ipaddress import IPv6Address, ip_address
 
-from api.addresses import has_valid_zone
-from api.errors import InvalidArgument
+from skep.api.addresses import has_valid_zone
+from skep.api.errors import InvalidArgument
 
 _SYSTEMD_STUB = "127.0.0.53"
 DEFAULT_NAMESERVERS = ("8.8.8.8", "8.8.4.4")

@@ -7,7 +7,7 @@ from enum import StrEnum
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.errors import Conflict
+from skep.api.errors import Conflict
 
 
 class ExecPhase(StrEnum):

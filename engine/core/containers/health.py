@@ -11,7 +11,7 @@ from enum import StrEnum
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.types.containers import ContainerConfig
+from skep.api.types.containers import ContainerConfig
 
 NO_EXIT_CODE = -1
 _SECOND_NS = 1_000_000_000

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from api.types.containers import ContainerCreateRequest, HostConfig
-from api.types.networks import EndpointIPAMConfig, EndpointSettings
 from engine.core.containers.create_checks import joined_container
 from engine.core.networks.network_options import ENDPOINT_OPTIONS
+from skep.api.types.containers import ContainerCreateRequest, HostConfig
+from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings
 
 _MAX_NAME_LENGTH = 100
 _MAX_WARNINGS = 20

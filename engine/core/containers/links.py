@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from api.types.containers import HostConfig
+from skep.api.types.containers import HostConfig
 
 _DEFAULT_BRIDGE_MODES = frozenset({"", "default", "bridge"})
 _EXCLUDED_VARIABLES = ("HOME=", "PATH=")

@@ -8,8 +8,8 @@ from typing import Any
 from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
-from api.errors import InvalidArgument
-from api.types.containers import ContainerConfig, HealthConfig
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import ContainerConfig, HealthConfig
 
 
 class NoCommand(InvalidArgument):

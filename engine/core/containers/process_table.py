@@ -6,7 +6,7 @@ from collections.abc import Collection
 
 from msgspec import Struct
 
-from api.errors import Internal, InvalidArgument
+from skep.api.errors import Internal, InvalidArgument
 
 DEFAULT_TITLES = ("UID", "PID", "PPID", "C", "STIME", "TTY", "TIME", "CMD")
 

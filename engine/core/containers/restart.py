@@ -6,8 +6,8 @@ Source: Docker's documentation of --restart, and its measured back-off: 100 ms, 
 
 from __future__ import annotations
 
-from api.errors import InvalidArgument
-from api.types.containers import RestartPolicy
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import RestartPolicy
 
 _INITIAL_DELAY_S = 0.1
 _MAX_DELAY_S = 60.0

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 
-from api.errors import Forbidden
 from engine.core.containers.process_table import ProcessTable
+from skep.api.errors import Forbidden
 
 _MASK = b"[secret]"
 

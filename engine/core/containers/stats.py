@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 
 from msgspec import UNSET, Struct
 
-from api.types.stats import (
+from skep.api.types.stats import (
     BlkioStatEntry,
     BlkioStats,
     CpuStats,

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.errors import Conflict, InvalidArgument
-from api.newer_fields import without_newer_fields
-from api.types.containers import HostConfig, Resources
-from api.types.update import ContainerUpdateRequest
-from api.versions import Version
+from skep.api.errors import Conflict, InvalidArgument
+from skep.api.newer_fields import without_newer_fields
+from skep.api.types.containers import HostConfig, Resources
+from skep.api.types.update import ContainerUpdateRequest
+from skep.api.versions import Version
 
 # 0 and "" leave the limit unchanged.
 _SCALAR_FIELDS = (

@@ -10,7 +10,7 @@ import struct
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from registry.core.manifest import OciPlatform
+from skep.registry.core.manifest import OciPlatform
 
 HEADER_BYTES = 128
 """The number of leading bytes of a binary that the kernel compares with a handler's magic."""

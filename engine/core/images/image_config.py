@@ -10,10 +10,10 @@ from functools import cache
 import msgspec
 from msgspec import Struct, field
 
-from api.errors import InvalidArgument
-from api.go_json import Normalizer, build_normalizer
-from api.types.containers import ContainerConfig
-from registry.core.digest import is_canonical
+from skep.api.errors import InvalidArgument
+from skep.api.go_json import Normalizer, build_normalizer
+from skep.api.types.containers import ContainerConfig
+from skep.registry.core.digest import is_canonical
 
 MAX_CONFIG_BYTES = 8 << 20
 

@@ -10,10 +10,10 @@ from collections.abc import Collection, Mapping
 
 from msgspec import Struct
 
-from api.errors import InvalidArgument
-from api.filters import Filters, passes_label_filters
-from api.references import Reference
 from engine.core.timestamps import parse_timestamp, parse_until
+from skep.api.errors import InvalidArgument
+from skep.api.filters import Filters, passes_label_filters
+from skep.api.references import Reference
 
 LIST_FILTERS = frozenset({"dangling", "label", "label!", "before", "since", "reference", "until"})
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from api.errors import InvalidArgument
-from api.references import Reference, parse_normalized
+from skep.api.errors import InvalidArgument
+from skep.api.references import Reference, parse_normalized
 
 _DIGEST_ALGORITHM = "sha256"
 

@@ -9,9 +9,9 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
-from api.errors import Conflict
-from api.ids import short_id
-from api.references import Reference
+from skep.api.errors import Conflict
+from skep.api.ids import short_id
+from skep.api.references import Reference
 
 
 class ContainerUse(Struct, frozen=True):

@@ -10,8 +10,14 @@ from collections.abc import Mapping, Sequence
 import msgspec
 from msgspec.structs import replace
 
-from registry.core.digest import digest_of
-from registry.core.manifest import OCI_INDEX, Descriptor, ImageIndex, OciPlatform, parse_manifest
+from skep.registry.core.digest import digest_of
+from skep.registry.core.manifest import (
+    OCI_INDEX,
+    Descriptor,
+    ImageIndex,
+    OciPlatform,
+    parse_manifest,
+)
 
 # Annotation keys that link an attestation manifest to its image.
 REFERENCE_TYPE = "vnd.docker.reference.type"

@@ -14,8 +14,8 @@ import re
 from collections.abc import Collection
 from typing import Final
 
-from api.errors import InvalidArgument
-from api.references import InvalidReference, parse_normalized
+from skep.api.errors import InvalidArgument
+from skep.api.references import InvalidReference, parse_normalized
 
 CLUSTER_NAMESPACE: Final = "all__scopes"
 """The namespace of the users with a grant in the whole cluster."""

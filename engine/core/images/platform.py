@@ -10,8 +10,8 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from api.errors import InvalidArgument
-from registry.core.manifest import Descriptor, OciPlatform
+from skep.api.errors import InvalidArgument
+from skep.registry.core.manifest import Descriptor, OciPlatform
 
 _COMPONENT = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,63}")
 _ARCHITECTURE_ALIASES = {

@@ -6,11 +6,11 @@ from collections.abc import Callable, Sequence
 
 from msgspec import Struct
 
-from api.errors import InvalidArgument, NotFound
 from engine.core.images.chain import chain_ids
 from engine.core.images.platform import best_match, format_platform
-from registry.core.manifest import MAX_LAYERS, Descriptor, ImageIndex, Manifest, OciPlatform
-from registry.core.media_types import (
+from skep.api.errors import InvalidArgument, NotFound
+from skep.registry.core.manifest import MAX_LAYERS, Descriptor, ImageIndex, Manifest, OciPlatform
+from skep.registry.core.media_types import (
     INDEX_MEDIA_TYPES,
     SCHEMA_1_MEDIA_TYPES,
     is_config,

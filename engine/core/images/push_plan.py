@@ -9,8 +9,8 @@ from collections.abc import Iterable, Sequence
 
 import msgspec
 
-from api.references import Reference, parse_normalized
-from registry.core.manifest import (
+from skep.api.references import Reference, parse_normalized
+from skep.registry.core.manifest import (
     DOCKER_MANIFEST,
     OCI_CONFIG,
     OCI_LAYER,

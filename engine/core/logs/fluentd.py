@@ -11,13 +11,13 @@ from dataclasses import replace
 
 from msgspec import msgpack
 
-from api.errors import InvalidArgument
-from api.go_text import parse_bool, parse_size
 from engine.core.logs.line_reader import LogLine
 from engine.core.logs.log_server import LogServer, TlsOptions, parse_address
 from engine.core.logs.log_source import LogSource, line_id
 from engine.core.timestamps import parse_timestamp
-from process.durations import parse_duration_ns
+from skep.api.errors import InvalidArgument
+from skep.api.go_text import parse_bool, parse_size
+from skep.process.durations import parse_duration_ns
 
 _BOOL_OPTIONS = (
     "fluentd-async",

@@ -12,11 +12,11 @@ from hashlib import sha256
 
 import msgspec
 
-from api.errors import InvalidArgument
 from engine.core.logs.line_reader import LogLine
 from engine.core.logs.log_server import LogServer, parse_address
 from engine.core.logs.log_source import LogSource
 from engine.core.timestamps import parse_timestamp
+from skep.api.errors import InvalidArgument
 
 _RECONNECT_OPTIONS = frozenset({"gelf-tcp-max-reconnect", "gelf-tcp-reconnect-delay"})
 OPTIONS = _RECONNECT_OPTIONS | {

@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
-from api.errors import InvalidArgument
 from engine.core.timestamps import parse_timestamp
+from skep.api.errors import InvalidArgument
 
 MAX_LINE_BYTES = 16 << 10
 

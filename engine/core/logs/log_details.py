@@ -6,8 +6,8 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from urllib.parse import quote_plus
 
-from api.errors import InvalidArgument
-from api.name_patterns import compile_re2
+from skep.api.errors import InvalidArgument
+from skep.api.name_patterns import compile_re2
 
 MAX_PATTERN_LENGTH = 4096
 

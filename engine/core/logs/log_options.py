@@ -10,12 +10,12 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from api.errors import InvalidArgument
-from api.go_text import parse_bool, parse_size
-from api.types.containers import LogConfig
 from engine.core.logs.log_details import compile_pattern
 from engine.core.logs.log_drivers import REMOTE_DRIVERS
 from engine.core.logs.log_tag import check_tag
+from skep.api.errors import InvalidArgument
+from skep.api.go_text import parse_bool, parse_size
+from skep.api.types.containers import LogConfig
 
 _MODE_OPTIONS = frozenset({"mode", "max-buffer-size"})
 _ROTATION_OPTIONS = frozenset({"max-size", "max-file", "compress"})

@@ -16,11 +16,11 @@ from collections.abc import Callable
 
 from msgspec import Struct
 
-from api.errors import InvalidArgument
-from api.frames import HEADER, Stream
-from api.types.logs import LogPosition
 from engine.core.logs.partial_lines import PartialLineJoiner
 from engine.core.timestamps import format_utc, parse_timestamp
+from skep.api.errors import InvalidArgument
+from skep.api.frames import HEADER, Stream
+from skep.api.types.logs import LogPosition
 
 TIMESTAMP_BYTES = 29
 PREFIX_BYTES = 45

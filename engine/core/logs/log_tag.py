@@ -9,14 +9,14 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from api.errors import InvalidArgument
-from api.ids import short_id
-from api.templates.errors import CallError, TemplateError
-from api.templates.execute import render
-from api.templates.limits import Budget
-from api.templates.log_functions import LOG_FUNCTIONS
-from api.templates.time_record import build_time_record
-from api.templates.values import Function, Record, encode_map
+from skep.api.errors import InvalidArgument
+from skep.api.ids import short_id
+from skep.api.templates.errors import CallError, TemplateError
+from skep.api.templates.execute import render
+from skep.api.templates.limits import Budget
+from skep.api.templates.log_functions import LOG_FUNCTIONS
+from skep.api.templates.time_record import build_time_record
+from skep.api.templates.values import Function, Record, encode_map
 
 # The tag is limited because every log message includes it.
 TAG_LIMIT_BYTES = 4096

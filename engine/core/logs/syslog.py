@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
-from api.errors import InvalidArgument
-from api.go_text import parse_bool
 from engine.core.logs.line_reader import LogLine
 from engine.core.logs.log_server import LogServer, TlsOptions, parse_address
 from engine.core.logs.log_source import LogSource
+from skep.api.errors import InvalidArgument
+from skep.api.go_text import parse_bool
 
 _TLS_OPTIONS = frozenset(
     {"syslog-tls-ca-cert", "syslog-tls-cert", "syslog-tls-key", "syslog-tls-skip-verify"}

@@ -6,10 +6,10 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from msgspec import Struct
 
-from api.addresses import parse_ip
-from api.errors import Internal, InvalidArgument
-from api.types.networks import PortBinding
 from engine.core.networks.firewall import PROXIED_PROTOCOLS, WILDCARDS
+from skep.api.addresses import parse_ip
+from skep.api.errors import Internal, InvalidArgument
+from skep.api.types.networks import PortBinding
 
 PROTOCOLS = ("tcp", "udp", "sctp")
 

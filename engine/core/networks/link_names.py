@@ -7,7 +7,7 @@ import re
 from collections.abc import Sequence
 from ipaddress import IPv4Address, IPv6Address
 
-from api.errors import InvalidArgument
+from skep.api.errors import InvalidArgument
 
 # Prefix of the dummy interfaces for macvlan networks without a parent.
 DUMMY_PREFIX = "dm-"

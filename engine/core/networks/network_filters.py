@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 
-from api.filters import Filters, has_labels
-from api.name_patterns import matches_any
-from api.types.networks import Network
+from skep.api.filters import Filters, has_labels
+from skep.api.name_patterns import matches_any
+from skep.api.types.networks import Network
 
 KEYS = frozenset({"dangling", "driver", "id", "label", "name", "scope", "type"})
 

@@ -8,9 +8,9 @@ from itertools import count
 
 from msgspec import Struct
 
-from api.addresses import parse_ip
-from api.errors import InvalidArgument, NotFound, Unsupported
 from engine.core.networks.link_names import DUMMY_PREFIX
+from skep.api.addresses import parse_ip
+from skep.api.errors import InvalidArgument, NotFound, Unsupported
 
 DRIVERS = frozenset({"bridge", "macvlan", "ipvlan"})
 _DOCKER_PREFIX = "com.docker.network."

@@ -18,9 +18,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from api.addresses import get_ip_version
 from engine.core.networks.nft_batch import NftBatch, replace_table_script
 from engine.core.overlay.slots import SlotChange, Slots, chain_name, write_slots
+from skep.api.addresses import get_ip_version
 
 TABLE = "skep-vip"
 

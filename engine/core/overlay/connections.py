@@ -18,14 +18,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from api.addresses import get_ip_version
-from api.types.connections import ConnectionCount
 from engine.core.networks.nft_batch import (
     BRIDGE,
     NftBatch,
     delete_table_script,
     replace_table_script,
 )
+from skep.api.addresses import get_ip_version
+from skep.api.types.connections import ConnectionCount
 
 # A connection counts as unanswered after it has been pending for this many consecutive reads.
 _UNANSWERED_READS: Final = 3

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from api.addresses import get_ip_version
-from api.types.overlay import Member, OverlayService
 from engine.core.networks.dns import DnsEntry
 from engine.core.networks.link_names import derive_endpoint_mac
 from engine.core.overlay.overlay import OverlayPeer
+from skep.api.addresses import get_ip_version
+from skep.api.types.overlay import Member, OverlayService
 
 TASKS_PREFIX = "tasks."
 

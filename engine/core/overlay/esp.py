@@ -24,9 +24,9 @@ from dataclasses import dataclass, field
 from ipaddress import ip_address
 from typing import TypeAlias
 
-from api.addresses import get_ip_version
-from api.types.overlay import OverlayKey
 from engine.core.networks.nft_batch import BRIDGE, replace_table_script
+from skep.api.addresses import get_ip_version
+from skep.api.types.overlay import OverlayKey
 
 REQUEST_ID = 0x5CE9
 """The XFRM reqid that distinguishes our states and policies from those of other programs."""

@@ -25,7 +25,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from api.addresses import get_ip_version
 from engine.core.networks.nft_batch import NftBatch, delete_table_script, replace_table_script
 from engine.core.overlay.port_subnets import (
     SubnetsByPort,
@@ -34,6 +33,7 @@ from engine.core.overlay.port_subnets import (
     list_subnet_elements,
 )
 from engine.core.overlay.slots import SlotChange, Slots, chain_name, write_slots
+from skep.api.addresses import get_ip_version
 
 Port = tuple[str, int]
 """Protocol and port number."""

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from api.addresses import get_ip_version
 from engine.core.overlay.mesh import MeshTable, TargetsByPort
+from skep.api.addresses import get_ip_version
 
 
 def compute_interim_targets(

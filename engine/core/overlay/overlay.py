@@ -17,9 +17,9 @@ from typing import TypeAlias
 
 from msgspec import Struct
 
-from api.addresses import get_ip_version
-from api.errors import Conflict, Unsupported
 from engine.core.overlay.esp import OVERHEAD_BYTES as ESP_BYTES
+from skep.api.addresses import get_ip_version
+from skep.api.errors import Conflict, Unsupported
 
 ENCRYPTED = "encrypted"  # the driver option that enables IPsec
 OVERHEAD_BYTES = 50

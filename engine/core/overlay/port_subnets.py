@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from ipaddress import ip_address, ip_network
 from typing import Final
 
-from api.addresses import get_ip_version
+from skep.api.addresses import get_ip_version
 
 SubnetsByPort = Mapping[tuple[str, int], tuple[str, ...]]
 """The subnets of each limited port, by protocol and port number."""

@@ -12,7 +12,7 @@ from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
-from api.types.overlay import Member, OverlayService
+from skep.api.types.overlay import Member, OverlayService
 
 # The precision and the size with which the managers express a canary weight.
 _TOLERANCE: Final = 0.002

@@ -17,8 +17,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Iterable
 
-from api.addresses import get_ip_version
 from engine.core.networks.nft_batch import NftBatch, delete_table_script, replace_table_script
+from skep.api.addresses import get_ip_version
 
 # The 24-bit id follows the UDP header and the first word of the VXLAN header (RFC 7348).
 _VNI = "@th,96,24"

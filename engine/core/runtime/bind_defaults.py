@@ -6,8 +6,8 @@ from pathlib import PurePosixPath
 
 from msgspec.structs import replace
 
-from api.errors import InvalidArgument
 from engine.core.runtime.mount_record import MountRecord
+from skep.api.errors import InvalidArgument
 
 
 def with_data_root_propagation(mount: MountRecord, data_root: str) -> MountRecord:

@@ -13,8 +13,8 @@ from typing import Any
 
 from msgspec import Struct, field
 
-from api.errors import InvalidArgument
-from api.types.containers import DeviceRequest
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import DeviceRequest
 
 _KIND = re.compile(r"[A-Za-z][\w.-]*[A-Za-z0-9]/[A-Za-z][\w.-]*")
 _GPU_KINDS = ("nvidia.com/gpu", "amd.com/gpu")

@@ -6,7 +6,7 @@ import posixpath
 import re
 from collections.abc import Iterable
 
-from api.errors import InvalidArgument
+from skep.api.errors import InvalidArgument
 
 DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _DESCRIPTOR_PATH = re.compile(r"/proc/(self|thread-self|[0-9]+)(/task/[0-9]+)?/(fd|cwd|root)(/|$)")

@@ -10,10 +10,10 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from api.errors import InvalidArgument
-from api.types.containers import Mount, TmpfsOptions
 from engine.core.runtime.mount_record import MountRecord
 from engine.core.volume import check_name, is_plugin
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import Mount, TmpfsOptions
 
 _PROPAGATION = frozenset({"private", "rprivate", "shared", "rshared", "slave", "rslave"})
 # Go's FileMode has its own bits for a directory, setuid, setgid and sticky; Docker ignores them.

@@ -14,8 +14,6 @@ from typing import Any
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.errors import InvalidArgument
-from api.types.containers import HostConfig
 from engine.core.runtime.mount_parser import (
     anonymous_volume,
     check_destination,
@@ -25,6 +23,8 @@ from engine.core.runtime.mount_parser import (
     parse_tmpfs,
 )
 from engine.core.runtime.mount_record import MountRecord
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import HostConfig
 
 
 class HiddenFile(Struct, frozen=True):

@@ -6,9 +6,9 @@ import re
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from api.errors import InvalidArgument
-from api.types.containers import DeviceMapping
 from engine.core.runtime.kernel_features import Device
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import DeviceMapping
 
 # Allow mknod of any device, and access to /dev/null, zero, full, random, urandom, tty, console,
 # ptmx and pts/*. Each rule is (type, major, minor, access), where None matches any number.

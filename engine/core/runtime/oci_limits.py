@@ -11,10 +11,10 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from api.errors import InvalidArgument
-from api.types.containers import HostConfig, ThrottleDevice, Ulimit
 from engine.core.runtime.kernel_features import Device, KernelFeatures
 from engine.core.runtime.oci_devices import check_device_requests
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import HostConfig, ThrottleDevice, Ulimit
 
 _MIN_MEMORY_BYTES = 6 << 20
 _NANO_CPUS_PER_CPU = 1_000_000_000

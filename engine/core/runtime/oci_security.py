@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from api.errors import InvalidArgument
-from api.types.containers import HostConfig
 from engine.core.runtime.kernel_features import KernelFeatures
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import HostConfig
 
 MASKED_PATHS = (
     "/proc/acpi", "/proc/asound", "/proc/interrupts", "/proc/kcore", "/proc/keys",

@@ -12,8 +12,6 @@ from typing import Any
 
 from msgspec import Struct
 
-from api.errors import InvalidArgument
-from api.types.containers import ContainerConfig, DeviceMapping, HostConfig, Ulimit
 from engine.core.runtime import capabilities, seccomp
 from engine.core.runtime.environment import build_env, check_cwd, merge_env
 from engine.core.runtime.id_maps import IdMap, IdMaps, UnmappedId
@@ -36,6 +34,8 @@ from engine.core.runtime.oci_security import (
 from engine.core.runtime.slices import build_scope_annotations, is_scope, is_slice, slice_path
 from engine.core.runtime.sysctls import resolve_sysctls
 from engine.core.runtime.users import ProcessUser
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import ContainerConfig, DeviceMapping, HostConfig, Ulimit
 
 INIT_PATH = "/sbin/docker-init"
 DEFAULT_SHM_BYTES = 64 << 20

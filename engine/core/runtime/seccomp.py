@@ -12,9 +12,9 @@ from typing import Any
 
 import msgspec
 
-from api.errors import InvalidArgument
-from api.go_json import decode_like_go
 from engine.core.runtime import seccomp_syscalls as calls
+from skep.api.errors import InvalidArgument
+from skep.api.go_json import decode_like_go
 
 # Maps `uname -m` to the architecture's name in profiles and its seccomp ABIs, the native ABI first.
 _ARCHITECTURES: Mapping[str, tuple[str, tuple[str, ...]]] = {

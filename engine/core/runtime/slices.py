@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from api.errors import InvalidArgument
 from engine.core.runtime.kernel_features import KernelFeatures
+from skep.api.errors import InvalidArgument
 
 _SUFFIX = ".slice"
 

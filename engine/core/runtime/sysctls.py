@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from api.errors import InvalidArgument
+from skep.api.errors import InvalidArgument
 
 _ENDPOINT_OPTION = "com.docker.network.endpoint.sysctls"
 _ENDPOINT_SYSCTL = re.compile(r"net\.(ipv4|ipv6|mpls)\.(conf|neigh)\.(IFNAME|ifname)\.[a-z0-9_]+")

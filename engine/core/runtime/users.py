@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from msgspec import Struct
 
-from api.errors import InvalidArgument
+from skep.api.errors import InvalidArgument
 
 _MAX_ID = 2**31 - 1
 

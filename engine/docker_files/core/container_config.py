@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from api.types.containers import ContainerInspectResponse
+from skep.api.types.containers import ContainerInspectResponse
 
 
 def render_config(container: ContainerInspectResponse) -> bytes:

@@ -7,11 +7,11 @@ from collections.abc import Collection, Mapping
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.addresses import get_ip_version
-from api.types.gateway import HttpRoute, gateway_id
-from api.types.overlay import Member, OverlayService, OverlayUpdate
 from engine.core.overlay.port_subnets import SubnetsByPort
 from engine.gateway.core.route import ProxyRoute
+from skep.api.addresses import get_ip_version
+from skep.api.types.gateway import HttpRoute, gateway_id
+from skep.api.types.overlay import Member, OverlayService, OverlayUpdate
 
 AddressesByNetwork = Mapping[str, tuple[str, ...]]
 """The gateway's addresses by network id."""

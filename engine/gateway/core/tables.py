@@ -19,7 +19,6 @@ from typing import Final
 
 from msgspec import Struct
 
-from api.addresses import get_ip_version
 from engine.core.networks.nft_batch import NftBatch, replace_table_script
 from engine.core.overlay.port_subnets import (
     format_subnet_rules,
@@ -27,6 +26,7 @@ from engine.core.overlay.port_subnets import (
     list_subnet_elements,
 )
 from engine.gateway.core.plan import RoutePlan
+from skep.api.addresses import get_ip_version
 
 Elements = Mapping[tuple[str, str], str]
 """The values of elements by (map, key); "" for the elements of a set."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Set
 from pathlib import Path
 
-from api.types.gateway import HostCertificate
 from engine.gateway.core.haproxy.certificates import (
     CERTIFICATE_LIST,
     build_load_commands,
@@ -18,7 +17,8 @@ from engine.gateway.core.haproxy.certificates import (
 from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.gateway.haproxy import files
 from engine.gateway.haproxy.runtime_api import RuntimeApi
-from process.tasks import finish_in_thread
+from skep.api.types.gateway import HostCertificate
+from skep.process.tasks import finish_in_thread
 
 
 class ProxyCertificates:

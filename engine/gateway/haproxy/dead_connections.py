@@ -26,8 +26,8 @@ from engine.gateway.core.haproxy.silence import (
 from engine.gateway.haproxy.runtime_api import RuntimeApi
 from engine.gateway.haproxy.tcp_sockets import abort_connections, list_unanswered_connections
 from engine.gateway.haproxy.worker import HaProxyWorker
-from process.clock import Clock
-from process.tasks import wait_first
+from skep.process.clock import Clock
+from skep.process.tasks import wait_first
 
 log = structlog.get_logger(__name__)
 

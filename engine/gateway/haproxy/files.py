@@ -19,8 +19,8 @@ from engine.adapters.volume_mount import unmount_all
 from engine.gateway.core.haproxy.certificates import certificate_path
 from engine.gateway.core.haproxy.config import LOG, parse_slot_file, render_slot_file
 from engine.gateway.core.haproxy.slots import RouteSlot
-from process.atomic_files import replace_file_unsynced
-from process.linux import MS_NODEV, MS_NOEXEC, MS_NOSUID, mount
+from skep.process.atomic_files import replace_file_unsynced
+from skep.process.linux import MS_NODEV, MS_NOEXEC, MS_NOSUID, mount
 
 log = structlog.get_logger(__name__)
 

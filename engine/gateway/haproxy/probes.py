@@ -11,14 +11,14 @@ from typing import Final
 
 import structlog
 
-from api.errors import SkepError
-from api.types.gateway import TaskProtocol
 from engine.adapters.network.netns import enter_network
 from engine.adapters.own_thread import run_in_new_thread
 from engine.gateway.core.haproxy.slots import RouteSlot
-from process.backoff import Backoff
-from process.clock import Clock
-from process.tasks import cancel
+from skep.api.errors import SkepError
+from skep.api.types.gateway import TaskProtocol
+from skep.process.backoff import Backoff
+from skep.process.clock import Clock
+from skep.process.tasks import cancel
 
 log = structlog.get_logger(__name__)
 

@@ -20,10 +20,10 @@ from typing import Final
 
 import structlog
 
-from api.errors import Unsupported
 from engine.adapters.network.netns import enter_network
 from engine.adapters.runtime.monitor_cgroup import move_to_cgroup
 from engine.gateway.core.haproxy.config import PGID_FILE, SCRIPT, HostCapabilities
+from skep.api.errors import Unsupported
 
 log = structlog.get_logger(__name__)
 

@@ -18,8 +18,6 @@ from typing import Final
 
 import structlog
 
-from api.errors import Internal
-from api.types.gateway import GatewayReport, HostCertificate
 from engine.adapters.own_thread import run_in_new_thread
 from engine.adapters.runtime import pidfd
 from engine.gateway.core.haproxy.config import render_static_files
@@ -39,9 +37,11 @@ from engine.gateway.haproxy.dead_connections import DeadConnections
 from engine.gateway.haproxy.probes import Prober
 from engine.gateway.haproxy.runtime_api import RuntimeApi, parse_info
 from engine.gateway.haproxy.worker import HaProxyWorker
-from process import linux
-from process.clock import Clock
-from process.tasks import cancel, finish_in_thread, run_to_completion, wait_first
+from skep.api.errors import Internal
+from skep.api.types.gateway import GatewayReport, HostCertificate
+from skep.process import linux
+from skep.process.clock import Clock
+from skep.process.tasks import cancel, finish_in_thread, run_to_completion, wait_first
 
 log = structlog.get_logger(__name__)
 

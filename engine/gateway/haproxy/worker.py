@@ -8,7 +8,6 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final, Self
 
-from api.types.gateway import streams_marker
 from engine.gateway.core.haproxy.backends import is_http1_server, parse_task_id
 from engine.gateway.core.haproxy.counts import SHOW_STREAMS, parse_streams
 from engine.gateway.core.haproxy.state import (
@@ -21,6 +20,7 @@ from engine.gateway.core.haproxy.state import (
     parse_state,
 )
 from engine.gateway.haproxy.runtime_api import RuntimeApi, parse_info
+from skep.api.types.gateway import streams_marker
 
 # HAProxy 2.6 can crash if a server is deleted while a request waits to retry it.
 _DELETION_DELAY_S: Final = 15

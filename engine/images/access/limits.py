@@ -6,15 +6,15 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from functools import cached_property
 
-from api.access.repositories import lists_repository
-from api.access.rights import MissingEntitlement, Rights
-from api.access.scopes import ScopeIndex
-from api.access.unrestricted import UNRESTRICTED, Unrestricted
-from api.errors import PermissionDenied
-from api.references import DEFAULT_DOMAIN, Reference
-from api.types.access import AccessScope, Entitlement
 from engine.core.images.namespaces import get_namespace, is_of_one_scope
-from registry.access import check_registry
+from skep.api.access.repositories import lists_repository
+from skep.api.access.rights import MissingEntitlement, Rights
+from skep.api.access.scopes import ScopeIndex
+from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
+from skep.api.errors import PermissionDenied
+from skep.api.references import DEFAULT_DOMAIN, Reference
+from skep.api.types.access import AccessScope, Entitlement
+from skep.registry.access import check_registry
 
 
 @dataclass(frozen=True, kw_only=True)

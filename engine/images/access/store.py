@@ -7,12 +7,12 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from api.references import parse_normalized
 from engine.core.images.namespaces import add_namespace, split_namespace
 from engine.images.access.limits import ImageAccess
 from engine.images.catalog import ImageCatalog
 from engine.images.record import ImageRecord, IndexRecord, LayerRecord
 from engine.images.store import ImageStore
+from skep.api.references import parse_normalized
 
 
 @dataclass(frozen=True, slots=True)

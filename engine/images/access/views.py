@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from api.access.operation import Action, Resource
-from api.access.rights import Rights
-from api.access.scopes import ScopeIndex
-from api.access.unrestricted import UNRESTRICTED, Unrestricted
-from api.errors import NoSuchImage, PermissionDenied
-from api.types.access import Entitlement
 from engine.core.images.namespaces import CLUSTER_NAMESPACE, get_namespace
 from engine.images.access.limits import ImageAccess
 from engine.images.access.store import ScopedImageStore
 from engine.images.env import ContainerImageRef, ImagesEnv
+from skep.api.access.operation import Action, Resource
+from skep.api.access.rights import Rights
+from skep.api.access.scopes import ScopeIndex
+from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
+from skep.api.errors import NoSuchImage, PermissionDenied
+from skep.api.types.access import Entitlement
 
 
 def list_scopes(rights: Rights, verb: Action, kind: Resource) -> frozenset[str] | Unrestricted:

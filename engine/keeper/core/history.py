@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
-from api.types.node_health import NodeProblem
-from process.backoff import Backoff
+from skep.api.types.node_health import NodeProblem
+from skep.process.backoff import Backoff
 
 STREAK_GAP_S: Final = 5.0
 """Repairs of one object that follow one another within this time form a streak."""

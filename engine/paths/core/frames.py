@@ -18,9 +18,9 @@ from functools import lru_cache
 from ipaddress import ip_address
 from typing import Final
 
-from api.addresses import get_ip_version
 from engine.core.networks.link_names import derive_endpoint_mac
 from engine.paths.core.routes import Route
+from skep.api.addresses import get_ip_version
 
 SMALL_BYTES: Final = 64
 """The size of the IP packet of a small probe."""

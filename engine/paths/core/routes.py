@@ -16,9 +16,9 @@ from functools import cached_property
 from itertools import islice
 from typing import Final, NamedTuple
 
-from api.addresses import get_ip_version
-from api.types.gateway import gateway_id
-from api.types.overlay import Member, probe_partner_id
+from skep.api.addresses import get_ip_version
+from skep.api.types.gateway import gateway_id
+from skep.api.types.overlay import Member, probe_partner_id
 
 # The oldest tasks: a peer whose daemon is away has not learned of newer ones.
 _MAX_SOURCE_TASKS: Final = 2

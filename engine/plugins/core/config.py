@@ -7,9 +7,9 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from api.errors import InvalidArgument
-from api.types.plugins import PluginConfig, PluginPrivilege
 from engine.core.runtime import capabilities
+from skep.api.errors import InvalidArgument
+from skep.api.types.plugins import PluginConfig, PluginPrivilege
 
 CONFIG_MEDIA_TYPE: Final = "application/vnd.docker.plugin.v1+json"
 MAX_CONFIG_BYTES: Final = 1 << 20

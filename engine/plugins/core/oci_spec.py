@@ -6,9 +6,6 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from api.errors import InvalidArgument
-from api.types.containers import ContainerConfig, DeviceMapping, HostConfig
-from api.types.plugins import PluginMount
 from engine.core.runtime.kernel_features import Device, KernelFeatures
 from engine.core.runtime.oci_spec import HOST, Namespaces, SpecInput, build_spec
 from engine.core.runtime.users import ProcessUser
@@ -16,6 +13,9 @@ from engine.plugins.core.config import clean_path
 from engine.plugins.core.options import resolve_settings
 from engine.plugins.core.paths import PluginPaths
 from engine.plugins.core.record import PluginRecord
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import ContainerConfig, DeviceMapping, HostConfig
+from skep.api.types.plugins import PluginMount
 
 _SOCKET_DIRECTORY: Final = "/run/docker/plugins"
 _NETWORK_FILES: Final = ("/etc/hosts", "/etc/resolv.conf")

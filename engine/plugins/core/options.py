@@ -7,10 +7,16 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.errors import InvalidArgument
-from api.types.plugins import PluginConfig, PluginDevice, PluginMount, PluginOption, PluginSettings
 from engine.core.runtime.environment import merge_env
 from engine.plugins.core.record import PluginRecord
+from skep.api.errors import InvalidArgument
+from skep.api.types.plugins import (
+    PluginConfig,
+    PluginDevice,
+    PluginMount,
+    PluginOption,
+    PluginSettings,
+)
 
 _FIELDS: Final[dict[type, str]] = {PluginMount: "source", PluginDevice: "path"}
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from msgspec import Struct, field
 
-from api.errors import InvalidArgument
-from api.references import parse_normalized
-from api.types.plugins import PluginConfig
+from skep.api.errors import InvalidArgument
+from skep.api.references import parse_normalized
+from skep.api.types.plugins import PluginConfig
 
 
 class PluginContent(Struct, frozen=True, kw_only=True):

@@ -14,9 +14,6 @@ from pathlib import Path
 
 import structlog
 
-from api.errors import SkepError, Unavailable
-from api.http.bodies import build_json_decoder
-from api.ids import new_id, short_id
 from engine.core.logs.log_drivers import LineEncoder
 from engine.core.logs.log_source import LogSource
 from engine.plugins.logs.core.entries import encode_entry
@@ -24,8 +21,11 @@ from engine.plugins.logs.core.messages import LoggerInfo, LoggerResponse
 from engine.plugins.logs.fifo import FifoConnection
 from engine.ports.log_delivery import LogConnection
 from engine.ports.plugins import Plugin, PluginNotFound, PluginRefused, Plugins
-from process.clock import Clock
-from process.tasks import finish_in_thread
+from skep.api.errors import SkepError, Unavailable
+from skep.api.http.bodies import build_json_decoder
+from skep.api.ids import new_id, short_id
+from skep.process.clock import Clock
+from skep.process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
 

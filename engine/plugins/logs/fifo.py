@@ -16,8 +16,8 @@ from collections import deque
 from pathlib import Path
 
 from engine.ports.plugins import PluginUnavailable
-from process.clock import Clock
-from process.tasks import wait_first
+from skep.process.clock import Clock
+from skep.process.tasks import wait_first
 
 _READ_TIMEOUT_S = 30.0
 # A plugin may open the FIFO after it has answered `StartLogging`.

@@ -7,11 +7,11 @@ from contextlib import contextmanager
 from functools import cache
 from typing import TypeVar
 
-from api.http.bodies import build_json_decoder
 from engine.plugins.networks.core.requests import PluginCall
 from engine.plugins.networks.core.responses import PluginResponse
 from engine.ports.plugins import PluginRefused, Plugins, PluginUnavailable
-from process.printable import sanitize_line
+from skep.api.http.bodies import build_json_decoder
+from skep.process.printable import sanitize_line
 
 R = TypeVar("R", bound=PluginResponse)
 

@@ -10,9 +10,6 @@ from contextlib import ExitStack, contextmanager, suppress
 import structlog
 from msgspec.structs import replace
 
-from api.errors import InvalidArgument, SkepError, Unavailable
-from api.ids import short_id
-from api.types.networks import EndpointSettings, NetworkCreateRequest
 from engine.core.networks.network_options import NoSuchNetworkDriver
 from engine.networks.addresses import (
     claim_addresses,
@@ -42,7 +39,10 @@ from engine.plugins.networks.undo_log import UndoLog
 from engine.ports.network import LinkSpec
 from engine.ports.plugins import PluginNotFound, Plugins
 from engine.ports.records import Records
-from process.clock import Clock
+from skep.api.errors import InvalidArgument, SkepError, Unavailable
+from skep.api.ids import short_id
+from skep.api.types.networks import EndpointSettings, NetworkCreateRequest
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

@@ -8,15 +8,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.addresses import get_ip_version, parse_cidr, parse_ip
-from api.errors import InvalidArgument
-from api.types.networks import (
-    IPAM,
-    EndpointIPAMConfig,
-    EndpointSettings,
-    IPAMConfig,
-    NetworkCreateRequest,
-)
 from engine.networks.addresses import with_mac
 from engine.networks.record import GATEWAY_AUX_NAMES, NetworkRecord, PoolRecord, SubnetRecord
 from engine.networks.subnets import check_pools, get_enabled_ip_versions
@@ -34,7 +25,16 @@ from engine.plugins.networks.core.responses import (
 )
 from engine.plugins.networks.undo_log import UndoLog, UndoRecord
 from engine.ports.plugins import PluginRefused, Plugins
-from process.tasks import run_to_completion
+from skep.api.addresses import get_ip_version, parse_cidr, parse_ip
+from skep.api.errors import InvalidArgument
+from skep.api.types.networks import (
+    IPAM,
+    EndpointIPAMConfig,
+    EndpointSettings,
+    IPAMConfig,
+    NetworkCreateRequest,
+)
+from skep.process.tasks import run_to_completion
 
 NULL_DRIVER: Final = "null"
 _GATEWAY: Final = "com.docker.network.gateway"

@@ -18,7 +18,6 @@ import msgspec
 import structlog
 from msgspec import Struct
 
-from api.errors import SkepError
 from engine.plugins.networks.calls import R, send
 from engine.plugins.networks.core.requests import PluginCall
 from engine.plugins.networks.core.responses import PluginResponse
@@ -30,9 +29,10 @@ from engine.ports.plugins import (
     PluginUnavailable,
 )
 from engine.ports.records import RecordChange, Records
-from process.backoff import Backoff
-from process.clock import Clock
-from process.tasks import cancel, run_to_completion
+from skep.api.errors import SkepError
+from skep.process.backoff import Backoff
+from skep.process.clock import Clock
+from skep.process.tasks import cancel, run_to_completion
 
 log = structlog.get_logger(__name__)
 

@@ -10,8 +10,6 @@ from typing import Final, TypeVar
 
 from msgspec import Struct
 
-from api.errors import Internal
-from api.http.bodies import build_json_decoder
 from engine.core.volume import PLUGIN_CAPABILITY
 from engine.plugins.file_system import access_files
 from engine.plugins.volumes.core.protocol import (
@@ -27,6 +25,8 @@ from engine.plugins.volumes.core.protocol import (
 )
 from engine.ports.plugins import Plugin, PluginRefused, PluginUnavailable
 from engine.volumes.env import VolumesEnv
+from skep.api.errors import Internal
+from skep.api.http.bodies import build_json_decoder
 
 T = TypeVar("T")
 

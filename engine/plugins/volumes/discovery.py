@@ -9,7 +9,6 @@ from typing import Final
 
 import structlog
 
-from api.errors import SkepError
 from engine.core.volume import is_same_driver
 from engine.plugins.volumes.client import VolumePlugin
 from engine.plugins.volumes.core.protocol import PluginVolume, is_valid_name
@@ -17,7 +16,8 @@ from engine.plugins.volumes.records import VolumeLost, connect_to_owner, forget,
 from engine.ports.plugins import Plugin
 from engine.volumes.env import VolumesEnv
 from engine.volumes.record import VolumeRecord, format_created
-from process.times import from_api_time
+from skep.api.errors import SkepError
+from skep.process.times import from_api_time
 
 log = structlog.get_logger(__name__)
 

@@ -10,8 +10,6 @@ import structlog
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from api.errors import Conflict, Internal, NoSuchVolume, SkepError
-from api.types.volumes import Volume
 from engine.core.volume import NoSuchVolumeDriver
 from engine.plugins.file_system import access_files, probe_directory
 from engine.plugins.volumes import mounts
@@ -27,6 +25,8 @@ from engine.plugins.volumes.records import (
 from engine.ports.plugins import PluginNotFound, PluginRefused
 from engine.volumes.env import VolumesEnv
 from engine.volumes.record import VolumeRecord
+from skep.api.errors import Conflict, Internal, NoSuchVolume, SkepError
+from skep.api.types.volumes import Volume
 
 log = structlog.get_logger(__name__)
 

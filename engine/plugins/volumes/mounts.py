@@ -17,13 +17,13 @@ from typing import Final
 
 import structlog
 
-from api.errors import SkepError
 from engine.plugins.volumes.client import VolumePlugin
 from engine.plugins.volumes.records import VolumeLost, connect_to_owner, forget, update
 from engine.ports.plugins import PluginRefused
 from engine.volumes.env import VolumesEnv
 from engine.volumes.record import VolumeRecord
-from process.backoff import Backoff
+from skep.api.errors import SkepError
+from skep.process.backoff import Backoff
 
 log = structlog.get_logger(__name__)
 

@@ -10,11 +10,11 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from api.errors import NotFound, Unavailable
 from engine.plugins.volumes.client import VolumePlugin, connect
 from engine.ports.plugins import PluginNotFound
 from engine.volumes.env import VolumesEnv
 from engine.volumes.record import VolumeRecord
+from skep.api.errors import NotFound, Unavailable
 
 
 class VolumePluginAway(Unavailable):

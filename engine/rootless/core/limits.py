@@ -5,9 +5,9 @@ Docker discards such limits with a warning, but tasks and build steps have no pl
 
 from __future__ import annotations
 
-from api.errors import InvalidArgument
-from api.types.containers import HostConfig
 from engine.core.runtime.kernel_features import KernelFeatures
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import HostConfig
 
 _FIELDS_BY_CONTROLLER = {
     "memory": ("Memory", "MemoryReservation"),

@@ -8,10 +8,10 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable
 
-from api.errors import InvalidArgument
-from api.types.containers import HostConfig
 from engine.core.runtime.mount_record import MountRecord
 from engine.core.runtime.oci_security import MASKED_PATHS, READONLY_PATHS, parse_security_options
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import HostConfig
 
 DEFAULT_PROFILE = "skep-default"
 DOCKER_PROFILE = "docker-default"

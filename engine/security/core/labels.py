@@ -11,9 +11,9 @@ import re
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
-from api.errors import Conflict, InvalidArgument
-from api.types.containers import HostConfig
 from engine.core.runtime.oci_security import parse_security_options
+from skep.api.errors import Conflict, InvalidArgument
+from skep.api.types.containers import HostConfig
 
 _CATEGORIES = 1024
 LEVEL_COUNT = math.comb(_CATEGORIES, 2)

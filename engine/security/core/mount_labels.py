@@ -7,8 +7,8 @@ import re
 from collections.abc import Iterable
 from pathlib import PurePosixPath
 
-from api.types.containers import HostConfig
 from engine.core.runtime.mount_record import MountRecord
+from skep.api.types.containers import HostConfig
 
 SHARED, PRIVATE = "z", "Z"
 

@@ -12,9 +12,15 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.references import DEFAULT_DOMAIN, Reference
-from api.types.trust import TrustMode, TrustPolicy
-from signatures.core.rules import CATCH_ALL, RuleMatch, find_rule, get_rule, normalize_repository
+from skep.api.references import DEFAULT_DOMAIN, Reference
+from skep.api.types.trust import TrustMode, TrustPolicy
+from skep.signatures.core.rules import (
+    CATCH_ALL,
+    RuleMatch,
+    find_rule,
+    get_rule,
+    normalize_repository,
+)
 
 _MAX_SOURCES: Final = 4
 _MODES: Final = tuple(TrustMode)

@@ -7,12 +7,6 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from api.access.grants import GrantIndex
-from api.access.rights import AdminRequired, Rights
-from api.access.roles import ADMIN, ALL
-from api.errors import PermissionDenied
-from api.types.access import AccessPolicy, Grant
-from api.types.assignments import Confinement
 from manager.access.admission.core.contents import admit_content
 from manager.access.admission.core.networks import admit_cluster, admit_network
 from manager.access.admission.core.one_offs import admit_one_off
@@ -30,6 +24,12 @@ from manager.core.objects.stack import StackRevision
 from manager.core.objects.sync_problem import SyncProblem
 from manager.core.objects.task import Task
 from manager.core.store.transaction import Transaction
+from skep.api.access.grants import GrantIndex
+from skep.api.access.rights import AdminRequired, Rights
+from skep.api.access.roles import ADMIN, ALL
+from skep.api.errors import PermissionDenied
+from skep.api.types.access import AccessPolicy, Grant
+from skep.api.types.assignments import Confinement
 
 
 def admit_changes(tx: Transaction, rights: Rights) -> None:

@@ -8,13 +8,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.access.redactor import hide_values
-from api.access.rights import Rights
-from api.ids import new_object_id
-from api.types.contents import Cause
-from api.types.secrets import SecretSpec
-from api.types.services import ServiceSpec
-from api.types.stacks import NAMESPACE_LABEL, StackSpec
 from manager.access.admission.core.hidden_values import restore_values
 from manager.access.admission.core.references import check_new_contents
 from manager.access.admission.core.services import only_scales_or_restarts
@@ -30,6 +23,13 @@ from manager.core.store.tables import SECRETS
 from manager.core.store.transaction import Transaction
 from manager.secrets.core.history import list_versions
 from manager.secrets.core.versions import make_current
+from skep.api.access.redactor import hide_values
+from skep.api.access.rights import Rights
+from skep.api.ids import new_object_id
+from skep.api.types.contents import Cause
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import NAMESPACE_LABEL, StackSpec
 
 
 async def try_service(

@@ -8,15 +8,6 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import asdict, replace
 
-from api.access.request import ObjectChange, ObjectState
-from api.access.scopes import ScopeIndex
-from api.audit.core.change import compare_states, name_entitlements, name_references
-from api.ids import short_id
-from api.policy_keys import format_key
-from api.types.access import AccessPolicy
-from api.types.container_spec import ContainerSpec
-from api.types.services import ServiceSpec
-from api.types.trust import TrustPolicy
 from manager.access.admission.core.fields import list_service_requirements
 from manager.access.admission.core.limits import list_new_port_requirements
 from manager.access.admission.core.services import only_scales_or_restarts
@@ -39,6 +30,15 @@ from manager.core.service_spec import with_defaults
 from manager.core.store.command import Difference
 from manager.core.store.query import View
 from manager.secrets.core.names import VERSION_OF_LABEL, get_original_name
+from skep.api.access.request import ObjectChange, ObjectState
+from skep.api.access.scopes import ScopeIndex
+from skep.api.audit.core.change import compare_states, name_entitlements, name_references
+from skep.api.ids import short_id
+from skep.api.policy_keys import format_key
+from skep.api.types.access import AccessPolicy
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.trust import TrustPolicy
 
 DERIVED_KINDS: Final = frozenset(
     {"task", "revision", "rollout", "stack_revision", "sync_problem", "used_id_token"}

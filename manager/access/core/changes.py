@@ -6,9 +6,9 @@ from collections.abc import Iterator, Mapping
 
 from msgspec import Struct
 
-from api.access.roles import ALL
-from api.policy_keys import format_key
-from api.types.access import AccessPolicy, Grant
+from skep.api.access.roles import ALL
+from skep.api.policy_keys import format_key
+from skep.api.types.access import AccessPolicy, Grant
 
 
 def list_changes(old: AccessPolicy | None, new: AccessPolicy) -> list[str]:

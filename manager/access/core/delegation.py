@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.access.grants import GrantIndex
-from api.access.operation import Action
-from api.access.rights import AdminRequired, MissingEntitlement, MissingRight, Rights
-from api.access.roles import ADMIN, ALL
-from api.access.unrestricted import UNRESTRICTED, Unrestricted
-from api.errors import NotFound
-from api.types.access import AccessPolicy, Grant
 from manager.access.core.changes import describe_grant
 from manager.access.core.validate import validate_grants
+from skep.api.access.grants import GrantIndex
+from skep.api.access.operation import Action
+from skep.api.access.rights import AdminRequired, MissingEntitlement, MissingRight, Rights
+from skep.api.access.roles import ADMIN, ALL
+from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
+from skep.api.errors import NotFound
+from skep.api.types.access import AccessPolicy, Grant
 
 
 def with_grant(policy: AccessPolicy, grant: Grant, rights: Rights | Unrestricted) -> AccessPolicy:

@@ -7,12 +7,12 @@ from collections.abc import Iterable
 import msgspec
 from msgspec.structs import replace
 
-from api.access.documents import AUTHORITY_KEY, CREDENTIAL_PREFIX, POLICY_KEY, USER_PREFIX
-from api.types.access import AccessPolicy
 from manager.access.core.nodes import may_run_on
 from manager.core.objects.access import AccessSettings, StoredCredential, StoredUser
 from manager.core.objects.node import Node
 from manager.core.store.query import View
+from skep.api.access.documents import AUTHORITY_KEY, CREDENTIAL_PREFIX, POLICY_KEY, USER_PREFIX
+from skep.api.types.access import AccessPolicy
 
 AccessObject = AccessSettings | StoredUser | StoredCredential
 

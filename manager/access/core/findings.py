@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from api.types.overview import Finding, FindingLevel
 from manager.access.core.state import get_access_policy
 from manager.core.object_events import ObjectEvent
 from manager.core.objects.access import AccessSettings
@@ -12,6 +11,7 @@ from manager.core.store.apply import StoreEvent
 from manager.core.store.query import View
 from manager.overview.core.finding import FindingSubject, join_names
 from manager.trust.core.checks import list_older_nodes
+from skep.api.types.overview import Finding, FindingLevel
 
 
 def check_access(view: View) -> Iterator[Finding]:

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Final, TypeVar
 
-from api.access.grants import GrantIndex
-from api.access.identity import UserIdentity
-from api.errors import Conflict
-from api.types.access import User
 from manager.access.core.state import get_access_policy
 from manager.access.logins.core.credentials import get_now_s, list_credentials
 from manager.core.store.entry import Change
 from manager.core.store.transaction import Transaction
+from skep.api.access.grants import GrantIndex
+from skep.api.access.identity import UserIdentity
+from skep.api.errors import Conflict
+from skep.api.types.access import User
 
 R = TypeVar("R")
 

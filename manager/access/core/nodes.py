@@ -5,9 +5,9 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import Final
 
-from api.types.access import AccessScope
 from manager.core.objects.node import Node
 from manager.core.scheduler.constraint import Constraint, is_met, parse_constraints
+from skep.api.types.access import AccessScope
 
 _WORKERS: Final = "node.role != manager"
 

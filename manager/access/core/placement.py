@@ -7,10 +7,6 @@ from typing import ClassVar
 
 from msgspec.structs import replace
 
-from api.access.fields.references import may_refer
-from api.access.scopes import ScopeIndex
-from api.types.access import AccessPolicy, AccessScope
-from api.types.nodes import NodeAvailability
 from manager.access.core.nodes import list_scope_constraints, may_run_on
 from manager.access.core.state import get_access_policy
 from manager.core.objects.network import Network
@@ -21,6 +17,10 @@ from manager.core.objects.task import Task
 from manager.core.scheduler.constraint import Constraint
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
+from skep.api.access.fields.references import may_refer
+from skep.api.access.scopes import ScopeIndex
+from skep.api.types.access import AccessPolicy, AccessScope
+from skep.api.types.nodes import NodeAvailability
 
 
 class _IndexCache:

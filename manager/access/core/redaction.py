@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from api.access.rights import Rights
 from manager.core.objects.owners import get_owner
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
+from skep.api.access.rights import Rights
 
 _NAMED_SERVICE: Final = re.compile(r"service '([^']+)'(?: \(\w+\))?")
 

@@ -4,20 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from api import socket_labels
-from api.access.roles import ALL, BUILT_IN_ROLES
-from api.cluster_errors import InvalidSpec
-from api.label_values import label_error
-from api.types.access import AccessPolicy
-from api.types.overview import Finding, FindingLevel
-from api.types.services import ServiceSpec
-from api.types.stacks import NAMESPACE_LABEL
 from manager.access.core.state import get_access_policy
 from manager.core.objects.owners import get_owner
 from manager.core.objects.service import Service
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.overview.core.finding import FindingSubject
+from skep.api import socket_labels
+from skep.api.access.roles import ALL, BUILT_IN_ROLES
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.label_values import label_error
+from skep.api.types.access import AccessPolicy
+from skep.api.types.overview import Finding, FindingLevel
+from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import NAMESPACE_LABEL
 
 
 def check_socket_grant(tx: Transaction, spec: ServiceSpec, stored: Service | None) -> None:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from api.types.access import AccessPolicy
 from manager.core.objects.access import ACCESS_SETTINGS_ID
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
+from skep.api.types.access import AccessPolicy
 
 
 def get_access_policy(state: View | Transaction) -> AccessPolicy | None:

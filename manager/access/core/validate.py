@@ -9,17 +9,17 @@ from typing import Final
 
 import msgspec
 
-from api.access.fields.mounts import check_host_paths
-from api.access.identity import ANONYMOUS_USER, CERTIFICATE_PREFIX, UNIX_PREFIX
-from api.access.repositories import check_pattern
-from api.access.review import check_choice, list_verbs
-from api.access.roles import ALL, BUILT_IN_ROLES, KINDS, VERBS
-from api.access.scopes import MAX_STACK_NAME_LENGTH
-from api.errors import InvalidArgument
-from api.types.access import AccessPolicy, AccessRole, AccessScope, Grant, RoleRule
 from manager.access.admission.core.limits import check_scope_limits
 from manager.access.logins.core.users import validate_name
 from manager.access.oidc.core.providers import validate_provider
+from skep.api.access.fields.mounts import check_host_paths
+from skep.api.access.identity import ANONYMOUS_USER, CERTIFICATE_PREFIX, UNIX_PREFIX
+from skep.api.access.repositories import check_pattern
+from skep.api.access.review import check_choice, list_verbs
+from skep.api.access.roles import ALL, BUILT_IN_ROLES, KINDS, VERBS
+from skep.api.access.scopes import MAX_STACK_NAME_LENGTH
+from skep.api.errors import InvalidArgument
+from skep.api.types.access import AccessPolicy, AccessRole, AccessScope, Grant, RoleRule
 
 MAX_POLICY_BYTES: Final = 1 << 20
 _MAX_SUBJECT_LENGTH: Final = 512

@@ -11,8 +11,6 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import cached_property, partial
 from typing import Any, Final, Generic
 
-from api.access.unrestricted import UNRESTRICTED, Unrestricted
-from api.types.access import AccessScope
 from manager.core.objects.owners import get_owner
 from manager.core.store.memos import Memo
 from manager.core.store.query import Rows, RowSource, View
@@ -38,6 +36,8 @@ from manager.core.store.tables import (
 )
 from manager.secrets.core.names import VERSION_OF_LABEL
 from manager.secrets.vault.core.problems import SERVER_PROBLEM_ID
+from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
+from skep.api.types.access import AccessScope
 
 Stacks = Collection[str] | Unrestricted
 """The names of some stacks, or all of them."""

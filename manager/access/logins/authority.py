@@ -13,9 +13,9 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from api.access.credentials import AUTHORITY_NAME
-from pki.certificates import build_key_usage, create_builder, to_pem
-from pki.keys import key_from_pem, key_to_pem, new_key
+from skep.api.access.credentials import AUTHORITY_NAME
+from skep.pki.certificates import build_key_usage, create_builder, to_pem
+from skep.pki.keys import key_from_pem, key_to_pem, new_key
 
 _BACKDATE: Final = timedelta(hours=1)  # for nodes whose clocks are behind the leader's
 _AUTHORITY_VALIDITY: Final = timedelta(days=20 * 365)

@@ -7,10 +7,6 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from api.access.credentials import compute_credential_id
-from api.errors import Conflict
-from api.types.access import CredentialKind
-from api.types.logins import CertificateRequest, LoginResponse, TokenLoginRequest
 from manager.access.core.state import get_access_policy
 from manager.access.logins.authority import create_authority, sign_certificate
 from manager.access.logins.core.credentials import (
@@ -25,7 +21,11 @@ from manager.access.propagation import wait_for_nodes
 from manager.cluster.env import ClusterEnv
 from manager.core.objects.access import ACCESS_SETTINGS_ID
 from manager.core.store.transaction import Transaction
-from pki.certificates import to_der, to_pem, verify_csr
+from skep.api.access.credentials import compute_credential_id
+from skep.api.errors import Conflict
+from skep.api.types.access import CredentialKind
+from skep.api.types.logins import CertificateRequest, LoginResponse, TokenLoginRequest
+from skep.pki.certificates import to_der, to_pem, verify_csr
 
 
 async def log_in_with_token(env: ClusterEnv, request: TokenLoginRequest) -> LoginResponse:

@@ -7,7 +7,7 @@ from typing import Final
 
 from manager.access.logins.core.credentials import NS_PER_S, remove_credentials
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
+from skep.process.clock import Clock
 
 INTERVAL_S: Final = 300.0
 

@@ -6,18 +6,6 @@ import secrets
 from collections.abc import Callable
 from typing import Final
 
-from api.access.credentials import ONE_TIME_TOKEN_PREFIX, TOKEN_PREFIX, compute_credential_id
-from api.errors import InvalidArgument
-from api.ids import new_object_id
-from api.types.logins import (
-    AccessChangeResponse,
-    CredentialStatus,
-    GroupChange,
-    TokenResponse,
-    TokenSpec,
-    UserSpec,
-    UserStatus,
-)
 from manager.access.core.state import get_access_policy
 from manager.access.logins.core import users
 from manager.access.logins.core.credentials import NS_PER_S, list_credentials, revoke_credential
@@ -30,6 +18,18 @@ from manager.access.logins.core.tokens import (
 from manager.access.propagation import wait_for_nodes
 from manager.cluster.env import ClusterEnv
 from manager.core.store.transaction import Transaction
+from skep.api.access.credentials import ONE_TIME_TOKEN_PREFIX, TOKEN_PREFIX, compute_credential_id
+from skep.api.errors import InvalidArgument
+from skep.api.ids import new_object_id
+from skep.api.types.logins import (
+    AccessChangeResponse,
+    CredentialStatus,
+    GroupChange,
+    TokenResponse,
+    TokenSpec,
+    UserSpec,
+    UserStatus,
+)
 
 _TOKEN_BYTES: Final = 32
 _NO_POLICY_WARNING: Final = "the token works only once the cluster has an access policy"

@@ -7,9 +7,6 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from api.access.credentials import TOKEN_PREFIX, compute_credential_id
-from api.types.access import CredentialKind
-from api.types.logins import SessionRequest, TokenResponse
 from manager.access.logins.certificates import check_has_policy
 from manager.access.logins.core.credentials import (
     Login,
@@ -22,6 +19,9 @@ from manager.access.logins.operations import generate_token
 from manager.access.propagation import wait_for_nodes
 from manager.cluster.env import ClusterEnv
 from manager.core.store.transaction import Transaction
+from skep.api.access.credentials import TOKEN_PREFIX, compute_credential_id
+from skep.api.types.access import CredentialKind
+from skep.api.types.logins import SessionRequest, TokenResponse
 
 
 async def start_session_with_token(env: ClusterEnv, request: SessionRequest) -> TokenResponse:

@@ -13,11 +13,11 @@ from joserfc import jwk
 from joserfc.errors import JoseError
 from msgspec import Struct
 
-from api.oidc import ProviderUnavailable, build_discovery_url, decode_metadata
-from api.types.providers import Provider
 from manager.access.oidc.core.tokens import IdToken, UnknownSigningKey, verify_id_token
-from process.clock import Clock
-from process.printable import sanitize_line
+from skep.api.oidc import ProviderUnavailable, build_discovery_url, decode_metadata
+from skep.api.types.providers import Provider
+from skep.process.clock import Clock
+from skep.process.printable import sanitize_line
 
 log = structlog.get_logger(__name__)
 

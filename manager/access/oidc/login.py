@@ -9,16 +9,6 @@ from typing import TypeVar
 import structlog
 from msgspec.structs import replace
 
-from api.errors import Conflict, InvalidArgument, NotFound
-from api.oidc import ProviderUnavailable, derive_nonce, derive_session_nonce
-from api.types.access import AccessPolicy
-from api.types.logins import (
-    IdTokenLoginRequest,
-    IdTokenSessionRequest,
-    LoginResponse,
-    TokenResponse,
-)
-from api.types.providers import LoginProvider, Provider
 from manager.access.core.state import get_access_policy
 from manager.access.logins.certificates import issue_certificate
 from manager.access.logins.core.credentials import Login, get_now_s
@@ -36,7 +26,17 @@ from manager.access.oidc.core.users import UserRefused, admit_user, record_refus
 from manager.access.propagation import wait_for_nodes
 from manager.cluster.env import ClusterEnv
 from manager.core.store.transaction import Transaction
-from process.printable import sanitize_line
+from skep.api.errors import Conflict, InvalidArgument, NotFound
+from skep.api.oidc import ProviderUnavailable, derive_nonce, derive_session_nonce
+from skep.api.types.access import AccessPolicy
+from skep.api.types.logins import (
+    IdTokenLoginRequest,
+    IdTokenSessionRequest,
+    LoginResponse,
+    TokenResponse,
+)
+from skep.api.types.providers import LoginProvider, Provider
+from skep.process.printable import sanitize_line
 
 log = structlog.get_logger(__name__)
 

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from api.cluster_errors import InvalidSpec
-from api.types.gateway import PORT_LABEL
-from api.types.services import ServiceSpec
 from manager.autoscale.core.policy import PREFIX, AutoscalePolicy, label_error, parse_policy
 from manager.autoscale.core.targets import get_limit, iter_task_targets
 from manager.core.rollout.checks import validate_query
 from manager.core.service_spec import REPLICA_LIMIT
 from manager.gateway.core.networks import is_reachable_by_gateway
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.gateway import PORT_LABEL
+from skep.api.types.services import ServiceSpec
 
 
 def check_autoscaling(spec: ServiceSpec, stored: Sequence[ServiceSpec] = ()) -> list[str]:

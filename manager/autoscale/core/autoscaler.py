@@ -15,9 +15,9 @@ from typing import Final
 
 from msgspec import Struct
 
-from api.types.autoscale import Metric, MetricStatus, format_load
 from manager.autoscale.core.policy import MAX_LABEL, PREFIX, AutoscalePolicy
 from manager.autoscale.core.reading import Reading, recommend
+from skep.api.types.autoscale import Metric, MetricStatus, format_load
 
 FALLBACK_AFTER_S: Final = 15.0
 MAX_GROWTH: Final = 10

@@ -10,14 +10,14 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.cluster_errors import InvalidSpec
-from api.types.autoscale import ScalingDecision
-from api.types.services import ReplicatedService, ServiceMode, ServiceSpec
 from manager.autoscale.core.policy import PREFIX, get_policy
 from manager.core.objects.service import Service
 from manager.core.orchestrator.replicated import get_replicas
 from manager.core.store.additions import FIELDS
 from manager.core.store.query import View
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.autoscale import ScalingDecision
+from skep.api.types.services import ReplicatedService, ServiceMode, ServiceSpec
 
 MAX_DECISIONS: Final = 10
 

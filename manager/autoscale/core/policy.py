@@ -8,11 +8,11 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from api.cluster_errors import InvalidSpec
-from api.go_text import parse_size
-from api.label_values import parse_boolean, parse_duration, unquote
-from api.types.services import ServiceSpec
 from manager.core.credentials import is_http_url
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.go_text import parse_size
+from skep.api.label_values import parse_boolean, parse_duration, unquote
+from skep.api.types.services import ServiceSpec
 
 PREFIX: Final = "skep.autoscale."
 MAX_LABEL: Final = f"{PREFIX}max"

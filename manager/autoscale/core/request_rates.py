@@ -7,11 +7,11 @@ from collections import deque
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from api.types.autoscale import Metric
-from api.types.gateway import GatewayReport, ServiceRequests
 from manager.autoscale.core.reading import Reading
 from manager.core.dispatcher.node_status import is_live
 from manager.core.store.query import View
+from skep.api.types.autoscale import Metric
+from skep.api.types.gateway import GatewayReport, ServiceRequests
 
 WINDOW_S: Final = 5.0
 # The window ends a little earlier than now, since gateways report only twice a second.

@@ -7,7 +7,6 @@ from typing import Final
 
 from msgspec import Struct
 
-from api.types.autoscale import Metric
 from manager.autoscale.core.reading import Reading
 from manager.autoscale.core.targets import TaskTarget, get_limit
 from manager.core.dispatcher.network_members import is_target
@@ -17,6 +16,7 @@ from manager.core.rollout.changes import active_rollout, split_canary_and_stable
 from manager.core.rollout.traffic import compute_target_weights
 from manager.core.store.query import View
 from manager.stats.core.store import StatsStore
+from skep.api.types.autoscale import Metric
 
 # Tasks that use this much of their CPU limit are saturated: their demand is unknown, and higher.
 _SATURATED: Final = 0.95

@@ -6,10 +6,10 @@ from collections.abc import Iterator
 
 from msgspec import Struct
 
-from api.types.autoscale import Metric
-from api.types.resources import Limit, ResourceObject
-from api.types.tasks import TaskSpec
 from manager.autoscale.core.policy import AutoscalePolicy
+from skep.api.types.autoscale import Metric
+from skep.api.types.resources import Limit, ResourceObject
+from skep.api.types.tasks import TaskSpec
 
 
 class TaskTarget(Struct, frozen=True):

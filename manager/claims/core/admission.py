@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from functools import partial
 
-from api.cluster_errors import InvalidSpec
-from api.types.claims import VOLUME_LABEL, VolumeUse, get_volume_label, get_volume_use
-from api.types.services import ServiceSpec, UpdateOrder
 from manager.autoscale.core.policy import PREFIX as AUTOSCALE_PREFIX
 from manager.claims.core.labels import LABEL, list_slot_volumes, parse_stateful_label
 from manager.core.mounts import list_mounts
 from manager.core.rollout.policy import Strategy, parse_rollout_policy
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.claims import VOLUME_LABEL, VolumeUse, get_volume_label, get_volume_use
+from skep.api.types.services import ServiceSpec, UpdateOrder
 
 _TWO_WRITERS = "would run two tasks on one volume"
 

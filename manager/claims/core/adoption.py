@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from api.types.stacks import NAMESPACE_LABEL
-from api.types.tasks import TaskState
 from manager.access.core.placement import may_use_volume
 from manager.claims.core.binding import has_container
 from manager.claims.core.homes import State, VolumeUser, get_task_user
 from manager.claims.core.mounts import DataKind, DataMount
 from manager.core.objects.task import Task
 from manager.inventory.core.locations import locate_volume
+from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.tasks import TaskState
 
 
 def list_mounting_tasks(state: State, user: VolumeUser, mount: DataMount) -> list[Task]:

@@ -19,16 +19,6 @@ from itertools import chain
 
 from msgspec.structs import replace
 
-from api.errors import SkepError
-from api.types.claims import (
-    CLAIMED_VOLUMES_LABEL,
-    CLAIMS_LABEL,
-    KEEPS_UNNAMED_LABEL,
-    format_claim_names,
-)
-from api.types.stacks import NAMESPACE_LABEL
-from api.types.tasks import TaskState
-from api.unnamed_volumes import is_unnamed_volume
 from manager.claims.core.choice import choose_home, count_tasks
 from manager.claims.core.dependency_homes import list_dependency_homes
 from manager.claims.core.homes import (
@@ -54,6 +44,16 @@ from manager.core.store.additions import FIELDS, KINDS
 from manager.core.store.query import View
 from manager.core.store.tables import CLAIMS, slot_key
 from manager.core.store.transaction import Transaction
+from skep.api.errors import SkepError
+from skep.api.types.claims import (
+    CLAIMED_VOLUMES_LABEL,
+    CLAIMS_LABEL,
+    KEEPS_UNNAMED_LABEL,
+    format_claim_names,
+)
+from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.tasks import TaskState
+from skep.api.unnamed_volumes import is_unnamed_volume
 
 # Earlier volumes stay in the claim, for rollbacks.
 _MAX_EARLIER_VOLUMES = 50

@@ -8,8 +8,6 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.types.nodes import NodeState
-from api.types.tasks import TaskState
 from manager.access.core.nodes import list_scope_constraints
 from manager.access.core.placement import find_scope
 from manager.claims.core.homes import State, VolumeUser
@@ -21,6 +19,8 @@ from manager.core.orchestrator.view import ServiceView
 from manager.core.scheduler.node_info import NodeInfo
 from manager.core.scheduler.pipeline import FilterPipeline
 from manager.core.scheduler.requirements import Requirements, build_requirements
+from skep.api.types.nodes import NodeState
+from skep.api.types.tasks import TaskState
 
 _MAX_TRIED_TASKS: Final = 1000
 

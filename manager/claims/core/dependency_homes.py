@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from api.types.services import ServiceSpec
 from manager.claims.core.homes import State, VolumeUser, get_service_user, list_followed_claims
 from manager.claims.core.mounts import list_data_mounts
 from manager.core.dependencies import find_service, parse_dependencies
 from manager.core.objects.service import Service
 from manager.stacks.core.members import list_services
 from manager.stacks.core.order import get_repository, has_several_replicas
+from skep.api.types.services import ServiceSpec
 
 
 def list_dependency_homes(state: State, group: Sequence[VolumeUser]) -> list[str]:

@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator
 from typing import Final
 
-from api.types.hazards import Hazard, HazardKind
-from api.types.services import ServiceSpec
 from manager.claims.core.choice import list_suitable_nodes
 from manager.claims.core.homes import (
     Planned,
@@ -29,6 +27,8 @@ from manager.core.objects.claim import Claim
 from manager.core.objects.service import Service
 from manager.inventory.core.changes import find_inventory
 from manager.inventory.core.locations import has_volume
+from skep.api.types.hazards import Hazard, HazardKind
+from skep.api.types.services import ServiceSpec
 
 _RELEASES_WITHOUT_IMAGE_VOLUMES: Final = ("0.1.", "0.2.", "0.3.")
 

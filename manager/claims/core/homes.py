@@ -8,10 +8,6 @@ from typing import Final, TypeAlias
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.types.node_volumes import VolumeStorage
-from api.types.services import ServiceSpec
-from api.types.stacks import NAMESPACE_LABEL, StackDefaults
-from api.unnamed_volumes import name_unnamed_volume
 from manager.access.core.placement import may_use_volume
 from manager.claims.core.labels import is_stateful, is_unbound
 from manager.claims.core.mounts import DataKind, DataMount, list_data_mounts
@@ -24,6 +20,10 @@ from manager.core.objects.task import Task
 from manager.core.scheduler.constraint import is_met, parse_constraints
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
+from skep.api.types.node_volumes import VolumeStorage
+from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import NAMESPACE_LABEL, StackDefaults
+from skep.api.unnamed_volumes import name_unnamed_volume
 
 State: TypeAlias = View | Transaction
 

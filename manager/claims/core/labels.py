@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from api.container_templates import TemplateContext, expand_container
-from api.label_values import parse_boolean, unquote
-from api.templates.limits import Budget
-from api.types.claims import CLAIMED_VOLUMES_LABEL, list_claimable_volumes
-from api.types.container_spec import ContainerSpec
-from api.types.services import ServiceSpec
-from api.types.tasks import TaskSpec
 from manager.core.objects.task import Task
+from skep.api.container_templates import TemplateContext, expand_container
+from skep.api.label_values import parse_boolean, unquote
+from skep.api.templates.limits import Budget
+from skep.api.types.claims import CLAIMED_VOLUMES_LABEL, list_claimable_volumes
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskSpec
 
 LABEL: Final = "skep.stateful"
 

@@ -8,13 +8,13 @@ from typing import Final
 
 from msgspec import Struct
 
-from api.mount_targets import clean_target
-from api.types.claims import VolumeUse, get_volume_use
-from api.types.containers import Mount
-from api.types.node_volumes import VolumeStorage, classify_storage
-from api.types.services import ServiceSpec
-from api.unnamed_volumes import name_unnamed_volume
 from manager.core.mounts import SourceExpander, list_mounts
+from skep.api.mount_targets import clean_target
+from skep.api.types.claims import VolumeUse, get_volume_use
+from skep.api.types.containers import Mount
+from skep.api.types.node_volumes import VolumeStorage, classify_storage
+from skep.api.types.services import ServiceSpec
+from skep.api.unnamed_volumes import name_unnamed_volume
 
 # Each node has its own, and a service that mounts them wants those of the node that it runs on.
 _SYSTEM_TREES: Final = (

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.cluster_errors import InvalidSpec
-from api.types.services import ServiceSpec, UpdateConfig, UpdateOrder
 from manager.autoscale.core.count import is_scaled_automatically
 from manager.claims.core.homes import (
     State,
@@ -22,6 +20,8 @@ from manager.core.objects.service import Service
 from manager.core.orchestrator.defaults import DEFAULT_UPDATE
 from manager.core.rollout.policy import Strategy, parse_rollout_policy
 from manager.stacks.core.order import find_shared_sources, has_several_replicas, overlaps_by_default
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.services import ServiceSpec, UpdateConfig, UpdateOrder
 
 
 def with_safe_order(state: State, service: Service) -> Service:

@@ -8,8 +8,6 @@ from typing import Final
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from api.types.nodes import NodeAvailability, NodeState
-from api.types.tasks import TaskState
 from manager.claims.core.choice import list_suitable_nodes
 from manager.claims.core.homes import (
     State,
@@ -28,6 +26,8 @@ from manager.core.dispatcher.node_status import is_disconnected, is_lost
 from manager.core.objects.claim import Claim
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
+from skep.api.types.nodes import NodeAvailability, NodeState
+from skep.api.types.tasks import TaskState
 
 NO_NODE: Final = "-"
 """The node of a task that must wait wherever it is: no node has this id."""

@@ -5,12 +5,12 @@ from __future__ import annotations
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from api.types.claims import CLAIMED_VOLUMES_LABEL, KEEPS_UNNAMED_LABEL
-from api.types.containers import Mount
-from api.types.services import ServiceSpec
-from api.types.tasks import TaskSpec
 from manager.claims.core.mounts import DataKind, to_data_mount
 from manager.core.objects.task import Task
+from skep.api.types.claims import CLAIMED_VOLUMES_LABEL, KEEPS_UNNAMED_LABEL
+from skep.api.types.containers import Mount
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskSpec
 
 
 def with_kept_mounts(task: Task) -> TaskSpec:

@@ -2,10 +2,6 @@
 
 from __future__ import annotations
 
-from api.cluster_errors import InvalidSpec
-from api.types.hazards import Hazard, HazardKind
-from api.types.services import ServiceSpec
-from api.types.stacks import NAMESPACE_LABEL
 from manager.autoscale.core.count import is_scaled_automatically
 from manager.claims.core.homes import State, get_service_user
 from manager.claims.core.mounts import DataKind, describe_data
@@ -15,6 +11,10 @@ from manager.core.objects.service import Service
 from manager.stacks.core.history import list_revisions
 from manager.stacks.core.members import list_dependencies_on
 from manager.stacks.core.order import has_several_replicas
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.hazards import Hazard, HazardKind
+from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import NAMESPACE_LABEL
 
 
 def check_writers(state: State, old: Service, new: Service) -> list[Hazard]:

@@ -6,8 +6,6 @@ from typing import assert_never
 
 from msgspec.structs import replace
 
-from api.types.nodes import NodeRole
-from api.types.swarm import CAConfig
 from manager.core.ca.rotation import (
     CancelRotation,
     ContinueRotation,
@@ -22,6 +20,8 @@ from manager.core.ca.rotation import (
 from manager.core.ca.signer import find_external_cas
 from manager.core.objects.cluster import RootCA
 from manager.ports.issuer import ExternalIssuer, Issuer, RootKeyPair
+from skep.api.types.nodes import NodeRole
+from skep.api.types.swarm import CAConfig
 
 
 def create_root_ca(issuer: Issuer, config: CAConfig) -> RootCA:

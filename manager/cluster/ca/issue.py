@@ -6,9 +6,6 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from api.errors import Forbidden
-from api.ids import new_object_id
-from api.types.nodes import NodeAvailability, NodeRole, NodeSpec
 from manager.cluster.ca.sign import roots_pem, sign
 from manager.cluster.env import ClusterEnv
 from manager.cluster.swarm.cluster_object import get_cluster
@@ -19,7 +16,10 @@ from manager.core.store.query import View
 from manager.core.store.tables import request_key
 from manager.core.store.transaction import Transaction
 from manager.core.validate.nodes import check_availability
-from pki.certificates import CertificateRole, Identity, verify_csr
+from skep.api.errors import Forbidden
+from skep.api.ids import new_object_id
+from skep.api.types.nodes import NodeAvailability, NodeRole, NodeSpec
+from skep.pki.certificates import CertificateRole, Identity, verify_csr
 
 CERTIFICATE_ROLES = {
     NodeRole.MANAGER: CertificateRole.MANAGER,

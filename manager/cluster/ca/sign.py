@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from api.types.swarm import CAConfig
 from manager.core.ca.signer import find_external_cas, get_signer, trusted_roots
 from manager.core.objects.cluster import RootCA
 from manager.core.swarm_spec import DEFAULT_CERT_EXPIRY_NS
 from manager.ports.issuer import ExternalIssuer, Issuer
-from pki.certificates import Identity
+from skep.api.types.swarm import CAConfig
+from skep.pki.certificates import Identity
 
 
 async def sign(

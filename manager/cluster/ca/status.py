@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from api.errors import Forbidden
 from manager.cluster.ca.issue import CERTIFICATE_ROLES, NodeCertificateChain, NotAMember
 from manager.cluster.ca.sign import roots_pem
 from manager.cluster.env import ClusterEnv
 from manager.cluster.swarm.cluster_object import get_cluster
 from manager.core.objects.node import IssuanceState
-from pki.certificates import CertificateRole, Identity
+from skep.api.errors import Forbidden
+from skep.pki.certificates import CertificateRole, Identity
 
 
 class NotYours(Forbidden):

@@ -5,14 +5,14 @@ from __future__ import annotations
 import re
 from collections.abc import AsyncIterator
 
-from api.errors import InvalidArgument
-from api.types.logs import LogOptions
-from api.types.tasks import TaskSpec
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.refs import resolve_service
 from manager.cluster.tasks.refs import resolve_task
 from manager.core.logs.selection import LogSelector
-from process.times import from_api_time
+from skep.api.errors import InvalidArgument
+from skep.api.types.logs import LogOptions
+from skep.api.types.tasks import TaskSpec
+from skep.process.times import from_api_time
 
 _UNIX_TIMESTAMP = re.compile(r"([0-9]{1,10})(?:\.([0-9]{1,9}))?")
 _LINE_COUNT = re.compile(r"[0-9]{1,18}")

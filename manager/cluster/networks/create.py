@@ -5,15 +5,6 @@ from __future__ import annotations
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from api.cluster_errors import NameConflict
-from api.compatibility import CompatibilityLevel
-from api.errors import Conflict, InvalidArgument
-from api.ids import new_object_id
-from api.labels import check_network_labels
-from api.node_networks import is_node_local
-from api.types.cluster_networks import ClusterIPAMConfig, IPAMOptions, NetworkSpec
-from api.types.networks import IPAMConfig, NetworkCreateRequest, NetworkCreateResponse
-from api.types.objects import Driver
 from manager.cluster.env import ClusterEnv
 from manager.core.allocator.host_networks import find_hidden_networks, list_avoided_subnets
 from manager.core.allocator.networks import allocate_network, has_ipv4, record_last_allocated
@@ -23,6 +14,15 @@ from manager.core.objects.network import Network
 from manager.core.store.transaction import Transaction
 from manager.core.validate.ignored import list_ignored_network_fields
 from manager.core.validate.networks import check_network_spec
+from skep.api.cluster_errors import NameConflict
+from skep.api.compatibility import CompatibilityLevel
+from skep.api.errors import Conflict, InvalidArgument
+from skep.api.ids import new_object_id
+from skep.api.labels import check_network_labels
+from skep.api.node_networks import is_node_local
+from skep.api.types.cluster_networks import ClusterIPAMConfig, IPAMOptions, NetworkSpec
+from skep.api.types.networks import IPAMConfig, NetworkCreateRequest, NetworkCreateResponse
+from skep.api.types.objects import Driver
 
 INGRESS_NAME = "ingress"
 

@@ -9,18 +9,6 @@ from itertools import chain
 
 from msgspec.structs import replace
 
-from api.addresses import Subnet, get_ip_version
-from api.errors import SkepError
-from api.types.cluster_networks import Endpoint
-from api.types.networks import (
-    IPAMStatus,
-    Network,
-    NetworkStatus,
-    NetworkTaskInfo,
-    PeerInfo,
-    ServiceInfo,
-)
-from api.types.tasks import TaskState
 from manager.cluster.env import ClusterEnv
 from manager.cluster.networks.render import to_api
 from manager.cluster.refs import resolve
@@ -32,6 +20,18 @@ from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.store.query import View
 from manager.core.store.tables import NETWORKS
+from skep.api.addresses import Subnet, get_ip_version
+from skep.api.errors import SkepError
+from skep.api.types.cluster_networks import Endpoint
+from skep.api.types.networks import (
+    IPAMStatus,
+    Network,
+    NetworkStatus,
+    NetworkTaskInfo,
+    PeerInfo,
+    ServiceInfo,
+)
+from skep.api.types.tasks import TaskState
 
 _MAX_INLINE_ADDRESSES = 200  # about 5 ms; a network with more is described in a thread
 

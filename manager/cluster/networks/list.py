@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from api.paging import WHOLE_LIST, Page, PageRequest
-from api.types.networks import Network
 from manager.cluster.env import ClusterEnv
 from manager.cluster.networks.render import to_api
 from manager.cluster.paging import select_rows
 from manager.core.store.tables import NETWORKS
+from skep.api.paging import WHOLE_LIST, Page, PageRequest
+from skep.api.types.networks import Network
 
 
 async def list_networks(env: ClusterEnv, request: PageRequest = WHOLE_LIST) -> Page[Network]:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from api.cluster_errors import IngressUsed, NetworkUsed
-from api.types.tasks import TaskState
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
 from manager.core.allocator.vips import is_on_ingress
@@ -12,6 +10,8 @@ from manager.core.objects.task import Task
 from manager.core.specs_in_use import specs_in_use
 from manager.core.store.tables import NETWORKS
 from manager.core.store.transaction import Transaction
+from skep.api.cluster_errors import IngressUsed, NetworkUsed
+from skep.api.types.tasks import TaskState
 
 
 async def remove_network(env: ClusterEnv, ref: str) -> None:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from msgspec import UNSET
 
-from api.types.networks import IPAM, ConfigReference, IPAMConfig
-from api.types.networks import Network as ApiNetwork
 from manager.core.objects.network import Network
-from process.times import to_api_time
+from skep.api.types.networks import IPAM, ConfigReference, IPAMConfig
+from skep.api.types.networks import Network as ApiNetwork
+from skep.process.times import to_api_time
 
 
 def to_api(network: Network) -> ApiNetwork:

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from api.errors import InvalidArgument
-from api.filters import Filters
-from api.types.nodes import NodeRole
 from manager.cluster.object_filters import has_labels, has_prefix, parse_label_filters
 from manager.core.objects.node import Node
+from skep.api.errors import InvalidArgument
+from skep.api.filters import Filters
+from skep.api.types.nodes import NodeRole
 
 _SUPPORTED_FILTERS = frozenset({"id", "label", "membership", "name", "node.label", "role"})
 _MEMBERSHIPS = frozenset({"accepted", "pending"})

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.types.nodes import Node
 from manager.cluster.env import ClusterEnv
 from manager.cluster.nodes.render import members_by_node_id, to_api
 from manager.cluster.refs import resolve
 from manager.core.store.tables import NODES
 from manager.drain.core.status import describe_drain
+from skep.api.types.nodes import Node
 
 
 async def inspect_node(env: ClusterEnv, ref: str) -> Node:

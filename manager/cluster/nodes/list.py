@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from api.filters import Filters
-from api.paging import WHOLE_LIST, Page, PageRequest
-from api.types.nodes import Node
 from manager.cluster.env import ClusterEnv
 from manager.cluster.nodes.filters import NodeFilters
 from manager.cluster.nodes.render import members_by_node_id, to_api
 from manager.cluster.paging import select_rows
 from manager.core.store.tables import NODES
+from skep.api.filters import Filters
+from skep.api.paging import WHOLE_LIST, Page, PageRequest
+from skep.api.types.nodes import Node
 
 
 async def list_nodes(

@@ -6,8 +6,6 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from api.cluster_errors import ManagerNotDemoted, NodeNotDown
-from api.types.nodes import NodeState
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
 from manager.core.objects.cluster import Cluster
@@ -15,6 +13,8 @@ from manager.core.store.tables import NODES
 from manager.core.store.transaction import Transaction
 from manager.core.swarm_spec import DEFAULT_CERT_EXPIRY_NS
 from manager.inventory.core.changes import forget_node
+from skep.api.cluster_errors import ManagerNotDemoted, NodeNotDown
+from skep.api.types.nodes import NodeState
 
 # Allowance for a certificate that was just issued by a manager whose clock is ahead.
 _CLOCK_SKEW_NS = 3600 * 1_000_000_000

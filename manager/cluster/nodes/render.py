@@ -6,13 +6,13 @@ from collections.abc import Iterable, Mapping
 
 from msgspec.structs import replace
 
-from api.types.nodes import ManagerStatus, Node, NodeDescription, Reachability
-from api.types.objects import ObjectVersion
-from api.wire_version import VERSION, supported_version
 from manager.core.member import RaftMember
 from manager.core.objects.node import Node as StoredNode
 from manager.drain.core.status import to_drain_status
-from process.times import to_api_time
+from skep.api.types.nodes import ManagerStatus, Node, NodeDescription, Reachability
+from skep.api.types.objects import ObjectVersion
+from skep.api.wire_version import VERSION, supported_version
+from skep.process.times import to_api_time
 
 
 def members_by_node_id(members: Iterable[RaftMember]) -> dict[str, RaftMember]:

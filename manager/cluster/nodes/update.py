@@ -7,11 +7,6 @@ from operator import attrgetter
 
 from msgspec.structs import replace
 
-from api.cluster_errors import LastManager, NodeWithoutEngine, QuorumLoss
-from api.engineless import has_engine
-from api.label_log import check_and_log_labels
-from api.labels import LabelScope
-from api.types.nodes import NodeAvailability, NodeRole, NodeSpec
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
 from manager.cluster.versions import effective_version
@@ -23,6 +18,11 @@ from manager.core.store.tables import NODES
 from manager.core.store.transaction import Transaction
 from manager.core.validate.nodes import check_node_spec
 from manager.drain.core.lifecycle import follow_availability
+from skep.api.cluster_errors import LastManager, NodeWithoutEngine, QuorumLoss
+from skep.api.engineless import has_engine
+from skep.api.label_log import check_and_log_labels
+from skep.api.labels import LabelScope
+from skep.api.types.nodes import NodeAvailability, NodeRole, NodeSpec
 
 
 async def update_node(env: ClusterEnv, ref: str, version: int, spec: NodeSpec) -> str:

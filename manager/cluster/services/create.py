@@ -4,9 +4,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM, Principal
-from api.ids import new_object_id
-from api.types.services import ServiceCreateResponse, ServiceSpec
 from manager.autoscale.core.count import describe_ignored_count, keep_count
 from manager.claims.core.warnings import list_create_warnings
 from manager.cluster.env import ClusterEnv
@@ -30,6 +27,9 @@ from manager.gateway.core.certificate_admission import check_certificate
 from manager.secrets.core.references import describe_older_versions
 from manager.secrets.expiry.core.expiry import describe_expired_references
 from manager.trust.admission import ImageChange, admit_image
+from skep.api.access.principal import SYSTEM, Principal
+from skep.api.ids import new_object_id
+from skep.api.types.services import ServiceCreateResponse, ServiceSpec
 
 _GENERATED_NAME_ID_LENGTH = 10
 

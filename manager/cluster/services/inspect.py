@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from api.types.services import Service
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.refs import resolve_service
 from manager.cluster.services.render import to_api
+from skep.api.types.services import Service
 
 
 async def inspect_service(env: ClusterEnv, ref: str, *, insert_defaults: bool) -> Service:

@@ -5,10 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 from itertools import islice
 
-from api.filters import Filters
-from api.paging import Page, PageRequest
-from api.types.services import Service, ServiceMode, ServiceStatus
-from api.types.tasks import RuntimeType
 from manager.cluster.env import ClusterEnv
 from manager.cluster.object_filters import NameFilters
 from manager.cluster.paging import select_rows
@@ -17,7 +13,11 @@ from manager.core.objects.service import Service as StoredService
 from manager.core.store.query import View
 from manager.core.store.tables import SERVICES
 from manager.core.task_summaries import TaskSummaries
-from process.time_slice import TimeSlice
+from skep.api.filters import Filters
+from skep.api.paging import Page, PageRequest
+from skep.api.types.services import Service, ServiceMode, ServiceStatus
+from skep.api.types.tasks import RuntimeType
+from skep.process.time_slice import TimeSlice
 
 _TASKS_PER_STEP = 1000
 

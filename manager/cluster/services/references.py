@@ -6,14 +6,6 @@ from collections.abc import Iterable
 
 from msgspec.structs import astuple, replace
 
-from api.access.unrestricted import UNRESTRICTED
-from api.cluster_errors import IngressAttachment, PublishedPortTaken, ReferencesMissing
-from api.errors import Forbidden
-from api.node_networks import find_predefined_network
-from api.types.cluster_networks import NetworkAttachmentConfig, PortConfig, PublishMode
-from api.types.container_spec import ContainerSpec
-from api.types.services import ServiceSpec
-from api.types.tasks import TaskSpec
 from manager.access.core.sockets import check_socket_grant
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
@@ -33,6 +25,14 @@ from manager.gateway.core.admission import check_hosts
 from manager.secrets.core.names import get_original_name
 from manager.secrets.core.variables import check_variable_values
 from manager.secrets.reload.core.admission import check_variable_templates
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.cluster_errors import IngressAttachment, PublishedPortTaken, ReferencesMissing
+from skep.api.errors import Forbidden
+from skep.api.node_networks import find_predefined_network
+from skep.api.types.cluster_networks import NetworkAttachmentConfig, PortConfig, PublishMode
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskSpec
 
 _Port = tuple[str, int]
 """A protocol and a published port number."""

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from api.cluster_errors import NoSuchService
 from manager.cluster.refs import resolve
 from manager.core.objects.service import Service
 from manager.core.store.query import Rows
 from manager.core.store.tables import SERVICES
+from skep.api.cluster_errors import NoSuchService
 
 
 def resolve_service(rows: Rows[Service], ref: str) -> Service:

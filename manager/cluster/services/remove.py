@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.types.stacks import NAMESPACE_LABEL
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.refs import resolve_service
 from manager.core.objects.service import Service
 from manager.core.revisions import delete_revisions
 from manager.core.store.transaction import Transaction
 from manager.stacks.core.history import delete_history_if_empty
+from skep.api.types.stacks import NAMESPACE_LABEL
 
 
 async def remove_service(env: ClusterEnv, ref: str) -> None:

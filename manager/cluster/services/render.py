@@ -7,10 +7,6 @@ from collections.abc import Iterable
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from api.types.cluster_networks import EndpointSpec
-from api.types.objects import ObjectVersion
-from api.types.services import JobStatus, Service, ServiceStatus
-from api.types.tasks import TaskState
 from manager.core.allocator.networks import is_address_visible
 from manager.core.cron_schedule import find_next_run_ns
 from manager.core.objects.network import Network
@@ -20,7 +16,11 @@ from manager.core.objects.task import Task
 from manager.core.orchestrator.view import is_up
 from manager.core.service_spec import with_defaults
 from manager.core.store.query import Rows
-from process.times import to_api_time
+from skep.api.types.cluster_networks import EndpointSpec
+from skep.api.types.objects import ObjectVersion
+from skep.api.types.services import JobStatus, Service, ServiceStatus
+from skep.api.types.tasks import TaskState
+from skep.process.times import to_api_time
 
 
 def to_api(

@@ -4,10 +4,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.access.principal import Principal
-from api.errors import NotFound
-from api.types.revisions import ServiceRevision
-from api.types.services import ServiceUpdateResponse
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.references import check_ports, check_references
 from manager.cluster.services.refs import resolve_service
@@ -38,7 +34,11 @@ from manager.secrets.core.kept_versions import (
 )
 from manager.secrets.core.references import find_newest_versions, with_versions
 from manager.trust.admission import ImageAdmission, ImageChange, admit_image
-from process.times import to_api_time
+from skep.api.access.principal import Principal
+from skep.api.errors import NotFound
+from skep.api.types.revisions import ServiceRevision
+from skep.api.types.services import ServiceUpdateResponse
+from skep.process.times import to_api_time
 
 
 class NoSuchRevision(NotFound):

@@ -8,17 +8,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.access.principal import Principal
-from api.errors import Conflict, NotFound
-from api.types.rollouts import (
-    RolloutCheck,
-    RolloutResult,
-    RolloutSeries,
-    RolloutStatus,
-    RolloutStep,
-    SideSeries,
-)
-from api.types.tasks import TaskState
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.refs import resolve_service
 from manager.cluster.services.revisions import admit_revision, with_revision
@@ -42,7 +31,18 @@ from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.labels import PORT
 from manager.gateway.core.monitor import get_rollout_metrics
-from process.times import to_api_time
+from skep.api.access.principal import Principal
+from skep.api.errors import Conflict, NotFound
+from skep.api.types.rollouts import (
+    RolloutCheck,
+    RolloutResult,
+    RolloutSeries,
+    RolloutStatus,
+    RolloutStep,
+    SideSeries,
+)
+from skep.api.types.tasks import TaskState
+from skep.process.times import to_api_time
 
 
 class NoRollout(NotFound):

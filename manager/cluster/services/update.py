@@ -7,23 +7,6 @@ from enum import StrEnum
 
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM, Principal
-from api.access.unrestricted import UNRESTRICTED
-from api.cluster_errors import (
-    ModeChange,
-    NoPreviousSpec,
-    OldNetworksChange,
-    ServiceRename,
-    StaleVersion,
-)
-from api.task_labels import has_same_tasks
-from api.types.services import (
-    ServiceMode,
-    ServiceSpec,
-    ServiceUpdateResponse,
-    UpdateState,
-    UpdateStatus,
-)
 from manager.autoscale.core.count import is_count_change, keep_count, resolve_count, without_count
 from manager.claims.core.overlap import check_overlap, starts_first_by_default
 from manager.claims.core.warnings import list_update_warnings
@@ -63,7 +46,24 @@ from manager.secrets.expiry.core.expiry import describe_expired_references
 from manager.stacks.core.history import has_new_defaults
 from manager.stacks.core.order import keep_unset_order
 from manager.trust.admission import ImageChange, admit_image
-from process.times import to_api_time
+from skep.api.access.principal import SYSTEM, Principal
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.cluster_errors import (
+    ModeChange,
+    NoPreviousSpec,
+    OldNetworksChange,
+    ServiceRename,
+    StaleVersion,
+)
+from skep.api.task_labels import has_same_tasks
+from skep.api.types.services import (
+    ServiceMode,
+    ServiceSpec,
+    ServiceUpdateResponse,
+    UpdateState,
+    UpdateStatus,
+)
+from skep.process.times import to_api_time
 
 
 class AuthSource(StrEnum):

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from api.swarm_errors import ManagerNotReady
 from manager.core.objects.cluster import Cluster
 from manager.core.store.query import Rows
+from skep.api.swarm_errors import ManagerNotReady
 
 
 def get_cluster(rows: Rows[Cluster]) -> Cluster:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.compatibility import CompatibilityLevel
 from manager.cluster.env import ClusterEnv
 from manager.cluster.swarm.cluster_object import get_cluster
 from manager.core.features import COMPATIBILITY_LEVELS, FeatureUnavailable
 from manager.core.rollout.changes import refresh_update_states
 from manager.core.store.transaction import Transaction
+from skep.api.compatibility import CompatibilityLevel
 
 
 async def set_level(env: ClusterEnv, level: CompatibilityLevel) -> None:

@@ -6,17 +6,6 @@ from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
-from api.label_log import check_and_log_labels
-from api.labels import LabelScope
-from api.types.nodes import (
-    NodeAvailability,
-    NodeDescription,
-    NodeRole,
-    NodeSpec,
-    NodeState,
-    NodeStatus,
-)
-from api.types.swarm import SwarmInitRequest
 from manager.cluster.ca.change import create_root_ca, without_signing_key
 from manager.cluster.nodes.remove import latest_expiry_ns
 from manager.core.allocator.host_networks import DEFAULT_POOL
@@ -34,7 +23,18 @@ from manager.core.validate.swarm import (
 from manager.inventory.core.changes import forget_node
 from manager.notifications.core.labels import check_notify_labels
 from manager.ports.issuer import Issuer
-from pki.tokens import new_unlock_key
+from skep.api.label_log import check_and_log_labels
+from skep.api.labels import LabelScope
+from skep.api.types.nodes import (
+    NodeAvailability,
+    NodeDescription,
+    NodeRole,
+    NodeSpec,
+    NodeState,
+    NodeStatus,
+)
+from skep.api.types.swarm import SwarmInitRequest
+from skep.pki.tokens import new_unlock_key
 
 DEFAULT_DATA_PATH_PORT = 4789
 

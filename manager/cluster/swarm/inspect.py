@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from msgspec import UNSET, UnsetType
 
-from api.swarm_errors import NoLeader
-from api.types.swarm import ClusterInfo, PeerNode, Swarm, SwarmInfo
 from manager.cluster.env import ClusterEnv
 from manager.cluster.swarm.cluster_object import get_cluster
 from manager.cluster.swarm.render import to_info, to_swarm
 from manager.core.validate.ignored import list_ignored_swarm_fields
+from skep.api.swarm_errors import NoLeader
+from skep.api.types.swarm import ClusterInfo, PeerNode, Swarm, SwarmInfo
 
 _FRAGILE_MANAGER_COUNT = 2
 TWO_MANAGERS_WARNING = (

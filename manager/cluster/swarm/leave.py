@@ -9,17 +9,17 @@ import msgspec
 import structlog
 from msgspec.structs import replace
 
-from api.errors import SkepError
-from api.swarm_errors import (
+from manager.cluster.env import ClusterEnv
+from manager.core.member import RaftMember
+from manager.ports.leadership import ApiRequest, ApiResponse
+from skep.api.errors import SkepError
+from skep.api.swarm_errors import (
     CutOffManagerLeaves,
     LastManagerLeaves,
     ManagerLeaves,
     QuorumLeaves,
 )
-from api.types.nodes import NodeRole
-from manager.cluster.env import ClusterEnv
-from manager.core.member import RaftMember
-from manager.ports.leadership import ApiRequest, ApiResponse
+from skep.api.types.nodes import NodeRole
 
 log = structlog.get_logger(__name__)
 

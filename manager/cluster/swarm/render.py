@@ -6,12 +6,12 @@ from functools import lru_cache
 
 from msgspec.structs import asdict, replace
 
-from api.types.nodes import TLSInfo
-from api.types.objects import ObjectVersion
-from api.types.swarm import ClusterInfo, JoinTokens, Swarm, SwarmSpec
 from manager.core.objects.cluster import Cluster
-from pki.tls_info import tls_info
-from process.times import to_api_time
+from skep.api.types.nodes import TLSInfo
+from skep.api.types.objects import ObjectVersion
+from skep.api.types.swarm import ClusterInfo, JoinTokens, Swarm, SwarmSpec
+from skep.pki.tls_info import tls_info
+from skep.process.times import to_api_time
 
 
 def to_info(cluster: Cluster) -> ClusterInfo:

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from functools import partial
 
-from api.types.swarm import UnlockKeyResponse
 from manager.cluster.env import ClusterEnv
 from manager.cluster.swarm.cluster_object import get_cluster
-from pki.tokens import format_unlock_key
+from skep.api.types.swarm import UnlockKeyResponse
+from skep.pki.tokens import format_unlock_key
 
 
 def reveal_unlock_key(

@@ -5,10 +5,6 @@ from __future__ import annotations
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.cluster_errors import StaleVersion
-from api.label_log import check_and_log_labels
-from api.labels import LabelScope
-from api.types.swarm import SwarmSpec
 from manager.cluster.ca.change import (
     apply_ca_config,
     normalise_ca_config,
@@ -29,7 +25,11 @@ from manager.gateway.core.acme_settings import check_acme_labels
 from manager.identity.core.settings import check_identity_labels
 from manager.notifications.core import labels as notify_labels
 from manager.secrets.vault.core.settings import check_vault_labels
-from pki.tokens import new_unlock_key
+from skep.api.cluster_errors import StaleVersion
+from skep.api.label_log import check_and_log_labels
+from skep.api.labels import LabelScope
+from skep.api.types.swarm import SwarmSpec
+from skep.pki.tokens import new_unlock_key
 
 
 class RotationFlags(Struct, frozen=True, kw_only=True):

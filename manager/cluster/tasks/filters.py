@@ -7,10 +7,6 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
 
-from api.errors import InvalidArgument
-from api.filters import Filters
-from api.paging import Page, PageRequest, select_page
-from api.types.tasks import RuntimeType, TaskState
 from manager.cluster.object_filters import has_labels, has_prefix, parse_label_filters
 from manager.cluster.paging import get_id, iter_rows
 from manager.cluster.refs import resolve
@@ -22,6 +18,10 @@ from manager.core.orchestrator.view import is_up
 from manager.core.rollout.changes import active_rollout
 from manager.core.store.query import View
 from manager.core.store.tables import NODES, TASKS
+from skep.api.errors import InvalidArgument
+from skep.api.filters import Filters
+from skep.api.paging import Page, PageRequest, select_page
+from skep.api.types.tasks import RuntimeType, TaskState
 
 _SUPPORTED_FILTERS = frozenset(
     {"id", "name", "label", "service", "node", "desired-state", "runtime", "_up-to-date"}

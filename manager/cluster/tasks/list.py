@@ -6,9 +6,6 @@ from functools import cache
 
 from msgspec.structs import replace
 
-from api.filters import Filters
-from api.paging import WHOLE_LIST, Page, PageRequest
-from api.types.tasks import Task, TaskState
 from manager.cluster.env import ClusterEnv
 from manager.cluster.tasks.filters import TaskFilters
 from manager.cluster.tasks.refs import resolve_task
@@ -16,6 +13,9 @@ from manager.cluster.tasks.render import to_api
 from manager.core.objects.task import Task as StoredTask
 from manager.gateway.core.serving import list_serving_tasks
 from manager.secrets.reload.core.progress import is_reloading
+from skep.api.filters import Filters
+from skep.api.paging import WHOLE_LIST, Page, PageRequest
+from skep.api.types.tasks import Task, TaskState
 
 
 async def list_tasks(

@@ -4,9 +4,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.types.cluster_networks import NetworkAttachment
-from api.types.objects import ObjectVersion
-from api.types.tasks import Task, TaskState, TaskStatus
 from manager.core.allocator.networks import is_address_visible
 from manager.core.cluster_network import find_network, network_to_api
 from manager.core.dispatcher.network_members import gets_traffic
@@ -20,7 +17,10 @@ from manager.core.store.query import View
 from manager.core.store.tables import slot_key
 from manager.secrets.reload.core.progress import get_reload_error
 from manager.secrets.vault.core.status import describe_task_problem
-from process.times import to_api_time
+from skep.api.types.cluster_networks import NetworkAttachment
+from skep.api.types.objects import ObjectVersion
+from skep.api.types.tasks import Task, TaskState, TaskStatus
+from skep.process.times import to_api_time
 
 
 def to_api(task: StoredTask, view: View) -> Task:

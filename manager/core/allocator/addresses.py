@@ -10,10 +10,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 from itertools import chain
 
-from api.addresses import AddressTaken
-from api.cluster_errors import FailedPrecondition
-from api.types.cluster_networks import ClusterIPAMConfig
 from manager.core.objects.network import Network
+from skep.api.addresses import AddressTaken
+from skep.api.cluster_errors import FailedPrecondition
+from skep.api.types.cluster_networks import ClusterIPAMConfig
 
 Attachments = Mapping[str, Sequence[str]]
 """Maps network ids to addresses in CIDR form."""

@@ -12,11 +12,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.cluster_errors import FailedPrecondition
-from api.node_networks import is_node_local
-from api.types.cluster_networks import Endpoint, NetworkAttachmentConfig
-from api.types.gateway import gateway_id
-from api.types.tasks import TaskState
 from manager.core.allocator.addresses import AddressAllocator
 from manager.core.allocator.node_local import NODE_LOCAL_NETWORKS
 from manager.core.allocator.ports import PortAllocator
@@ -34,6 +29,11 @@ from manager.core.objects.network import Network
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task, TaskNetwork
+from skep.api.cluster_errors import FailedPrecondition
+from skep.api.node_networks import is_node_local
+from skep.api.types.cluster_networks import Endpoint, NetworkAttachmentConfig
+from skep.api.types.gateway import gateway_id
+from skep.api.types.tasks import TaskState
 
 # A node's last change, such as being marked as down, may be this much later than its last update.
 _DETECTION_NS: Final = 60 * 10**9

@@ -10,14 +10,14 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.addresses import overlaps, parse_cidr, parse_ip
-from api.engineless import has_engine
-from api.subnet_choice import contains, get_prefix_length, summarize_subnets
-from api.types.host_networks import MAX_HOST_NETWORKS, HostNetworks
-from api.types.nodes import NodeState
 from manager.core.allocator.networks import OVERLAY, list_subnets
 from manager.core.objects.network import Network
 from manager.core.objects.node import Node
+from skep.api.addresses import overlaps, parse_cidr, parse_ip
+from skep.api.engineless import has_engine
+from skep.api.subnet_choice import contains, get_prefix_length, summarize_subnets
+from skep.api.types.host_networks import MAX_HOST_NETWORKS, HostNetworks
+from skep.api.types.nodes import NodeState
 
 DEFAULT_POOL: Final = "10.0.0.0/8"
 # For a machine that has a route to all of the default pool. The engine's bridges use neither; the

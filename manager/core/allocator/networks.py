@@ -8,11 +8,6 @@ from ipaddress import ip_network
 
 from msgspec.structs import replace
 
-from api.addresses import PoolsExhausted, first_address, get_ip_version, overlaps
-from api.cluster_errors import FailedPrecondition
-from api.subnet_choice import find_subnet_avoiding
-from api.types.cluster_networks import ClusterIPAMConfig, IPAMOptions, NetworkSpec
-from api.types.objects import Driver
 from manager.core.allocator.vnis import (
     VNI_OPTION,
     allocate_vnis,
@@ -22,6 +17,11 @@ from manager.core.allocator.vnis import (
 )
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.network import Network
+from skep.api.addresses import PoolsExhausted, first_address, get_ip_version, overlaps
+from skep.api.cluster_errors import FailedPrecondition
+from skep.api.subnet_choice import find_subnet_avoiding
+from skep.api.types.cluster_networks import ClusterIPAMConfig, IPAMOptions, NetworkSpec
+from skep.api.types.objects import Driver
 
 OVERLAY = "overlay"
 DEFAULT_VXLAN_PORT = 4789

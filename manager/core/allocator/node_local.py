@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from api.types.cluster_networks import NetworkSpec
-from api.types.objects import Driver
 from manager.core.objects.network import Network
+from skep.api.types.cluster_networks import NetworkSpec
+from skep.api.types.objects import Driver
 
 PREDEFINED_LABEL = "com.docker.swarm.predefined"
 """Tells agents to use the node's own network of this name."""

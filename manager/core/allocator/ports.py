@@ -11,10 +11,10 @@ from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
-from api.cluster_errors import InvalidSpec
-from api.types.cluster_networks import Endpoint, PortConfig, PublishMode
 from manager.core.ingress_labels import health_ports
 from manager.core.objects.service import Service
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.cluster_networks import Endpoint, PortConfig, PublishMode
 
 DYNAMIC_PORT_START, DYNAMIC_PORT_END = 30000, 32767
 

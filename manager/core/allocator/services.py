@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.types.cluster_networks import Endpoint, EndpointSpec
 from manager.core.allocator.ports import PortAllocator
 from manager.core.objects.service import Service
+from skep.api.types.cluster_networks import Endpoint, EndpointSpec
 
 _NO_SPEC = EndpointSpec()
 

@@ -6,13 +6,13 @@ from operator import attrgetter
 
 from msgspec.structs import replace
 
-from api.types.cluster_networks import Endpoint, NetworkAttachmentConfig, PublishMode
-from api.types.tasks import TaskState, TaskStatus
 from manager.core.allocator.node_local import NODE_LOCAL_NETWORKS
 from manager.core.allocator.services import has_allocated_ports
 from manager.core.allocator.vips import is_on_ingress
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task, TaskNetwork
+from skep.api.types.cluster_networks import Endpoint, NetworkAttachmentConfig, PublishMode
+from skep.api.types.tasks import TaskState, TaskStatus
 
 PENDING_MESSAGE = "pending task scheduling"
 

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterable, Mapping
 
-from api.types.cluster_networks import (
+from manager.core.allocator.addresses import AddressAllocator, Attachments
+from manager.core.allocator.node_local import NODE_LOCAL_NETWORKS
+from manager.core.objects.service import Service
+from manager.gateway.core.labels import http_settings
+from skep.api.types.cluster_networks import (
     EndpointSpec,
     EndpointVirtualIP,
     NetworkAttachmentConfig,
     PublishMode,
     ResolutionMode,
 )
-from api.types.services import ServiceSpec
-from manager.core.allocator.addresses import AddressAllocator, Attachments
-from manager.core.allocator.node_local import NODE_LOCAL_NETWORKS
-from manager.core.objects.service import Service
-from manager.gateway.core.labels import http_settings
+from skep.api.types.services import ServiceSpec
 
 
 def get_network_attachments(spec: ServiceSpec) -> list[NetworkAttachmentConfig]:

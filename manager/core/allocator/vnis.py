@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from itertools import chain, islice
 
-from api.cluster_errors import FailedPrecondition
-from api.types.objects import Driver
 from manager.core.objects.network import Network
+from skep.api.cluster_errors import FailedPrecondition
+from skep.api.types.objects import Driver
 
 FIRST_VNI, LAST_VNI = 4097, (1 << 24) - 1
 VNI_OPTION = "com.docker.network.driver.overlay.vxlanid_list"

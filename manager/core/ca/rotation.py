@@ -18,11 +18,11 @@ from typing import TypeAlias
 
 from msgspec.structs import replace
 
-from api.cluster_errors import InvalidSpec
-from api.types.swarm import CAConfig, ExternalCA
 from manager.core.ca.signer import find_external_cas, get_signer, is_same_pem
 from manager.core.objects.cluster import RootCA, RootRotation
 from manager.core.objects.node import IssuanceState, Node
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.swarm import CAConfig, ExternalCA
 
 
 @dataclass(frozen=True, slots=True)

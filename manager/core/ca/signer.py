@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from api.types.swarm import ExternalCA
 from manager.core.objects.cluster import RootCA
+from skep.api.types.swarm import ExternalCA
 
 
 @dataclass(frozen=True, slots=True)

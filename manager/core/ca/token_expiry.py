@@ -12,10 +12,10 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.cluster_errors import InvalidSpec
-from api.label_values import label_error, parse_duration, unquote
-from api.types.nodes import NodeRole
 from manager.core.objects.cluster import Cluster, ExpiringToken, RootCA
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.label_values import label_error, parse_duration, unquote
+from skep.api.types.nodes import NodeRole
 
 TTL: Final = "skep.join-token.ttl"
 _MIN_TTL_NS: Final = 60 * 10**9

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import hmac
 
-from api.swarm_errors import InvalidJoinToken
-from api.types.nodes import NodeRole
 from manager.core.objects.cluster import RootCA
+from skep.api.swarm_errors import InvalidJoinToken
+from skep.api.types.nodes import NodeRole
 
 
 def verify_join_token(token: str, root: RootCA, now_ns: int) -> NodeRole:

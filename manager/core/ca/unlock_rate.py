@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from api.errors import Unavailable
+from skep.api.errors import Unavailable
 
 _FREE_ATTEMPTS = 3
 _INITIAL_BACKOFF_S = 1.0

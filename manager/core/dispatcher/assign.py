@@ -13,17 +13,6 @@ from typing import TypeAlias
 
 from msgspec import Struct
 
-from api.task_labels import required_task_version
-from api.types.assignments import (
-    AssignedConfig,
-    AssignedNetwork,
-    AssignedSecret,
-    AssignedTask,
-    Confinement,
-)
-from api.types.cluster_networks import ClusterNetwork, PortConfig
-from api.types.tasks import TaskSpec, TaskState
-from api.wire_version import VERSION
 from manager.claims.core.task_mounts import with_kept_mounts
 from manager.core.allocator.tasks import has_addresses
 from manager.core.cluster_network import find_network, network_to_api
@@ -37,7 +26,18 @@ from manager.core.store.command import Action
 from manager.core.store.query import Rows, View
 from manager.secrets.drivers.core.values import DriverValues
 from manager.secrets.reload.core.progress import get_reload_number
-from vault.core.sources import collect_labels, is_leased
+from skep.api.task_labels import required_task_version
+from skep.api.types.assignments import (
+    AssignedConfig,
+    AssignedNetwork,
+    AssignedSecret,
+    AssignedTask,
+    Confinement,
+)
+from skep.api.types.cluster_networks import ClusterNetwork, PortConfig
+from skep.api.types.tasks import TaskSpec, TaskState
+from skep.api.wire_version import VERSION
+from skep.vault.core.sources import collect_labels, is_leased
 
 AssignedObject: TypeAlias = AssignedTask | AssignedSecret | AssignedConfig | ClusterNetwork
 AssignmentKey: TypeAlias = tuple[type[AssignedObject], str]

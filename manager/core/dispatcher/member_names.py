@@ -7,15 +7,15 @@ from __future__ import annotations
 
 from functools import lru_cache
 
-from api.container_templates import TemplateContext, expand_container
-from api.errors import SkepError
-from api.ids import short_id
-from api.templates.limits import STEP_LIMIT, TEXT_LIMIT_BYTES, TOKEN_LIMIT, Budget
-from api.types.container_spec import ContainerSpec
-from api.types.tasks import TaskState
 from manager.claims.core.labels import is_stateful_task, list_slot_dns_names
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
+from skep.api.container_templates import TemplateContext, expand_container
+from skep.api.errors import SkepError
+from skep.api.ids import short_id
+from skep.api.templates.limits import STEP_LIMIT, TEXT_LIMIT_BYTES, TOKEN_LIMIT, Budget
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.tasks import TaskState
 
 # The kernel's limit; no container starts with a longer host name.
 _MAX_HOSTNAME_LENGTH = 64

@@ -15,11 +15,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from api.compose_labels import EARLY_NAMES, is_on
-from api.types.cluster_networks import PortConfig, PublishMode
-from api.types.gateway import PORT_LABEL, gateway_id
-from api.types.overlay import Member, OverlayService, canary_side_id
-from api.types.tasks import UNHEALTHY, TaskState
 from manager.access.core.placement import find_hidden_alias
 from manager.core.allocator.vips import get_network_attachments, group_vip_addresses
 from manager.core.dispatcher.member_names import get_primary_names, has_slot_names, list_dns_names
@@ -37,6 +32,11 @@ from manager.core.rollout.traffic import (
 )
 from manager.core.store.query import View
 from manager.gateway.core.routes import build_route
+from skep.api.compose_labels import EARLY_NAMES, is_on
+from skep.api.types.cluster_networks import PortConfig, PublishMode
+from skep.api.types.gateway import PORT_LABEL, gateway_id
+from skep.api.types.overlay import Member, OverlayService, canary_side_id
+from skep.api.types.tasks import UNHEALTHY, TaskState
 
 
 def is_member(task: Task) -> bool:

@@ -10,8 +10,8 @@ from collections import OrderedDict
 from math import inf
 from typing import Final
 
-from api.types.tasks import TaskState
 from manager.core.objects.task import Task
+from skep.api.types.tasks import TaskState
 
 URGENT_NODES_PER_S: Final = 300
 BULK_NODES_PER_S: Final = 100

@@ -13,10 +13,10 @@ from __future__ import annotations
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.engineless import has_engine
-from api.types.host_networks import HostNetworks
-from api.types.nodes import NodeAvailability, NodeDescription, NodeState, NodeStatus
 from manager.core.objects.node import Node
+from skep.api.engineless import has_engine
+from skep.api.types.host_networks import HostNetworks
+from skep.api.types.nodes import NodeAvailability, NodeDescription, NodeState, NodeStatus
 
 HEARTBEAT_FAILURE = "heartbeat failure"
 HEARTBEAT_FAILURE_UNKNOWN = 'heartbeat failure for node in "unknown" state'

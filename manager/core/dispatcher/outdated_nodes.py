@@ -9,14 +9,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.types.nodes import NodeState
-from api.types.tasks import TaskState
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.core.orchestrator.immediate import is_immediate
 from manager.core.orchestrator.view import is_refused_by_scheduler, may_get_traffic
 from manager.core.store.query import View
 from manager.core.store.tables import TASKS
+from skep.api.types.nodes import NodeState
+from skep.api.types.tasks import TaskState
 
 LINGER_S: Final = 60.0
 """For so long after a node has become outdated, replaced tasks keep running for it."""

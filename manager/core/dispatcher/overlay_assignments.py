@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from api.types.gateway import gateway_id
-from api.types.overlay import Member, NetworkUpdate, OverlayKey
 from manager.core.dispatcher.overlay_networks import NetworkFeeds, OverlayNetworks
 from manager.core.network_keys import get_keyring
 from manager.core.store.query import View
+from skep.api.types.gateway import gateway_id
+from skep.api.types.overlay import Member, NetworkUpdate, OverlayKey
 
 
 @dataclass(slots=True)

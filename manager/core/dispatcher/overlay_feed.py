@@ -14,9 +14,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.types.cluster_networks import ClusterNetwork
-from api.types.overlay import Member, NetworkUpdate, OverlayService, TargetsChange
 from manager.core.dispatcher.overlays import DirtySet
+from skep.api.types.cluster_networks import ClusterNetwork
+from skep.api.types.overlay import Member, NetworkUpdate, OverlayService, TargetsChange
 
 _MIN_HISTORY_ITEMS: Final = 1024
 

@@ -15,7 +15,6 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from itertools import chain, islice
 
-from api.node_networks import is_node_local
 from manager.core.allocator.node_local import NODE_LOCAL_NETWORKS
 from manager.core.cluster_network import network_to_api
 from manager.core.dispatcher.network_members import (
@@ -36,6 +35,7 @@ from manager.core.orchestrator.view import is_up
 from manager.core.rollout.changes import active_rollout
 from manager.core.rollout.traffic import side_ids, split_side_id
 from manager.core.store.query import View
+from skep.api.node_networks import is_node_local
 
 _TASKS_PER_STEP = 100
 

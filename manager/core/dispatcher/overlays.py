@@ -10,8 +10,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
-from api.compose_labels import EARLY_NAMES, is_on
-from api.types.gateway import gateway_id
 from manager.core.allocator.node_local import NODE_LOCAL_NETWORKS
 from manager.core.allocator.vips import list_service_networks
 from manager.core.dispatcher.member_names import get_container_id, has_hostname, has_slot_names
@@ -21,6 +19,8 @@ from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.view import is_up, may_get_traffic
 from manager.core.store.query import View
+from skep.api.compose_labels import EARLY_NAMES, is_on
+from skep.api.types.gateway import gateway_id
 
 
 @dataclass(slots=True)

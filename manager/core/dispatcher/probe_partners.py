@@ -12,7 +12,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.types.overlay import Member, probe_partner_id
+from skep.api.types.overlay import Member, probe_partner_id
 
 _PARTNERS_PER_SIDE: Final = 2
 

@@ -9,14 +9,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from api.engineless import has_engine
-from api.types.node_health import BrokenPath
-from api.types.nodes import NodeState
-from api.wire_version import supported_version
 from manager.core.dispatcher.network_members import is_target
 from manager.core.dispatcher.node_status import is_live
 from manager.core.objects.node import Node
 from manager.core.store.query import View
+from skep.api.engineless import has_engine
+from skep.api.types.node_health import BrokenPath
+from skep.api.types.nodes import NodeState
+from skep.api.wire_version import supported_version
 
 WITHDRAWAL_DELAY_S: Final = 3.5
 """How long a node must be out of reach before the leader withdraws its tasks from traffic."""

@@ -7,9 +7,9 @@ from collections.abc import Collection
 import msgspec
 from msgspec import Struct
 
-from api.types.nodes import NodeRole
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import IssuanceState, Node
+from skep.api.types.nodes import NodeRole
 
 # Agents prefer followers, because the leader has more load.
 LEADER_WEIGHT = 1

@@ -6,14 +6,14 @@ from functools import lru_cache
 
 from msgspec.structs import replace
 
-from api.errors import Forbidden, InvalidArgument
-from api.types.claims import KEEPS_UNNAMED_LABEL
-from api.types.tasks import TaskState, TaskStatus
-from api.unnamed_volumes import MAX_UNNAMED_VOLUMES, is_unnamed_volume
 from manager.core.objects.task import Task
 from manager.core.task_state import apply_status
 from manager.secrets.reload.core.progress import record_progress
-from process.times import from_api_time, to_api_time
+from skep.api.errors import Forbidden, InvalidArgument
+from skep.api.types.claims import KEEPS_UNNAMED_LABEL
+from skep.api.types.tasks import TaskState, TaskStatus
+from skep.api.unnamed_volumes import MAX_UNNAMED_VOLUMES, is_unnamed_volume
+from skep.process.times import from_api_time, to_api_time
 
 _AGENT_STATES = frozenset(
     {

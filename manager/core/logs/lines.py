@@ -10,8 +10,8 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-from api.frames import HEADER, Stream, pack_frame
-from process.times import from_api_time
+from skep.api.frames import HEADER, Stream, pack_frame
+from skep.process.times import from_api_time
 
 TIMESTAMP: Final = re.compile(rb"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{9}Z ")
 TIMESTAMP_BYTES: Final = 31

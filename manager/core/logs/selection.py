@@ -6,9 +6,9 @@ from collections.abc import Iterable
 
 from msgspec import Struct
 
-from api.types.tasks import TaskState
 from manager.core.objects.task import Task
 from manager.core.store.query import View
+from skep.api.types.tasks import TaskState
 
 
 class LogSelector(Struct, frozen=True):

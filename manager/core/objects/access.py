@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.types.access import AccessPolicy, Credential, CredentialKind, User
 from manager.core.objects.meta import StoredObject
+from skep.api.types.access import AccessPolicy, Credential, CredentialKind, User
 
 ACCESS_SETTINGS_ID: Final = "access"
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from msgspec import Struct, field
 
-from api.compatibility import CompatibilityLevel
-from api.types.nodes import NodeRole
-from api.types.swarm import SwarmSpec
-from api.types.trust import TrustPolicy
 from manager.core.objects.meta import StoredObject
+from skep.api.compatibility import CompatibilityLevel
+from skep.api.types.nodes import NodeRole
+from skep.api.types.swarm import SwarmSpec
+from skep.api.types.trust import TrustPolicy
 
 CLUSTER_NAME = "default"
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from msgspec import field
 
-from api.types.configs import ConfigSpec
 from manager.core.objects.meta import StoredObject
 from manager.core.objects.version_record import VersionRecord
+from skep.api.types.configs import ConfigSpec
 
 
 class Config(StoredObject, frozen=True, kw_only=True):

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from msgspec import field
 
-from api.types.cluster_networks import IPAMOptions, NetworkSpec
-from api.types.objects import Driver
 from manager.core.objects.meta import StoredObject
+from skep.api.types.cluster_networks import IPAMOptions, NetworkSpec
+from skep.api.types.objects import Driver
 
 
 class Network(StoredObject, frozen=True, kw_only=True):

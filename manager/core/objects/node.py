@@ -8,11 +8,11 @@ from typing import Any
 from msgspec import Struct, field, msgpack
 from msgspec.structs import replace
 
-from api.types.host_networks import HostNetworks
-from api.types.nodes import DrainState, NodeDescription, NodeRole, NodeSpec, NodeStatus
 from manager.core.interner import Interner
 from manager.core.objects.meta import StoredObject
 from manager.core.objects.task import TaskNetwork
+from skep.api.types.host_networks import HostNetworks
+from skep.api.types.nodes import DrainState, NodeDescription, NodeRole, NodeSpec, NodeStatus
 
 
 class IssuanceState(StrEnum):

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from hashlib import sha256
 
-from api.types.node_volumes import VolumeStorage
 from manager.core.objects.meta import StoredObject
+from skep.api.types.node_volumes import VolumeStorage
 
 
 def node_volume_id(node_id: str, name: str) -> str:

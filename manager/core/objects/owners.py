@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from api.types.stacks import NAMESPACE_LABEL
 from manager.core.objects.claim import Claim
 from manager.core.objects.config import Config
 from manager.core.objects.network import Network
@@ -11,6 +10,7 @@ from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
 from manager.core.objects.stack import StackRevision
 from manager.core.objects.sync_problem import SyncProblem
+from skep.api.types.stacks import NAMESPACE_LABEL
 
 
 def get_owner(item: object) -> str:

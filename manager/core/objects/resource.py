@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from msgspec import field
 
-from api.types.objects import Annotations
 from manager.core.objects.meta import StoredObject
+from skep.api.types.objects import Annotations
 
 
 class Extension(StoredObject, frozen=True, kw_only=True):

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from msgspec import field
 
-from api.types.services import ServiceSpec
 from manager.core.objects.meta import StoredObject
+from skep.api.types.services import ServiceSpec
 
 
 class Revision(StoredObject, frozen=True, kw_only=True):

@@ -9,8 +9,8 @@ from enum import StrEnum
 
 from msgspec import Struct, field
 
-from api.types.rollouts import RolloutResult
 from manager.core.objects.meta import StoredObject
+from skep.api.types.rollouts import RolloutResult
 
 DEFAULT_INTERVAL_NS = 30 * 10**9
 

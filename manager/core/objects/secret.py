@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from msgspec import Struct, field
 
-from api.types.secrets import SecretSpec
 from manager.core.objects.meta import StoredObject
 from manager.core.objects.version_record import VersionRecord
+from skep.api.types.secrets import SecretSpec
 
 NO_DATA_REASON = "has a value for each task, which the managers never store"
 """Why a label cannot name a leased secret, or the secret of a driver."""

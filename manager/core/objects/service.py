@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from msgspec import Struct, field
 
-from api.types.assignments import Confinement
-from api.types.autoscale import ScalingDecision
-from api.types.cluster_networks import Endpoint
-from api.types.services import ServiceSpec, UpdateStatus
 from manager.core.objects.meta import StoredObject
+from skep.api.types.assignments import Confinement
+from skep.api.types.autoscale import ScalingDecision
+from skep.api.types.cluster_networks import Endpoint
+from skep.api.types.services import ServiceSpec, UpdateStatus
 
 
 class JobRun(Struct, frozen=True, gc=False, kw_only=True):

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from msgspec import field
 
-from api.types.identity import SigningKeyState
 from manager.core.objects.meta import StoredObject
+from skep.api.types.identity import SigningKeyState
 
 
 class SigningKey(StoredObject, frozen=True, kw_only=True):

@@ -5,14 +5,20 @@ from __future__ import annotations
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from api.types.access import Entitlement
-from api.types.assignments import Confinement
-from api.types.cluster_networks import NetworkSpec
-from api.types.projects import StackProject
-from api.types.services import ServiceSpec
-from api.types.stacks import DeployPhase, DeployState, FailedTask, StackDefaults, StackDeployRequest
 from manager.core.objects.meta import StoredObject
 from manager.core.objects.service import ImageCheck
+from skep.api.types.access import Entitlement
+from skep.api.types.assignments import Confinement
+from skep.api.types.cluster_networks import NetworkSpec
+from skep.api.types.projects import StackProject
+from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import (
+    DeployPhase,
+    DeployState,
+    FailedTask,
+    StackDefaults,
+    StackDeployRequest,
+)
 
 
 class SavedService(Struct, frozen=True, gc=False):

@@ -7,11 +7,11 @@ from sys import intern
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from api.types.cluster_networks import Endpoint
-from api.types.objects import Driver
-from api.types.resources import GenericResource
-from api.types.tasks import PortStatus, TaskSpec, TaskState, TaskStatus, VolumeAttachment
 from manager.core.objects.meta import StoredObject
+from skep.api.types.cluster_networks import Endpoint
+from skep.api.types.objects import Driver
+from skep.api.types.resources import GenericResource
+from skep.api.types.tasks import PortStatus, TaskSpec, TaskState, TaskStatus, VolumeAttachment
 
 
 class TaskNetwork(Struct, frozen=True, kw_only=True, gc=False):

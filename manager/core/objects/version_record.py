@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from api.types.contents import Cause
+from skep.api.types.contents import Cause
 
 
 class VersionRecord(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):

@@ -6,15 +6,15 @@ from enum import StrEnum
 
 from msgspec import Struct, field
 
-from api.types.cluster_volumes import (
+from manager.core.objects.meta import StoredObject
+from skep.api.types.cluster_volumes import (
     ClusterVolumeSpec,
     PublishState,
     PublishStatus,
     VolumeAccessMode,
     VolumeInfo,
 )
-from api.types.objects import Annotations, Driver
-from manager.core.objects.meta import StoredObject
+from skep.api.types.objects import Annotations, Driver
 
 
 class CsiMethod(StrEnum):

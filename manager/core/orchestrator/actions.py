@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from api.types.services import UpdateStatus
-from api.types.tasks import TaskSpec, TaskState
 from manager.core.objects.task import Task
+from skep.api.types.services import UpdateStatus
+from skep.api.types.tasks import TaskSpec, TaskState
 
 
 class CreateTask(Struct, frozen=True):

@@ -10,9 +10,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from api.compatibility import ABSENT_DAEMON_UPDATES
-from api.types.nodes import NodeAvailability
-from api.types.tasks import TaskState
 from manager.claims.core.homes import has_claims
 from manager.claims.core.labels import is_stateful
 from manager.core.compatibility import is_withheld
@@ -26,6 +23,9 @@ from manager.core.scheduler.requirements import list_cluster_mounts
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.drain.core.lifecycle import is_healthy
+from skep.api.compatibility import ABSENT_DAEMON_UPDATES
+from skep.api.types.nodes import NodeAvailability
+from skep.api.types.tasks import TaskState
 
 
 def find_anchors(view: View, tasks: Iterable[Task]) -> dict[str, Task]:

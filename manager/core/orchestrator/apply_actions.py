@@ -9,7 +9,6 @@ from typing import assert_never
 
 from msgspec.structs import replace
 
-from api.types.tasks import TaskState, TaskStatus
 from manager.autoscale.core.count import keep_count
 from manager.claims.core.binding import adopt_slot
 from manager.core.allocator.tasks import allocate_task
@@ -34,7 +33,8 @@ from manager.core.task_state import apply_status
 from manager.core.task_version import with_wire_version
 from manager.secrets.core.kept_versions import find_rollback_spec
 from manager.secrets.reload.core.progress import request_reload
-from process.times import to_api_time
+from skep.api.types.tasks import TaskState, TaskStatus
+from skep.process.times import to_api_time
 
 REJECTED_MESSAGE = "task rejected by constraint enforcer"
 ROLLBACK_AUTHOR = "failed update"

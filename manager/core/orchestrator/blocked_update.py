@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.types.services import UpdateState
-from api.types.tasks import TaskState
 from manager.access.core.placement import restrict_nodes
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
@@ -25,6 +23,8 @@ from manager.core.scheduler.requirements import (
 )
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
+from skep.api.types.services import UpdateState
+from skep.api.types.tasks import TaskState
 
 _BLOCKED = "start-first cannot start a new task while the old task"
 

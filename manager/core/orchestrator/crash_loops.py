@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.types.tasks import NODE_RESTARTED, TaskSpec, TaskState
 from manager.core.objects.task import CrashCount, Task
 from manager.core.orchestrator.defaults import SECOND_NS, restart_policy
-from process.printable import sanitize_line
+from skep.api.types.tasks import NODE_RESTARTED, TaskSpec, TaskState
+from skep.process.printable import sanitize_line
 
 STABLE_NS: Final = 600 * SECOND_NS
 """How long a slot must run without a crash until its earlier crashes are forgotten."""

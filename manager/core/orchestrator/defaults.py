@@ -9,11 +9,11 @@ from __future__ import annotations
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.types.services import FailureAction, ServiceSpec, UpdateConfig, UpdateOrder
-from api.types.tasks import RestartCondition, RestartPolicy, TaskSpec
 from manager.core.objects.service import Service
 from manager.core.orchestrator.immediate import is_immediate
 from manager.core.service_spec import MONITOR_NS, RESTART_DELAY_NS
+from skep.api.types.services import FailureAction, ServiceSpec, UpdateConfig, UpdateOrder
+from skep.api.types.tasks import RestartCondition, RestartPolicy, TaskSpec
 
 SECOND_NS = 10**9
 

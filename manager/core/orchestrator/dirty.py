@@ -6,11 +6,6 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from api.publish_address import LABEL as ADDRESS_LABEL
-from api.publish_address import list_host_mode_subnets
-from api.task_labels import has_same_task_labels
-from api.types.services import ServiceSpec
-from api.types.tasks import Placement, TaskSpec, TaskState
 from manager.claims.core.labels import is_stateful, is_stateful_task
 from manager.core.allocator.vips import needs_ingress_for_gateway
 from manager.core.objects.node import Node
@@ -20,6 +15,11 @@ from manager.core.orchestrator.new_task import NO_ENDPOINT
 from manager.core.scheduler.constraint import is_met, parse_constraints
 from manager.secrets.core.references import secret_and_config_ids, without_versions
 from manager.secrets.reload.core.progress import get_reload_error
+from skep.api.publish_address import LABEL as ADDRESS_LABEL
+from skep.api.publish_address import list_host_mode_subnets
+from skep.api.task_labels import has_same_task_labels
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import Placement, TaskSpec, TaskState
 
 _NO_PLACEMENT = Placement()
 

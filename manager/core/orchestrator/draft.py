@@ -13,7 +13,6 @@ from itertools import islice
 
 from msgspec.structs import replace
 
-from api.types.tasks import PORT_TIMEOUT_LABEL, TaskState
 from manager.core.objects.node import Node
 from manager.core.objects.rollout import DEFAULT_INTERVAL_NS, Rollout
 from manager.core.objects.service import Service
@@ -32,6 +31,7 @@ from manager.core.orchestrator.omitted_slots import MAX_SLOTS_PER_PASS, OmittedS
 from manager.core.orchestrator.view import NewId, ServiceView, is_up
 from manager.core.scheduler.pipeline import fits_any
 from manager.secrets.reload.core.progress import request_reload
+from skep.api.types.tasks import PORT_TIMEOUT_LABEL, TaskState
 
 _NONE_OMITTED = OmittedSlots()
 """Shared by all drafts that have all tasks; never change it."""

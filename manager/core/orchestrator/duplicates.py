@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from api.types.tasks import TaskState
 from manager.core.objects.task import Task
 from manager.core.orchestrator.dirty import needs_update
 from manager.core.orchestrator.draft import ServiceDraft
 from manager.core.orchestrator.failover import may_stand_in
 from manager.core.orchestrator.move import is_move_in_progress
 from manager.drain.core.lifecycle import is_drain_replacement
+from skep.api.types.tasks import TaskState
 
 
 def stop_duplicates(draft: ServiceDraft) -> None:

@@ -11,7 +11,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.types.tasks import LEASE_ENDING, TaskState
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.defaults import SECOND_NS, UpdateSettings
@@ -25,6 +24,7 @@ from manager.core.orchestrator.handover import (
 from manager.core.orchestrator.view import is_up
 from manager.drain.core.budget import count_update_stops
 from manager.drain.core.moves import RETRY_DELAY_NS
+from skep.api.types.tasks import LEASE_ENDING, TaskState
 
 _BUDGET_POLL_NS: Final = SECOND_NS
 

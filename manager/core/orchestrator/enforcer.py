@@ -4,10 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-from api.host_labels import is_allowed_by, list_privileges
-from api.task_labels import required_task_version
-from api.types.tasks import Placement, TaskState
-from api.wire_version import supported_version
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
@@ -16,6 +12,10 @@ from manager.core.orchestrator.updater import is_updating
 from manager.core.orchestrator.view import is_schedulable
 from manager.core.scheduler.constraint import is_met, parse_constraints
 from manager.core.scheduler.resources import NO_RESERVATION, AvailableResources, get_reservation
+from skep.api.host_labels import is_allowed_by, list_privileges
+from skep.api.task_labels import required_task_version
+from skep.api.types.tasks import Placement, TaskState
+from skep.api.wire_version import supported_version
 
 CONSTRAINTS_NOT_MET = "assigned node no longer meets constraints"
 AGENT_TOO_OLD = "assigned node runs an older version of Skep, which cannot read this task"

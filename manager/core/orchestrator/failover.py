@@ -10,8 +10,6 @@ with a claim also stays wanted while its node is out of reach, since stopping it
 
 from __future__ import annotations
 
-from api.types.nodes import NodeAvailability
-from api.types.tasks import RestartCondition, TaskState
 from manager.claims.core.labels import is_stateful
 from manager.core.objects.task import Task
 from manager.core.orchestrator.defaults import restart_policy
@@ -19,6 +17,8 @@ from manager.core.orchestrator.draft import ServiceDraft
 from manager.core.orchestrator.view import is_up
 from manager.core.scheduler.requirements import list_cluster_mounts
 from manager.drain.core.lifecycle import is_healthy
+from skep.api.types.nodes import NodeAvailability
+from skep.api.types.tasks import RestartCondition, TaskState
 
 
 def may_stand_in(draft: ServiceDraft, task: Task) -> bool:

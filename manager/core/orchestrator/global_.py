@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from api.types.tasks import TaskState
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.orchestrator.draft import ServiceDraft
@@ -11,6 +10,7 @@ from manager.core.orchestrator.restart import is_finished, may_stay_on_down_node
 from manager.core.orchestrator.view import is_schedulable, is_temporarily_down, may_keep_tasks
 from manager.core.scheduler.constraint import is_met, parse_constraints
 from manager.drain.core.lifecycle import may_stay_during_drain
+from skep.api.types.tasks import TaskState
 
 
 def stop_ineligible_tasks(draft: ServiceDraft) -> None:

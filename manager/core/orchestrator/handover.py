@@ -12,8 +12,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.types.nodes import NodeState
-from api.types.tasks import TaskState
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.defaults import SECOND_NS
@@ -25,6 +23,8 @@ from manager.core.scheduler.filters import is_lack_of_room
 from manager.core.scheduler.requirements import list_cluster_mounts
 from manager.drain.core import budget
 from manager.drain.core.lifecycle import is_healthy, is_moving_tasks
+from skep.api.types.nodes import NodeState
+from skep.api.types.tasks import TaskState
 
 _BUDGET_POLL_NS: Final = SECOND_NS
 _SLOW_START_NS: Final = 10 * SECOND_NS

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.types.services import UpdateState
 from manager.core.objects.service import Service
+from skep.api.types.services import UpdateState
 
 
 def is_immediate(service: Service) -> bool:

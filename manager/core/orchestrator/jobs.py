@@ -5,12 +5,12 @@ Every change of the spec starts a new run; completed tasks of earlier runs do no
 
 from __future__ import annotations
 
-from api.types.tasks import TaskState
 from manager.core.objects.task import Task
 from manager.core.orchestrator.draft import ServiceDraft
 from manager.core.orchestrator.global_ import meets_constraints
 from manager.core.orchestrator.restart import is_finished
 from manager.core.orchestrator.view import is_schedulable
+from skep.api.types.tasks import TaskState
 
 
 def stop_old_runs(draft: ServiceDraft) -> None:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from api.types.tasks import TaskState
 from manager.core.objects.task import Task
 from manager.core.orchestrator.defaults import SECOND_NS
 from manager.core.orchestrator.draft import ServiceDraft
+from skep.api.types.tasks import TaskState
 
 MOVE_TIMEOUT_NS = 60 * SECOND_NS
 """A move is cancelled if the replacement is not running within this time."""

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from api.types.cluster_networks import Endpoint, EndpointSpec
-from api.types.tasks import READY_PORT_LABEL, TaskState, TaskStatus
 from manager.core.objects.meta import Meta
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.view import ServiceView
 from manager.gateway.core.traefik_labels import get_direct_task_port
-from process.times import to_api_time
+from skep.api.types.cluster_networks import Endpoint, EndpointSpec
+from skep.api.types.tasks import READY_PORT_LABEL, TaskState, TaskStatus
+from skep.process.times import to_api_time
 
 NO_ENDPOINT = EndpointSpec()
 

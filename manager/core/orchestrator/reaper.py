@@ -5,14 +5,14 @@ The limit applies to each slot, that is, to the successive tasks of one replica.
 
 from __future__ import annotations
 
-from api.types.services import UpdateState
-from api.types.tasks import TaskState
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import DeleteTask
 from manager.core.orchestrator.defaults import restart_policy
 from manager.core.orchestrator.draft import get_slot_key
 from manager.core.orchestrator.view import ServiceView
+from skep.api.types.services import UpdateState
+from skep.api.types.tasks import TaskState
 
 _MAX_RETAINED_ATTEMPTS = 100
 """Caps the task history, since each retained task keeps a container on its node."""

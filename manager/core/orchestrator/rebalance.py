@@ -8,7 +8,6 @@ All state is stored in the tasks, so a new leader can continue a move.
 
 from __future__ import annotations
 
-from api.types.tasks import TaskState
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.core.orchestrator.defaults import SECOND_NS
@@ -21,6 +20,7 @@ from manager.core.scheduler.constraint import get_node_label
 from manager.core.scheduler.requirements import list_spread_labels
 from manager.drain.core.lifecycle import is_moving_tasks
 from manager.inventory.core.mounts import has_data_on_node
+from skep.api.types.tasks import TaskState
 
 LABEL = "skep.rebalance"
 AUTO = "auto"

@@ -11,8 +11,6 @@ from typing import Final
 
 from msgspec import Struct
 
-from api.types.cluster_networks import PublishMode
-from api.types.tasks import TaskState
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.defaults import SECOND_NS, UpdateSettings
@@ -23,6 +21,8 @@ from manager.core.orchestrator.new_task import NO_ENDPOINT
 from manager.core.orchestrator.restart import is_finished
 from manager.core.orchestrator.view import is_refused_by_scheduler
 from manager.secrets.reload.core.planning import holds_batch, try_reload
+from skep.api.types.cluster_networks import PublishMode
+from skep.api.types.tasks import TaskState
 
 _PLACEMENT_POLL_NS: Final = SECOND_NS
 

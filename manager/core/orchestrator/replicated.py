@@ -7,14 +7,14 @@ from __future__ import annotations
 
 from itertools import count, filterfalse, islice
 
-from api.types.services import ServiceSpec
-from api.types.tasks import TaskState
 from manager.claims.core.labels import is_stateful
 from manager.core.objects.task import Task
 from manager.core.orchestrator.draft import ServiceDraft, slot_order
 from manager.core.orchestrator.omitted_slots import SlotKey
 from manager.core.orchestrator.restart import is_finished
 from manager.core.orchestrator.view import is_up
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskState
 
 
 def scale(draft: ServiceDraft) -> None:

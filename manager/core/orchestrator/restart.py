@@ -15,7 +15,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, RestartCondition, TaskState
 from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import SetWaitReason
 from manager.core.orchestrator.crash_loops import EARLY_EXIT_NS, count_crashes
@@ -32,8 +31,9 @@ from manager.core.orchestrator.view import (
 from manager.core.service_spec import stop_grace_ns
 from manager.drain.core.lifecycle import is_drain_replacement, may_stay_during_drain
 from manager.gateway.core.stop_delay import get_max_drain_ns
-from process.backoff import Backoff
-from process.times import from_api_time
+from skep.api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, RestartCondition, TaskState
+from skep.process.backoff import Backoff
+from skep.process.times import from_api_time
 
 STOP_TIMEOUT_NS = 60 * SECOND_NS
 """The minimum time that a replacement waits for an old task that does not stop."""

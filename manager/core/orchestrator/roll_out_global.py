@@ -6,7 +6,6 @@ nodes are added in order of host name. The choice needs no stored state, so a ne
 
 from __future__ import annotations
 
-from api.types.tasks import TaskState
 from manager.core.objects.node import Node
 from manager.core.objects.rollout import Rollout
 from manager.core.objects.service import Service
@@ -20,6 +19,7 @@ from manager.core.orchestrator.view import is_schedulable
 from manager.core.rollout.machine import desired_canaries, is_kept_for_inspection
 from manager.core.rollout.nodes import build_sample_task, list_rollout_nodes
 from manager.core.rollout.reasons import is_paused_manually
+from skep.api.types.tasks import TaskState
 
 
 def roll_out_global(draft: ServiceDraft, rollout: Rollout, stable: Service) -> None:

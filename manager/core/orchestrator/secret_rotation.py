@@ -6,13 +6,13 @@ or its stable tasks.
 
 from __future__ import annotations
 
-from api.types.tasks import TaskState
 from manager.core.objects.task import Task
 from manager.core.orchestrator.defaults import update_policy
 from manager.core.orchestrator.dirty import has_older_versions, is_stale
 from manager.core.orchestrator.draft import ServiceDraft
 from manager.core.orchestrator.restart import is_finished
 from manager.secrets.reload.core.planning import holds_batch, try_reload
+from skep.api.types.tasks import TaskState
 
 
 def rotate_rollout_tasks(draft: ServiceDraft) -> None:

@@ -14,8 +14,6 @@ from collections.abc import Callable, Iterable, Mapping
 
 from msgspec.structs import replace
 
-from api.types.services import ServiceSpec
-from api.types.tasks import TaskState
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
@@ -30,6 +28,8 @@ from manager.core.orchestrator.secret_rotation import holds_rotation
 from manager.core.orchestrator.updater import RunningUpdate, get_running_update
 from manager.core.orchestrator.view import ServiceView, is_schedulable, may_keep_tasks
 from manager.drain.core.lifecycle import is_healthy
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskState
 
 
 class SlotIndex:

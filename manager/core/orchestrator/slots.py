@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from api.types.nodes import NodeAvailability
-from api.types.tasks import TaskState
 from manager.access.core.placement import restrict_nodes
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
@@ -15,6 +13,8 @@ from manager.core.orchestrator.omitted_slots import SlotKey
 from manager.core.orchestrator.view import is_up
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
+from skep.api.types.nodes import NodeAvailability
+from skep.api.types.tasks import TaskState
 
 
 def is_global(service: Service) -> bool:

@@ -6,7 +6,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.types.services import UpdateStatus
+from skep.api.types.services import UpdateStatus
 
 _BLOCKED_SEPARATOR: Final = "; blocked: "
 _WAITING_SEPARATOR: Final = "; old tasks keep running: "

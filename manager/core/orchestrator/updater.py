@@ -19,9 +19,6 @@ from heapq import nsmallest
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.types.nodes import NodeAvailability
-from api.types.services import FailureAction, UpdateState, UpdateStatus
-from api.types.tasks import TaskState
 from manager.core.completion import has_completed
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
@@ -55,7 +52,10 @@ from manager.secrets.reload.core.progress import (
     has_reload_failed,
     is_reloading,
 )
-from process.times import from_api_time, to_api_time
+from skep.api.types.nodes import NodeAvailability
+from skep.api.types.services import FailureAction, UpdateState, UpdateStatus
+from skep.api.types.tasks import TaskState
+from skep.process.times import from_api_time, to_api_time
 
 PAUSED_STATES = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
 _UPDATING_STATES = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)

@@ -16,9 +16,6 @@ from collections.abc import Callable, Mapping
 
 from msgspec import Struct, field
 
-from api.types.nodes import NodeAvailability, NodeState
-from api.types.objects import Driver
-from api.types.tasks import TaskState
 from manager.core.dispatcher.node_status import is_unreachable
 from manager.core.objects.node import Node
 from manager.core.objects.rollout import Rollout
@@ -26,6 +23,9 @@ from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.omitted_slots import OmittedSlots
 from manager.core.scheduler.cut_off import NONE_CUT_OFF, CutOffNodes
+from skep.api.types.nodes import NodeAvailability, NodeState
+from skep.api.types.objects import Driver
+from skep.api.types.tasks import TaskState
 
 NewId = Callable[[], str]
 """Returns a new, unused id. The caller provides the randomness."""

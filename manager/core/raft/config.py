@@ -6,8 +6,8 @@ import enum
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from api.errors import InvalidArgument
 from manager.core.raft.messages import LOCAL_APPLY, NONE
+from skep.api.errors import InvalidArgument
 
 NO_LIMIT = 2**63 - 1
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from api.errors import Conflict, Internal, InvalidArgument, Unavailable
+from skep.api.errors import Conflict, Internal, InvalidArgument, Unavailable
 
 
 class ProposalDropped(Unavailable):

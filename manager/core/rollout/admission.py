@@ -7,10 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from api.cluster_errors import InvalidSpec
-from api.task_labels import has_same_template
-from api.types.cluster_networks import EndpointSpec, PublishMode, ResolutionMode
-from api.types.services import ServiceSpec
 from manager.autoscale.core.count import is_scaled_automatically
 from manager.core.allocator.node_local import NODE_LOCAL_NETWORKS
 from manager.core.allocator.vips import get_network_attachments
@@ -21,6 +17,10 @@ from manager.core.revisions import revisions_of
 from manager.core.rollout.changes import active_rollout, stable_service
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.warnings import iter_canary_weight_warnings
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.task_labels import has_same_template
+from skep.api.types.cluster_networks import EndpointSpec, PublishMode, ResolutionMode
+from skep.api.types.services import ServiceSpec
 
 
 def admit_rollout(tx: Transaction, service: Service, previous: Rollout | None) -> list[str]:

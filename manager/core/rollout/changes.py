@@ -10,11 +10,6 @@ from collections.abc import Iterable, Iterator
 
 from msgspec.structs import replace
 
-from api.compatibility import ROLLOUT_STATES
-from api.task_labels import has_same_tasks, with_task_labels
-from api.types.nodes import NodeAvailability
-from api.types.services import UpdateState, UpdateStatus
-from api.types.tasks import TaskState
 from manager.access.core.placement import restrict_nodes
 from manager.core.compatibility import is_withheld
 from manager.core.objects.revision import Revision
@@ -37,7 +32,12 @@ from manager.notifications.core.queue import with_notification
 from manager.secrets.core.kept_versions import keeps_secrets, with_rotations_of
 from manager.secrets.core.references import describe_older_versions
 from manager.secrets.reload.core.eligibility import is_reload
-from process.times import to_api_time
+from skep.api.compatibility import ROLLOUT_STATES
+from skep.api.task_labels import has_same_tasks, with_task_labels
+from skep.api.types.nodes import NodeAvailability
+from skep.api.types.services import UpdateState, UpdateStatus
+from skep.api.types.tasks import TaskState
+from skep.process.times import to_api_time
 
 _FULL_SHARE = 100
 # An entry of the log has room for about 12,000 stops. The orchestrator stops the remaining tasks.

@@ -14,9 +14,9 @@ from collections.abc import Callable, Collection, Mapping
 from itertools import count
 from typing import TYPE_CHECKING, Final
 
-from api.cluster_errors import InvalidSpec
 from manager.core.objects.rollout import Check
 from manager.core.objects.task import Task
+from skep.api.cluster_errors import InvalidSpec
 
 if TYPE_CHECKING:
     import promql_parser

@@ -11,10 +11,10 @@ from typing import Final, NamedTuple
 
 from msgspec import Struct
 
-from api.types.connections import ConnectionCount, ConnectionCounts
 from manager.core.objects.rollout import Analysis, ConnectionLimit
 from manager.core.rollout.machine import Verdict
 from manager.core.rollout.results import CheckResult, CheckState
+from skep.api.types.connections import ConnectionCount, ConnectionCounts
 
 CONNECTIONS_CHECK: Final = "max-failed-connections"
 _PASSED: Final = Verdict()

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from api.types.tasks import NODE_RESTARTED, TaskState
 from manager.core.objects.task import Task
 from manager.core.orchestrator.draft import get_slot_key
 from manager.core.orchestrator.omitted_slots import SlotKey
+from skep.api.types.tasks import NODE_RESTARTED, TaskState
 
 _FAILED_STATES = (TaskState.FAILED, TaskState.REJECTED)
 

@@ -6,13 +6,13 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.types.rollouts import RolloutCheck, RolloutResult, RolloutSide
 from manager.core.objects.revision import Revision
 from manager.core.objects.rollout import Rollout
 from manager.core.revisions import revisions_of
 from manager.core.store.additions import FIELDS
 from manager.core.store.transaction import Transaction
-from process.times import to_api_time
+from skep.api.types.rollouts import RolloutCheck, RolloutResult, RolloutSide
+from skep.process.times import to_api_time
 
 MAX_RESULTS: Final = 10
 

@@ -19,11 +19,11 @@ from math import ceil
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.errors import Conflict
 from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.rollout import reasons
 from manager.core.rollout.policy import FULL_SET, MATCH_SHARE
-from process.printable import sanitize_line
+from skep.api.errors import Conflict
+from skep.process.printable import sanitize_line
 
 _FULL_SHARE = 100
 _REQUESTS_POLL_NS = 500_000_000

@@ -6,8 +6,6 @@ from collections.abc import Collection, Iterable
 
 from msgspec.structs import replace
 
-from api.types.nodes import NodeAvailability, NodeState
-from api.types.tasks import TaskState
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
@@ -16,6 +14,8 @@ from manager.core.orchestrator.view import ServiceView, is_up
 from manager.core.scheduler.node_info import NodeInfo
 from manager.core.scheduler.pipeline import FilterPipeline
 from manager.core.scheduler.requirements import build_requirements
+from skep.api.types.nodes import NodeAvailability, NodeState
+from skep.api.types.tasks import TaskState
 
 
 def list_rollout_nodes(service: Service, nodes: Iterable[Node]) -> list[Node]:

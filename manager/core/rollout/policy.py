@@ -14,13 +14,13 @@ from typing import Any, Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.cluster_errors import InvalidSpec
-from api.label_values import parse_duration, unquote
-from api.types.gateway import PORT_LABEL
-from api.types.services import ServiceSpec
 from manager.core.credentials import is_http_url
 from manager.core.objects.rollout import DEFAULT_INTERVAL_NS, Analysis, ConnectionLimit, Step
 from manager.core.rollout.checks import parse_check, validate_check
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.label_values import parse_duration, unquote
+from skep.api.types.gateway import PORT_LABEL
+from skep.api.types.services import ServiceSpec
 
 PREFIX: Final = "skep.rollout."
 # Special numbers of canary tasks: in proportion to the canary weight, and one for each replica.

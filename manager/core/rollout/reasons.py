@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from manager.core.objects.rollout import Rollout, RolloutState
-from process.printable import sanitize_line
+from skep.process.printable import sanitize_line
 
 GATE: Final = "waits to be promoted"
 MANUAL_PAUSE: Final = "paused by hand"

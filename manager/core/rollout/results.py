@@ -10,7 +10,7 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from manager.core.objects.rollout import Rollout
-from process.printable import sanitize_line
+from skep.process.printable import sanitize_line
 
 
 class CheckState(StrEnum):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.errors import Conflict
 from manager.access.core.placement import is_outside_scope
 from manager.core.dependencies import Condition, find_service, meets_condition
 from manager.core.objects.rollout import Rollout, RolloutState, SmokeTest
@@ -13,6 +12,7 @@ from manager.core.rollout.failures import died_with_node, find_failed_tasks
 from manager.core.rollout.machine import Verdict, needs_smoke_test
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
+from skep.api.errors import Conflict
 
 
 class SmokeTestIncomplete(Conflict):

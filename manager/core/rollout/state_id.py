@@ -6,8 +6,8 @@ import hashlib
 from collections.abc import Iterable
 from typing import Final
 
-from api.types.rollouts import RolloutCheck
 from manager.core.objects.rollout import Rollout
+from skep.api.types.rollouts import RolloutCheck
 
 STATE_ID_SCHEMA: Final = 4
 """An older leader would ignore the condition, so older schemas give out no ids."""

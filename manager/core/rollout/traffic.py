@@ -8,13 +8,13 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from api.types.overlay import canary_side_id
 from manager.core.objects.rollout import Rollout
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.rollout.changes import active_rollout, split_canary_and_stable
 from manager.core.rollout.weights import compute_side_weights
 from manager.core.store.query import View
+from skep.api.types.overlay import canary_side_id
 
 _SEPARATOR: Final = "+"
 _FULL_SHARE: Final = 100

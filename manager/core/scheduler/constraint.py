@@ -14,8 +14,8 @@ from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_add
 
 from msgspec import Struct
 
-from api.cluster_errors import InvalidSpec
 from manager.core.objects.node import Node
+from skep.api.cluster_errors import InvalidSpec
 
 NODE_LABELS = "node.labels."
 ENGINE_LABELS = "engine.labels."

@@ -7,8 +7,8 @@ from typing import Final
 
 from msgspec import Struct
 
-from api.types.tasks import TaskState
 from manager.core.objects.task import Task
+from skep.api.types.tasks import TaskState
 
 
 class CutOffNodes(Struct, frozen=True, kw_only=True):

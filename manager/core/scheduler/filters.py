@@ -9,14 +9,14 @@ from __future__ import annotations
 from collections.abc import Callable, Container
 from typing import ClassVar
 
-from api import host_labels, publish_address
-from api.types.nodes import NodeAvailability, NodeState, Platform
-from api.wire_version import supported_version
 from manager.core.objects.node import Node
 from manager.core.scheduler.constraint import is_met
 from manager.core.scheduler.node_info import NodeInfo
 from manager.core.scheduler.requirements import Requirements
 from manager.core.scheduler.resources import NO_RESERVATION
+from skep.api import host_labels, publish_address
+from skep.api.types.nodes import NodeAvailability, NodeState, Platform
+from skep.api.wire_version import supported_version
 
 _MAX_VOLUME_CAUSES = 2
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "armv6l": "arm"}

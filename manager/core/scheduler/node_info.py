@@ -6,13 +6,13 @@ from collections.abc import Callable
 
 from msgspec import Struct
 
-from api.types.resources import GenericResource
-from api.types.tasks import TaskState
 from manager.core.interner import Interner
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.core.scheduler.requirements import HostPort, Requirements, ServiceVersion
 from manager.core.scheduler.resources import AvailableResources
+from skep.api.types.resources import GenericResource
+from skep.api.types.tasks import TaskState
 
 FAILURE_WINDOW_NS = 5 * 60 * 10**9
 MAX_FAILURES = 5

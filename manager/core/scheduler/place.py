@@ -6,13 +6,13 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec import Struct
 
-from api.types.resources import GenericResource
 from manager.core.scheduler.filters import Filter
 from manager.core.scheduler.layout import EligibleNodeTree
 from manager.core.scheduler.node_info import NodeInfo
 from manager.core.scheduler.pipeline import FilterPipeline
 from manager.core.scheduler.requirements import Requirements
 from manager.core.scheduler.spread import DecisionTree, ServiceLoad
+from skep.api.types.resources import GenericResource
 
 ASSIGNED_MESSAGE = "scheduler assigned task to node"
 CONFIRMED_MESSAGE = "scheduler confirmed task can run on preassigned node"

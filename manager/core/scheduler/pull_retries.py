@@ -9,10 +9,10 @@ import re
 from collections.abc import Collection, Iterable
 from typing import Final
 
-from api.types.tasks import TaskSpec, TaskState
 from manager.core.objects.task import Task
 from manager.core.scheduler.filters import Filter
 from manager.core.store.query import View
+from skep.api.types.tasks import TaskSpec, TaskState
 
 # Tasks report errors only as text.
 _REGISTRY_OUTAGE: Final = re.compile(r'Get "https?://|HTTP status 5|toomanyrequests')

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from api.types.tasks import TaskState
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.core.scheduler.node_info import NodeInfo
 from manager.core.scheduler.pipeline import FilterPipeline
 from manager.core.scheduler.requirements import ServiceVersion, build_requirements
+from skep.api.types.tasks import TaskState
 
 
 class DecisionValidator:

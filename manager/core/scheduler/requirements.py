@@ -6,18 +6,18 @@ from collections.abc import Iterable
 
 from msgspec import Struct, UnsetType
 
-from api.host_labels import list_privileges
-from api.node_networks import NETWORK_DRIVERS_LABEL
-from api.publish_address import list_host_mode_subnets
-from api.task_labels import required_task_version
-from api.types.claims import list_claimable_volumes
-from api.types.cluster_networks import PortConfig, PublishMode
-from api.types.containers import Mount
-from api.types.nodes import Platform
-from api.types.tasks import Placement, TaskSpec
 from manager.core.objects.task import Task
 from manager.core.scheduler.constraint import Constraint, parse_constraints
 from manager.core.scheduler.resources import Reservation, get_reservation
+from skep.api.host_labels import list_privileges
+from skep.api.node_networks import NETWORK_DRIVERS_LABEL
+from skep.api.publish_address import list_host_mode_subnets
+from skep.api.task_labels import required_task_version
+from skep.api.types.claims import list_claimable_volumes
+from skep.api.types.cluster_networks import PortConfig, PublishMode
+from skep.api.types.containers import Mount
+from skep.api.types.nodes import Platform
+from skep.api.types.tasks import Placement, TaskSpec
 
 HostPort = tuple[str, int]
 """Protocol and number."""

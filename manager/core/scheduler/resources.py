@@ -6,13 +6,13 @@ from collections.abc import Iterable
 
 from msgspec import Struct
 
-from api.types.resources import (
+from skep.api.types.resources import (
     DiscreteGenericResource,
     GenericResource,
     NamedGenericResource,
     ResourceObject,
 )
-from api.types.tasks import TaskSpec
+from skep.api.types.tasks import TaskSpec
 
 
 class Reservation(Struct, frozen=True):

@@ -11,8 +11,6 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import partial
 
-from api.types.nodes import NodeAvailability
-from api.types.tasks import TaskState
 from manager.core.dispatcher.node_status import LEADER_CHANGED_MESSAGE, is_disconnected
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
@@ -39,6 +37,8 @@ from manager.core.scheduler.requirements import (
     list_cluster_mounts,
 )
 from manager.core.scheduler.spread import ServiceLoad
+from skep.api.types.nodes import NodeAvailability
+from skep.api.types.tasks import TaskState
 
 _MIN_BATCH_SIZE = 512
 """The minimum number of a service's tasks to place before other services have their turn."""

@@ -11,8 +11,6 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from api.additions import Additions, compute_min_version
-from api.types.tasks import TaskStatus
 from manager.core.objects.claim import Claim
 from manager.core.objects.cluster import Cluster, RootCA
 from manager.core.objects.config import Config
@@ -25,6 +23,8 @@ from manager.core.objects.stack import SavedContent, StackRevision
 from manager.core.objects.task import Task
 from manager.core.objects.volume import Volume
 from manager.core.store.tables import Table
+from skep.api.additions import Additions, compute_min_version
+from skep.api.types.tasks import TaskStatus
 
 FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     Analysis: {"prometheus_secret": 3, "webhook_secret": 3, "max_failed_checks": 3, "resumes": 3},

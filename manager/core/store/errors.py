@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from api.errors import Conflict, Internal, InvalidArgument, NotFound
+from skep.api.errors import Conflict, Internal, InvalidArgument, NotFound
 
 
 class ChangeTooSlow(BaseException):

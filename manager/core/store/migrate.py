@@ -15,7 +15,7 @@ from typing import Any, Final, TypeAlias
 import msgspec
 from msgspec import Raw
 
-from api.formats import CLUSTER_SCHEMA
+from skep.api.formats import CLUSTER_SCHEMA
 
 Fields: TypeAlias = dict[str, Any]
 Step: TypeAlias = Callable[[str, Fields], Fields]

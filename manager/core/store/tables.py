@@ -15,20 +15,6 @@ from operator import attrgetter
 from typing import Any, Generic, TypeVar
 from zlib import crc32
 
-from api.cluster_errors import (
-    ConfigExists,
-    NameConflict,
-    NoSuchConfig,
-    NoSuchNode,
-    NoSuchSecret,
-    NoSuchService,
-    NoSuchTask,
-    SecretExists,
-    ServiceExists,
-)
-from api.errors import NoSuchNetwork, NotFound
-from api.types.nodes import NodeState
-from api.types.services import ServiceSpec
 from manager.core.allocator.node_local import NODE_LOCAL_NETWORKS
 from manager.core.endpoint_keys import list_endpoint_keys
 from manager.core.objects.access import AccessSettings, StoredCredential, StoredUser, UsedIdToken
@@ -54,6 +40,20 @@ from manager.core.objects.volume import Volume
 from manager.core.store.errors import NoSuchObject
 from manager.gateway.core.certificate_label import get_certificate_settings, list_host_names
 from manager.secrets.core.references import secret_and_config_ids
+from skep.api.cluster_errors import (
+    ConfigExists,
+    NameConflict,
+    NoSuchConfig,
+    NoSuchNode,
+    NoSuchSecret,
+    NoSuchService,
+    NoSuchTask,
+    SecretExists,
+    ServiceExists,
+)
+from skep.api.errors import NoSuchNetwork, NotFound
+from skep.api.types.nodes import NodeState
+from skep.api.types.services import ServiceSpec
 
 T = TypeVar("T", bound=StoredObject)
 

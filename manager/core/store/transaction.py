@@ -13,7 +13,6 @@ from typing import Any, Final, Generic
 
 from msgspec import structs
 
-from api.cluster_errors import NameConflict, StaleVersion
 from manager.core.objects.meta import MetaCache, StoredObject
 from manager.core.store.command import Difference
 from manager.core.store.draft import StoreDraft, TableDraft
@@ -47,6 +46,7 @@ from manager.core.store.tables import (
     T,
     Table,
 )
+from skep.api.cluster_errors import NameConflict, StaleVersion
 
 _MAX_QUICK_ROWS: Final = 5_000
 """A change that reads more rows at once counts as slow: its work on them cannot be interrupted."""

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from msgspec import UNSET
 
-from api.cluster_errors import InvalidSpec
-from api.container_templates import TemplateContext, expand_container
-from api.references import InvalidReference, parse_normalized
-from api.templates.errors import TemplateError
-from api.templates.limits import Budget
-from api.types.container_spec import ContainerSpec, Privileges
-from api.types.containers import HealthConfig
 from manager.core.validate.mounts import check_mounts
 from manager.core.validate.names import quoted
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.container_templates import TemplateContext, expand_container
+from skep.api.references import InvalidReference, parse_normalized
+from skep.api.templates.errors import TemplateError
+from skep.api.templates.limits import Budget
+from skep.api.types.container_spec import ContainerSpec, Privileges
+from skep.api.types.containers import HealthConfig
 
 MIN_HEALTH_DURATION_NS = 10**6
 _MAX_HOSTNAME_BYTES = 64  # sethostname(2)

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from api.cluster_errors import InvalidSpec
-from api.errors import InvalidArgument
-from api.types.cluster_networks import EndpointSpec, PortConfig, PublishMode, ResolutionMode
 from manager.core.validate.names import quoted
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.errors import InvalidArgument
+from skep.api.types.cluster_networks import EndpointSpec, PortConfig, PublishMode, ResolutionMode
 
 PROTOCOLS = frozenset(("tcp", "udp", "sctp"))
 MAX_PORT = 65535

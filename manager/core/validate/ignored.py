@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from api.node_networks import is_node_local
-from api.raft_timing import TIMING_SCHEMA, limit_ticks, list_tick_violations
-from api.types.cluster_networks import NetworkSpec
-from api.types.networks import NetworkCreateRequest
-from api.types.services import ServiceSpec
-from api.types.swarm import RaftConfig, SwarmSpec
+from skep.api.node_networks import is_node_local
+from skep.api.raft_timing import TIMING_SCHEMA, limit_ticks, list_tick_violations
+from skep.api.types.cluster_networks import NetworkSpec
+from skep.api.types.networks import NetworkCreateRequest
+from skep.api.types.services import ServiceSpec
+from skep.api.types.swarm import RaftConfig, SwarmSpec
 
 
 def list_ignored_service_fields(spec: ServiceSpec) -> list[str]:

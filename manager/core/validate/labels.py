@@ -5,11 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import TypeAlias
 
-from api import change_mode, host_labels, identity_labels, socket_labels
-from api.cluster_errors import InvalidSpec
-from api.compatibility import NEWEST_LEVEL, CompatibilityLevel
-from api.labels import LabelScope, check_labels
-from api.types.services import ServiceSpec
 from manager.autoscale.core.admission import check_autoscaling
 from manager.claims.core.admission import check_stateful_service, check_volume_labels
 from manager.core import cron_schedule, dependencies
@@ -28,6 +23,11 @@ from manager.secrets.reload.core.admission import (
     check_reloadable,
     check_signal_label,
 )
+from skep.api import change_mode, host_labels, identity_labels, socket_labels
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
+from skep.api.labels import LabelScope, check_labels
+from skep.api.types.services import ServiceSpec
 
 _SKEP_PREFIX = "skep."
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from api.cluster_errors import InvalidSpec
-from api.types.containers import Mount
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.containers import Mount
 
 # Maps a mount type to its error message, and to whether its source must be an absolute path.
 _SOURCE_RULES = {

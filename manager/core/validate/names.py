@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import re
 
-from api.cluster_errors import InvalidSpec
+from skep.api.cluster_errors import InvalidSpec
 
 DNS_NAME_LIMIT = 63
 

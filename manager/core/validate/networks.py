@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from ipaddress import IPv4Network, IPv6Network, ip_address
 
-from api.addresses import parse_cidr, parse_ip
-from api.cluster_errors import InvalidSpec, rpc_text
-from api.errors import Forbidden
-from api.node_networks import is_node_local
-from api.types.cluster_networks import ClusterIPAMConfig, IPAMOptions, NetworkSpec
-from api.types.objects import Driver
 from manager.core.allocator.networks import has_default_ipam
 from manager.core.allocator.node_local import PREDEFINED_LABEL
 from manager.core.allocator.vnis import LAST_VNI, VNI_OPTION, parse_vnis
 from manager.core.validate.names import check_dns_name
 from manager.core.validate.storable import check_storable
+from skep.api.addresses import parse_cidr, parse_ip
+from skep.api.cluster_errors import InvalidSpec, rpc_text
+from skep.api.errors import Forbidden
+from skep.api.node_networks import is_node_local
+from skep.api.types.cluster_networks import ClusterIPAMConfig, IPAMOptions, NetworkSpec
+from skep.api.types.objects import Driver
 
 INTERNAL_LABEL = "com.docker.swarm.internal"
 NODE_LOCAL_DRIVERS = frozenset(("bridge", "host", "ipvlan", "macvlan"))

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from api.errors import InvalidArgument
-from api.types.nodes import NodeAvailability, NodeRole, NodeSpec
 from manager.core.validate.names import quoted
 from manager.core.validate.storable import check_storable
+from skep.api.errors import InvalidArgument
+from skep.api.types.nodes import NodeAvailability, NodeRole, NodeSpec
 
 
 def check_node_spec(spec: NodeSpec) -> None:

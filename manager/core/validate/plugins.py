@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from api.cluster_errors import InvalidSpec
-from api.errors import InvalidArgument
-from api.references import InvalidReference, Reference, parse_normalized
-from api.types.services import ServiceSpec
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.errors import InvalidArgument
+from skep.api.references import InvalidReference, Reference, parse_normalized
+from skep.api.types.services import ServiceSpec
 
 
 def check_plugin_service(spec: ServiceSpec) -> None:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from api.cluster_errors import InvalidSpec
-from api.types.container_spec import ContainerSpec
-from api.types.secrets import FileTarget
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.secrets import FileTarget
 
 
 def check_references(container: ContainerSpec) -> None:

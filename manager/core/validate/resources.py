@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from api.cluster_errors import InvalidSpec
-from api.types.resources import GenericResource, ResourceRequirements
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.resources import GenericResource, ResourceRequirements
 
 MIN_NANO_CPUS = 10**6
 MIN_MEMORY_BYTES = 4 << 20

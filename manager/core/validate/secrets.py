@@ -5,15 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from contextlib import suppress
 
-from api.cluster_errors import InvalidSpec
-from api.container_templates import TEMPLATE_NAME, build_expander
-from api.templates.errors import CallError, TemplateError
-from api.templates.execute import render
-from api.templates.limits import Budget
-from api.templates.swarm_functions import build_payload_functions
-from api.types.configs import ConfigSpec
-from api.types.objects import Driver
-from api.types.secrets import SecretSpec
 from manager.core.validate.containers import SAMPLE_CONTEXT
 from manager.core.validate.names import check_file_name
 from manager.core.validate.storable import check_storable
@@ -26,7 +17,16 @@ from manager.secrets.generate.core.settings import (
     check_has_driver,
     is_generated,
 )
-from vault.core.sources import (
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.container_templates import TEMPLATE_NAME, build_expander
+from skep.api.templates.errors import CallError, TemplateError
+from skep.api.templates.execute import render
+from skep.api.templates.limits import Budget
+from skep.api.templates.swarm_functions import build_payload_functions
+from skep.api.types.configs import ConfigSpec
+from skep.api.types.objects import Driver
+from skep.api.types.secrets import SecretSpec
+from skep.vault.core.sources import (
     Mode,
     check_vault_driver,
     collect_labels,

@@ -6,13 +6,6 @@ from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
-from api.cluster_errors import InvalidSpec
-from api.compatibility import NEWEST_LEVEL, CompatibilityLevel
-from api.data_root import DOCKER_PATHS_PLUGIN, data_root_hint, has_counterpart
-from api.errors import InvalidArgument
-from api.templates.limits import Budget
-from api.types.nodes import PluginDescription
-from api.types.services import FailureAction, ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder
 from manager.core.objects.node import Node
 from manager.core.service_spec import REPLICA_LIMIT
 from manager.core.validate.containers import SAMPLE_CONTEXT
@@ -23,6 +16,19 @@ from manager.core.validate.names import check_dns_name
 from manager.core.validate.plugins import check_plugin_service
 from manager.core.validate.storable import check_storable
 from manager.core.validate.tasks import check_task_spec
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
+from skep.api.data_root import DOCKER_PATHS_PLUGIN, data_root_hint, has_counterpart
+from skep.api.errors import InvalidArgument
+from skep.api.templates.limits import Budget
+from skep.api.types.nodes import PluginDescription
+from skep.api.types.services import (
+    FailureAction,
+    ServiceMode,
+    ServiceSpec,
+    UpdateConfig,
+    UpdateOrder,
+)
 
 
 def check_service_spec(

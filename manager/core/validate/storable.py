@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 from msgspec import Struct
 
-from api.cluster_errors import InvalidSpec
+from skep.api.cluster_errors import InvalidSpec
 
 SPEC_LIMIT_BYTES = 1_200_000
 

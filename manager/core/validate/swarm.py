@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from ipaddress import IPv4Network, IPv6Network
 
-from api.addresses import parse_cidr
-from api.cluster_errors import InvalidSpec
-from api.errors import InvalidArgument
-from api.types.swarm import CAConfig, SwarmSpec
 from manager.core.network_keys import check_rotation_label
 from manager.core.validate.names import quoted
 from manager.core.validate.storable import check_storable
 from manager.secrets.core.keep_label import parse_keep_count
+from skep.api.addresses import parse_cidr
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.errors import InvalidArgument
+from skep.api.types.swarm import CAConfig, SwarmSpec
 
 SWARM_NAME = "default"
 MIN_CERT_EXPIRY_NS = 3600 * 10**9

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from api.cluster_errors import InvalidSpec, Unimplemented
-from api.container_templates import TemplateContext
-from api.errors import InvalidArgument
-from api.templates.limits import Budget
-from api.types.tasks import Placement, RestartCondition, RestartPolicy, RuntimeType, TaskSpec
 from manager.core.scheduler.constraint import parse_constraints
 from manager.core.scheduler.requirements import PREFERENCE_LIMIT
 from manager.core.validate.containers import SAMPLE_CONTEXT, check_container
 from manager.core.validate.names import quoted
 from manager.core.validate.references import check_references
 from manager.core.validate.resources import check_resources
+from skep.api.cluster_errors import InvalidSpec, Unimplemented
+from skep.api.container_templates import TemplateContext
+from skep.api.errors import InvalidArgument
+from skep.api.templates.limits import Budget
+from skep.api.types.tasks import Placement, RestartCondition, RestartPolicy, RuntimeType, TaskSpec
 
 _CONSTRAINT_LIMIT = 5000
 

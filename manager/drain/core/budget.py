@@ -11,9 +11,6 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final
 
-from api.cluster_errors import InvalidSpec
-from api.label_values import unquote
-from api.types.services import ServiceSpec
 from manager.core.objects.task import Task
 from manager.core.orchestrator.draft import ServiceDraft
 from manager.core.orchestrator.immediate import is_rushed
@@ -22,6 +19,9 @@ from manager.core.orchestrator.replicated import get_replicas
 from manager.core.orchestrator.view import is_refused_by_scheduler, is_up
 from manager.core.validate.names import quoted
 from manager.drain.core.lifecycle import is_healthy
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.label_values import unquote
+from skep.api.types.services import ServiceSpec
 
 LABEL: Final = "skep.max-unavailable"
 

@@ -17,13 +17,13 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.types.cluster_volumes import PublishState
-from api.types.nodes import DrainRequest, DrainState, NodeAvailability
-from api.types.tasks import UNHEALTHY, TaskState
 from manager.core.objects.node import Node, NodeDrain
 from manager.core.objects.task import Task
 from manager.core.objects.volume import Volume
 from manager.core.orchestrator.view import is_up
+from skep.api.types.cluster_volumes import PublishState
+from skep.api.types.nodes import DrainRequest, DrainState, NodeAvailability
+from skep.api.types.tasks import UNHEALTHY, TaskState
 
 DEFAULT_DEADLINE_NS: Final = 300 * 10**9
 _MAX_FORCED_NAMES: Final = 100

@@ -12,8 +12,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.types.nodes import NodeAvailability
-from api.types.tasks import TaskState
 from manager.claims.core.labels import is_stateful
 from manager.core.dispatcher.node_status import is_awaited
 from manager.core.objects.task import Task
@@ -27,6 +25,8 @@ from manager.core.scheduler.filters import names_cut_off_node
 from manager.drain.core.budget import count_drain_stops, count_prepared_stops, is_available
 from manager.drain.core.lifecycle import is_moving_tasks
 from manager.drain.core.order import explain_stop_first, find_written_source
+from skep.api.types.nodes import NodeAvailability
+from skep.api.types.tasks import TaskState
 
 RETRY_DELAY_NS: Final = 5 * SECOND_NS
 """The time between the failure of a replacement and the next attempt."""

@@ -5,17 +5,17 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Final
 
-from api.cluster_errors import InvalidSpec
-from api.label_values import unquote
-from api.types.containers import Mount
-from api.types.gateway import PORT_LABEL
-from api.types.services import ServiceSpec, UpdateOrder
-from api.types.stacks import NAMESPACE_LABEL
-from api.types.tasks import TaskSpec
 from manager.claims.core.labels import is_stateful
 from manager.core.allocator.vips import get_network_attachments
 from manager.core.scheduler.requirements import list_cluster_mounts
 from manager.core.validate.names import quoted
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.label_values import unquote
+from skep.api.types.containers import Mount
+from skep.api.types.gateway import PORT_LABEL
+from skep.api.types.services import ServiceSpec, UpdateOrder
+from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.tasks import TaskSpec
 
 LABEL: Final = "skep.drain.order"
 

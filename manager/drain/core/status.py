@@ -4,9 +4,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.compatibility import DRAIN_ORDER
-from api.types.nodes import DrainState, DrainStatus, DrainTask, NodeAvailability
-from api.types.tasks import TaskState, TaskStatus
 from manager.claims.core.labels import is_stateful_task
 from manager.claims.core.placement import pin_to_claim
 from manager.core.compatibility import is_withheld
@@ -19,7 +16,10 @@ from manager.core.store.tables import slot_key
 from manager.drain.core import budget
 from manager.drain.core.lifecycle import is_moving_tasks, list_mounted_volumes, list_remaining_tasks
 from manager.drain.core.order import explain_stop_first
-from process.times import to_api_time
+from skep.api.compatibility import DRAIN_ORDER
+from skep.api.types.nodes import DrainState, DrainStatus, DrainTask, NodeAvailability
+from skep.api.types.tasks import TaskState, TaskStatus
+from skep.process.times import to_api_time
 
 
 def to_drain_status(drain: NodeDrain) -> DrainStatus:

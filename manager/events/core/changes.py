@@ -7,9 +7,6 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from api.types.cluster_events import ClusterEvent
-from api.types.stacks import NAMESPACE_LABEL
-from api.types.tasks import TaskState
 from manager.access.core.findings import to_access_event
 from manager.access.logins.core.events import to_user_event
 from manager.autoscale.core.events import to_scaling_event
@@ -36,6 +33,9 @@ from manager.secrets.reload.core.events import to_reload_event
 from manager.secrets.vault.core.status import to_sync_event
 from manager.stacks.core.events import to_stack_event
 from manager.trust.core.events import to_policy_event, to_untrusted_event
+from skep.api.types.cluster_events import ClusterEvent
+from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.tasks import TaskState
 
 FindObject = Callable[[str, str], Any]
 """Returns an object by kind and id, even if it has since been removed; None if it is unknown."""

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from api.types.cluster_events import ClusterEvent, ContainerEventBatch
-from api.types.events import EventMessage
-from api.types.stacks import NAMESPACE_LABEL
 from manager.core.objects.node import Node
 from manager.events.core.filters import EventFilter
 from manager.events.core.updates import NodePosition, Update, build_gap, get_node_name
-from process.times import to_api_time
+from skep.api.types.cluster_events import ClusterEvent, ContainerEventBatch
+from skep.api.types.events import EventMessage
+from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.process.times import to_api_time
 
 _MAX_CLOCK_SKEW_NS = 1_000_000_000
 

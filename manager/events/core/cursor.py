@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from msgspec import Struct, field
 
-from api.errors import InvalidArgument
+from skep.api.errors import InvalidArgument
 
 _KEY_LENGTH = 8
 _NUMBER = "[0-9a-f]{1,16}"

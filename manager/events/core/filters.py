@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING
 
-from api.access.unrestricted import UNRESTRICTED, Unrestricted
-from api.errors import InvalidArgument
-from api.filters import has_labels
-from api.types.cluster_events import GAP, ClusterEvent
+from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
+from skep.api.errors import InvalidArgument
+from skep.api.filters import has_labels
+from skep.api.types.cluster_events import GAP, ClusterEvent
 
 if TYPE_CHECKING:
-    from api.access.rights import Rights
+    from skep.api.access.rights import Rights
 
 _KEYS = ("type", "action", "service", "stack", "node", "label")
 _TYPES = (
@@ -78,7 +78,7 @@ class EventFilter:
         """Return an event as the reader may see it."""
         if self._rights is UNRESTRICTED:
             return event
-        from api.access.redactor import render_owned  # noqa: PLC0415 - off in most clusters
+        from skep.api.access.redactor import render_owned  # noqa: PLC0415 - off in most clusters
 
         if event.Type != "container":
             return render_owned(event, self._rights, "service", [event.Stack])

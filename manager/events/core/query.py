@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from api.access.principal import Principal
 from manager.events.core.cursor import Cursor
 from manager.events.core.filters import EventFilter
+from skep.api.access.principal import Principal
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -9,9 +9,9 @@ from typing import Literal
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.types.cluster_events import GAP, ClusterEvent
 from manager.core.objects.node import Node
 from manager.events.core.cursor import CursorTracker, EventPosition
+from skep.api.types.cluster_events import GAP, ClusterEvent
 
 GapAction = Literal["lost", "unreachable", "unsupported"]
 

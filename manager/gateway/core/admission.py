@@ -4,11 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from api.errors import Conflict
-from api.label_values import label_error
-from api.task_labels import has_same_template
-from api.types.gateway import HTTP_PORT, HTTPS_PORT
-from api.types.services import ServiceSpec
 from manager.core.allocator.node_local import NODE_LOCAL_NETWORKS
 from manager.core.allocator.vips import get_network_attachments, is_on_ingress
 from manager.core.endpoint_keys import ANY_HOST_KEY, format_host_key, list_port_keys
@@ -21,6 +16,11 @@ from manager.gateway.core import split
 from manager.gateway.core.certificate_label import list_host_names, parse_certificate_label
 from manager.gateway.core.labels import HOST, PORT, http_settings, parse_http_labels
 from manager.gateway.core.networks import list_overlays
+from skep.api.errors import Conflict
+from skep.api.label_values import label_error
+from skep.api.task_labels import has_same_template
+from skep.api.types.gateway import HTTP_PORT, HTTPS_PORT
+from skep.api.types.services import ServiceSpec
 
 _NEEDS_OVERLAY = "the gateway reaches tasks on overlay networks only"
 _ROLLING_UPDATE_HINT = "make this change with the label skep.rollout.strategy=rolling"

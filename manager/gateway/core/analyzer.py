@@ -11,7 +11,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final
 
-from api.types.gateway import SideRequestCount
 from manager.core.objects.rollout import Rollout
 from manager.core.rollout.machine import Verdict
 from manager.core.rollout.results import CheckResult, CheckState
@@ -22,6 +21,7 @@ from manager.gateway.core.limits import RequestLimit, build_limits
 from manager.gateway.core.request_counts import RequestCounter, RolloutRequestCounts
 from manager.gateway.core.split import current_period, is_period_of, is_sticky
 from manager.gateway.core.statuses import StatusComparison
+from skep.api.types.gateway import SideRequestCount
 
 _FULL_WEIGHT: Final = 100
 _LATENCY_BATCH_NS: Final = 10**9

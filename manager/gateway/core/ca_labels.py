@@ -7,13 +7,13 @@ from typing import Final
 
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from api.cluster_errors import InvalidSpec
-from api.errors import InvalidArgument
-from api.label_values import label_error, unquote
 from manager.core.objects.secret import NO_DATA_REASON
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.pem import UnusablePem, read_certificates
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.errors import InvalidArgument
+from skep.api.label_values import label_error, unquote
 
 CA_LABELS: Final = ("skep.acme.ca", "skep.vault.ca")
 

@@ -8,9 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from api.errors import InvalidArgument
-from api.label_values import label_error
-from api.types.services import ServiceSpec
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
 from manager.core.specs_in_use import specs_in_use
@@ -34,6 +31,9 @@ from manager.gateway.core.usability import (
     list_defects,
     list_downgrades,
 )
+from skep.api.errors import InvalidArgument
+from skep.api.label_values import label_error
+from skep.api.types.services import ServiceSpec
 
 
 def check_certificate(tx: Transaction, spec: ServiceSpec, stored: Service | None) -> list[str]:

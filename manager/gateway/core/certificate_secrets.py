@@ -13,7 +13,6 @@ from typing import Final
 
 from msgspec import Struct
 
-from api.types.services import ServiceSpec
 from manager.core.objects.secret import NO_DATA_REASON, Secret
 from manager.core.secret_labels import find_secret
 from manager.core.store.query import View
@@ -21,7 +20,8 @@ from manager.core.store.transaction import Transaction
 from manager.gateway.core.certificate_label import CertificateSettings
 from manager.gateway.core.pem import CertificateBundle, KeyMismatch, UnusablePem, read_bundle
 from manager.secrets.core.history import list_versions
-from process.times import to_api_time
+from skep.api.types.services import ServiceSpec
+from skep.process.times import to_api_time
 
 _MAX_LISTED_NAMES: Final = 5
 

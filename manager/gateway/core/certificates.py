@@ -11,9 +11,6 @@ from collections.abc import Iterable, Iterator
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.engineless import has_engine
-from api.types.gateway import HostCertificate, HttpRoute
-from api.types.services import ServiceSpec
 from manager.core.dispatcher.node_status import is_live
 from manager.core.objects.certificate import (
     ACCOUNT_ID,
@@ -39,6 +36,9 @@ from manager.gateway.core.certificate_secrets import load_secret_certificate
 from manager.gateway.core.networks import select_host_route_network
 from manager.gateway.core.pem import CertificateBundle
 from manager.secrets.core.names import get_original_name
+from skep.api.engineless import has_engine
+from skep.api.types.gateway import HostCertificate, HttpRoute
+from skep.api.types.services import ServiceSpec
 
 
 class ServedCertificate(Struct, frozen=True):

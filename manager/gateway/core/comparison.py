@@ -15,7 +15,6 @@ from __future__ import annotations
 from math import inf, sqrt
 from typing import Final
 
-from api.types.gateway import RequestCount
 from manager.core.rollout.results import CheckResult, CheckState
 from manager.gateway.core.criteria import ERRORS, LATENCY
 from manager.gateway.core.evidence import THRESHOLD, Evidence
@@ -25,6 +24,7 @@ from manager.gateway.core.histogram import (
     quantile_bound_ms,
     quantile_ms,
 )
+from skep.api.types.gateway import RequestCount
 
 _ZERO_COUNT: Final = RequestCount()
 _MIN_ERRORS: Final = 5

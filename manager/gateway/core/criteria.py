@@ -10,11 +10,11 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from api.cluster_errors import InvalidSpec
-from api.label_values import label_error, parse_duration, unquote
-from api.types.gateway import LATENCY_BOUNDS_MS
-from api.types.services import ServiceSpec
 from manager.gateway.core.labels import MAX_ENTRIES, PORT
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.label_values import label_error, parse_duration, unquote
+from skep.api.types.gateway import LATENCY_BOUNDS_MS
+from skep.api.types.services import ServiceSpec
 
 COMPARE: Final = "skep.rollout.compare"
 MAX_ERRORS: Final = "skep.rollout.max-errors"

@@ -4,9 +4,6 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from api.compatibility import TRAEFIK_DELAY
-from api.types.services import UpdateState
-from api.types.tasks import TaskState
 from manager.core.compatibility import is_withheld
 from manager.core.objects.service import Service
 from manager.core.orchestrator.immediate import is_immediate
@@ -14,6 +11,9 @@ from manager.core.store.query import View
 from manager.gateway.core.labels import DRAIN, http_settings
 from manager.gateway.core.stop_delay import get_stop_delay_ns
 from manager.stacks.core.history import has_new_defaults
+from skep.api.compatibility import TRAEFIK_DELAY
+from skep.api.types.services import UpdateState
+from skep.api.types.tasks import TaskState
 
 _NS_PER_S = 1e9
 _IMMEDIATE_DRAIN_NS = 2 * 10**9

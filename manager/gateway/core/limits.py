@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.types.gateway import RequestCount
 from manager.core.rollout.results import CheckResult
 from manager.gateway.core.comparison import to_check_state, to_evidence_values
 from manager.gateway.core.criteria import Criteria
 from manager.gateway.core.evidence import Evidence
 from manager.gateway.core.histogram import count_responses, count_slower
+from skep.api.types.gateway import RequestCount
 
 _PERCENT: Final = 100
 _MIN_BAD_REQUESTS: Final = 3

@@ -9,8 +9,6 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from api.types.gateway import RequestCount, Side
-from api.types.rollouts import RolloutCheck, RolloutSide
 from manager.core.objects.rollout import Rollout
 from manager.core.rollout.connections import CONNECTIONS_CHECK, ConnectionReports, ConnectionTotals
 from manager.core.rollout.history import find_result
@@ -22,6 +20,8 @@ from manager.gateway.core.analyzer import RequestAnalyzer
 from manager.gateway.core.histogram import quantile_ms
 from manager.gateway.core.reports import GatewayReports
 from manager.gateway.core.split import current_period
+from skep.api.types.gateway import RequestCount, Side
+from skep.api.types.rollouts import RolloutCheck, RolloutSide
 
 if TYPE_CHECKING:
     from manager.rollout_series.core.recorder import SeriesRecorder

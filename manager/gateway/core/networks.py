@@ -12,9 +12,6 @@ from collections.abc import Iterable
 
 from msgspec import Struct
 
-from api.node_networks import is_node_local
-from api.types.cluster_networks import PublishMode, ResolutionMode
-from api.types.services import ServiceSpec
 from manager.core.allocator.vips import list_service_networks
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
@@ -23,6 +20,9 @@ from manager.core.rollout.changes import active_rollout, stable_service
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.labels import http_settings
+from skep.api.node_networks import is_node_local
+from skep.api.types.cluster_networks import PublishMode, ResolutionMode
+from skep.api.types.services import ServiceSpec
 
 
 def publishes_port(spec: ServiceSpec, target_port: int) -> bool:

@@ -28,7 +28,7 @@ from manager.core.objects.certificate import (
 )
 from manager.gateway.core.acme_settings import AcmeSettings
 from manager.gateway.core.pem import UnusablePem, read_bundle
-from process.printable import sanitize_line
+from skep.process.printable import sanitize_line
 
 _SECOND_NS: Final = 10**9
 _HOUR_NS: Final = 3600 * _SECOND_NS

@@ -25,7 +25,7 @@ from cryptography.hazmat.primitives.serialization import (
 )
 from msgspec import Struct
 
-from api.types.gateway import MAX_PEM_BYTES
+from skep.api.types.gateway import MAX_PEM_BYTES
 
 MAX_BYTES: Final = 64 * 1024
 _MIN_RSA_BITS: Final = 2048

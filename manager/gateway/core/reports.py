@@ -9,12 +9,12 @@ from collections import defaultdict
 from collections.abc import Callable
 from typing import NamedTuple
 
-from api.types.gateway import GatewayReport, SideRequestCount
 from manager.core.objects.rollout import Rollout
 from manager.core.rollout.machine import Verdict, has_step_elapsed
 from manager.core.store.query import View
 from manager.gateway.core.analyzer import RequestAnalyzer
 from manager.gateway.core.labels import PORT, http_settings
+from skep.api.types.gateway import GatewayReport, SideRequestCount
 
 
 class NodeCounts(NamedTuple):

@@ -13,8 +13,8 @@ from typing import Final
 
 from msgspec import Struct
 
-from api.types.gateway import RequestCount, Side, SideRequestCount
 from manager.gateway.core.histogram import compute_increase
+from skep.api.types.gateway import RequestCount, Side, SideRequestCount
 
 _ZERO_COUNT: Final = RequestCount()
 # Previous instances are remembered, so that a late report from before a restart is not recounted.

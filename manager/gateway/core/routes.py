@@ -6,8 +6,6 @@ from collections.abc import Collection
 
 from msgspec.structs import replace
 
-from api.compatibility import HTTP_RETRIES
-from api.types.gateway import HttpRoute, Split
 from manager.autoscale.core.policy import get_policy
 from manager.core.compatibility import is_withheld
 from manager.core.objects.network import Network
@@ -19,6 +17,8 @@ from manager.gateway.core.certificates import with_certificates
 from manager.gateway.core.labels import http_settings
 from manager.gateway.core.networks import publishes_port, select_host_route_network
 from manager.gateway.core.split import build_split
+from skep.api.compatibility import HTTP_RETRIES
+from skep.api.types.gateway import HttpRoute, Split
 
 
 def build_route(

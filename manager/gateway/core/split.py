@@ -12,11 +12,11 @@ from typing import Final
 
 from msgspec import Struct
 
-from api.cluster_errors import InvalidSpec
-from api.label_values import label_error, unquote
-from api.types.gateway import RequestField, Split
 from manager.core.objects.rollout import Rollout
 from manager.core.rollout.machine import is_kept_for_inspection, needs_smoke_test
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.label_values import label_error, unquote
+from skep.api.types.gateway import RequestField, Split
 
 HEADER: Final = "skep.rollout.header"
 COOKIE: Final = "skep.rollout.cookie"

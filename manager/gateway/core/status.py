@@ -6,9 +6,6 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from api.cluster_errors import InvalidSpec
-from api.types.gateway import GatewayReport
-from api.types.gateway_status import GatewayStatus, RouteStatus
 from manager.core.dispatcher.node_status import is_live
 from manager.core.objects.certificate import certificate_id
 from manager.core.objects.service import Service
@@ -33,6 +30,9 @@ from manager.gateway.core.certificates import (
 )
 from manager.gateway.core.labels import PORT, http_settings
 from manager.gateway.core.orders import compute_retry_time_ns
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.gateway import GatewayReport
+from skep.api.types.gateway_status import GatewayStatus, RouteStatus
 
 ORDER_IN_PROGRESS: Final = "its order is in progress"
 # A node joins the problems of its routes with "; ".

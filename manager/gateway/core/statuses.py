@@ -10,11 +10,11 @@ from __future__ import annotations
 from math import inf
 from typing import Final
 
-from api.types.gateway import RequestCount, StatusClass
 from manager.core.rollout.results import CheckResult
 from manager.gateway.core.comparison import to_check_state
 from manager.gateway.core.criteria import STATUSES
 from manager.gateway.core.evidence import Evidence
+from skep.api.types.gateway import RequestCount, StatusClass
 
 _MARGINS: Final = {
     StatusClass.REDIRECT: 0.05,

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.cluster_errors import InvalidSpec
-from api.label_values import label_error, parse_duration, unquote
-from api.types.services import ServiceSpec
 from manager.gateway.core.labels import http_settings
 from manager.gateway.core.traefik_labels import traefik_labels
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.label_values import label_error, parse_duration, unquote
+from skep.api.types.services import ServiceSpec
 
 LABEL: Final = "skep.stop-delay"
 

@@ -16,8 +16,6 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from api.node_networks import is_node_local
-from api.types.gateway import RequestField, Split
 from manager.core.allocator.vips import list_service_networks
 from manager.core.dispatcher.network_members import is_target_of
 from manager.core.objects.service import Service
@@ -40,6 +38,8 @@ from manager.gateway.core.traefik_options import (
     Document,
     translate,
 )
+from skep.api.node_networks import is_node_local
+from skep.api.types.gateway import RequestField, Split
 
 _FULL_WEIGHT: Final = 100
 _NAME = re.compile(r"[a-z0-9_-]{1,100}")

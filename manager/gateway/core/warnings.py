@@ -6,11 +6,6 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final
 
-from api.task_labels import has_same_template
-from api.types.cluster_networks import EndpointSpec, PublishMode, ResolutionMode
-from api.types.gateway import GatewayReport
-from api.types.nodes import NodeAvailability
-from api.types.services import ServiceSpec
 from manager.core.allocator.vips import (
     get_network_attachments,
     is_on_ingress,
@@ -29,6 +24,11 @@ from manager.gateway.core import split
 from manager.gateway.core.labels import PORT, http_settings
 from manager.gateway.core.traefik_labels import HTTP_PROVIDER, TraefikLabels, traefik_labels
 from manager.gateway.core.traefik_options import ROUTER_OPTIONS, SERVICE_OPTIONS, translate
+from skep.api.task_labels import has_same_template
+from skep.api.types.cluster_networks import EndpointSpec, PublishMode, ResolutionMode
+from skep.api.types.gateway import GatewayReport
+from skep.api.types.nodes import NodeAvailability
+from skep.api.types.services import ServiceSpec
 
 _FULL_WEIGHT: Final = 100
 _MAX_NAMES: Final = 5

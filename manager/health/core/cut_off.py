@@ -7,12 +7,12 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.types.node_health import BrokenPath, HealthReport
-from api.types.nodes import NodeState
 from manager.core.network_keys import is_encrypted
 from manager.core.scheduler.cut_off import NONE_CUT_OFF, CutOffNodes
 from manager.core.store.query import View
 from manager.health.core.graph import blame_nodes, build_links
+from skep.api.types.node_health import BrokenPath, HealthReport
+from skep.api.types.nodes import NodeState
 
 CONFIRM_S: Final = 3.0
 RELEASE_S: Final = 5.0

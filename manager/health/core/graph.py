@@ -10,11 +10,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from heapq import heapify, heappop, heappush
 
-from api.types.node_health import BrokenPath, HealthReport
-from api.types.nodes import NodeRole
-from api.types.tasks import TaskState
 from manager.core.scheduler.cut_off import has_overlay_address
 from manager.core.store.query import View
+from skep.api.types.node_health import BrokenPath, HealthReport
+from skep.api.types.nodes import NodeRole
+from skep.api.types.tasks import TaskState
 
 BrokenLinks = dict[str, dict[str, BrokenPath]]
 """The broken paths of each node by the id of their other end, whichever end reported them."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
-from api.types.node_health import MIN_LINK_MTU
+from skep.api.types.node_health import MIN_LINK_MTU
 
 
 class LinkMtus:

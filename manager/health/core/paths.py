@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from typing import Final
 
-from api.path_remedies import PATH_REASONS, describe_remedy
-from api.types.node_health import BrokenPath, HealthReport, PathFault
-from api.types.nodes import NodeState
-from api.types.overview import Finding
-from api.types.overview import FindingLevel as Level
 from manager.core.objects.node import Node
 from manager.core.orchestrator.view import is_up
 from manager.core.store.query import View
 from manager.health.core.graph import BrokenLinks, blame_nodes, build_links
 from manager.health.core.problems import suggest_doctor
 from manager.overview.core.finding import FindingSubject, join_names
+from skep.api.path_remedies import PATH_REASONS, describe_remedy
+from skep.api.types.node_health import BrokenPath, HealthReport, PathFault
+from skep.api.types.nodes import NodeState
+from skep.api.types.overview import Finding
+from skep.api.types.overview import FindingLevel as Level
 
 _MAX_FINDINGS: Final = 10
 _FAULTS: Final = tuple(PathFault)

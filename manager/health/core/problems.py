@@ -9,14 +9,14 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.types.node_health import HealthReport, NodeProblem
-from api.types.nodes import NodeState
-from api.types.overview import Finding
-from api.types.overview import FindingLevel as Level
 from manager.core.store.query import View
 from manager.gateway.core.certificate_label import list_host_names
 from manager.overview.core.finding import FindingSubject, join_names
-from process.printable import sanitize_line
+from skep.api.types.node_health import HealthReport, NodeProblem
+from skep.api.types.nodes import NodeState
+from skep.api.types.overview import Finding
+from skep.api.types.overview import FindingLevel as Level
+from skep.process.printable import sanitize_line
 
 _MAX_SEPARATE_NODES: Final = 3
 _LEADERS_CLOCK: Final = NodeProblem(

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 
 from msgspec.structs import replace
 
-from api.types.node_health import BrokenPath, HealthReport, limit_report
+from skep.api.types.node_health import BrokenPath, HealthReport, limit_report
 
 
 class HealthReports:

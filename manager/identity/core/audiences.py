@@ -5,16 +5,16 @@ from __future__ import annotations
 import json
 from contextlib import suppress
 
-from api.cluster_errors import InvalidSpec
-from api.errors import Forbidden
-from api.identity_labels import LOGIN_LIFETIME_S, VAULT_AUDIENCE, parse_token_settings
-from api.types.tasks import TaskState
 from manager.core.objects.task import Task
 from manager.core.store.query import View
 from manager.core.task_state import is_terminal
 from manager.identity.core.claims import TokenRequest, describe_task
 from manager.secrets.core.references import secret_and_config_ids
-from vault.core.sources import is_leased
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.errors import Forbidden
+from skep.api.identity_labels import LOGIN_LIFETIME_S, VAULT_AUDIENCE, parse_token_settings
+from skep.api.types.tasks import TaskState
+from skep.vault.core.sources import is_leased
 
 
 class TokenRefused(Forbidden):

@@ -13,12 +13,12 @@ from typing import Final
 
 from msgspec import Struct
 
-from api.errors import InvalidArgument
-from api.identity_labels import LOGIN_LIFETIME_S, SYNC_AUDIENCE
-from api.types.stacks import NAMESPACE_LABEL
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.task import Task
 from manager.identity.core.settings import get_issuer
+from skep.api.errors import InvalidArgument
+from skep.api.identity_labels import LOGIN_LIFETIME_S, SYNC_AUDIENCE
+from skep.api.types.stacks import NAMESPACE_LABEL
 
 NO_STACK: Final = "_"
 """The claim `stack` outside a stack. No stack has this name."""

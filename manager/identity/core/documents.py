@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from api.errors import NotFound
-from api.types.identity import SigningKeyState, SigningKeyStatus
 from manager.core.objects.signing_key import SigningKey
 from manager.core.store.query import View
 from manager.identity.core.keyring import compute_end_ns
 from manager.identity.core.settings import ISSUER, get_issuer_url
-from process.times import to_api_time
+from skep.api.errors import NotFound
+from skep.api.types.identity import SigningKeyState, SigningKeyStatus
+from skep.process.times import to_api_time
 
 ALGORITHM: Final = "RS256"
 """The only algorithm that Vault, AWS, Google Cloud and Microsoft Entra all accept."""

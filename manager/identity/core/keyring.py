@@ -16,14 +16,14 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.errors import Conflict
-from api.identity_labels import MAX_LIFETIME_S
-from api.types.identity import SigningKeyState as State
 from manager.core.objects.signing_key import SigningKey
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.identity.core.claims import CLOCK_SKEW_S
 from manager.identity.core.settings import DAY_NS, get_rotation_ns, is_configured
+from skep.api.errors import Conflict
+from skep.api.identity_labels import MAX_LIFETIME_S
+from skep.api.types.identity import SigningKeyState as State
 
 _RETENTION_NS: Final = (MAX_LIFETIME_S + CLOCK_SKEW_S) * 10**9
 _MAX_KEYS: Final = 10

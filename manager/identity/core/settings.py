@@ -7,10 +7,10 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final
 
-from api.cluster_errors import InvalidSpec
-from api.label_values import LabelSyntax, label_error, parse_duration, parse_label, unquote
 from manager.core.objects.cluster import Cluster
-from vault.core.settings import ADDRESS
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.label_values import LabelSyntax, label_error, parse_duration, parse_label, unquote
+from skep.vault.core.settings import ADDRESS
 
 ISSUER: Final = "skep.identity.issuer"
 KEY_ROTATION: Final = "skep.identity.key-rotation"

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from api.types.identity import SigningKeyState
-from api.types.overview import Finding, FindingLevel
 from manager.core.object_events import ObjectEvent
 from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
 from manager.core.store.query import View
 from manager.overview.core.finding import FindingSubject
+from skep.api.types.identity import SigningKeyState
+from skep.api.types.overview import Finding, FindingLevel
 
 _ACTIONS: Final = {
     SigningKeyState.PENDING: "publish",

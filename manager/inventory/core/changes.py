@@ -8,12 +8,17 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.types.node_volumes import InventoryReply, InventoryReport, ReportedVolume, compute_digest
 from manager.core.objects.node_volume import NodeVolume, VolumeInventory, node_volume_id
 from manager.core.store.additions import KINDS
 from manager.core.store.query import View
 from manager.core.store.tables import NODE_VOLUMES
 from manager.core.store.transaction import Transaction
+from skep.api.types.node_volumes import (
+    InventoryReply,
+    InventoryReport,
+    ReportedVolume,
+    compute_digest,
+)
 
 MAX_NODE_VOLUMES: Final = 5_000
 _MAX_CLUSTER_VOLUMES: Final = 200_000

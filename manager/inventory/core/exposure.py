@@ -5,10 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import islice
 
-from api.engineless import has_engine
-from api.types.node_volumes import VolumeStorage
-from api.types.nodes import NodeAvailability
-from api.types.tasks import TaskState
 from manager.access.core.nodes import may_run_on
 from manager.access.core.placement import find_scope
 from manager.claims.core.homes import has_home
@@ -26,6 +22,10 @@ from manager.core.store.transaction import Transaction
 from manager.inventory.core.locations import VolumeCopy
 from manager.inventory.core.mounts import VolumeMount, list_service_mounts
 from manager.inventory.core.preference import locate_slot_copies
+from skep.api.engineless import has_engine
+from skep.api.types.node_volumes import VolumeStorage
+from skep.api.types.nodes import NodeAvailability
+from skep.api.types.tasks import TaskState
 
 
 def list_exposed_mounts(

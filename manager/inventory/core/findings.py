@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from api.types.hazards import Hazard
-from api.types.overview import Finding, FindingLevel
 from manager.core.objects.service import Service
 from manager.core.store.query import View
 from manager.inventory.core.hazards import find_left_data, format_adoption, list_risks
 from manager.inventory.core.mounts import has_named_volumes
 from manager.overview.core.finding import FindingSubject
+from skep.api.types.hazards import Hazard
+from skep.api.types.overview import Finding, FindingLevel
 
 
 def check_left_data(view: View) -> Iterator[Finding]:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Final
 
-from api.types.hazards import Hazard, HazardKind
 from manager.core.objects.owners import get_owner
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
@@ -23,6 +22,7 @@ from manager.inventory.core.exposure import (
 from manager.inventory.core.locations import has_volume, locate_used_copies
 from manager.inventory.core.mounts import list_task_mounts
 from manager.overview.core.finding import join_names
+from skep.api.types.hazards import Hazard, HazardKind
 
 _HOMES_SCHEMA: Final = 4
 

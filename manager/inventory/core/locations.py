@@ -9,8 +9,6 @@ from collections.abc import Iterable
 
 from msgspec import Struct
 
-from api.types.node_volumes import VolumeStorage
-from api.types.tasks import TaskState
 from manager.access.core.placement import may_use_volume
 from manager.core.objects.node_volume import node_volume_id
 from manager.core.objects.task import Task
@@ -18,6 +16,8 @@ from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.inventory.core.changes import find_inventory
 from manager.inventory.core.mounts import list_task_mounts
+from skep.api.types.node_volumes import VolumeStorage
+from skep.api.types.tasks import TaskState
 
 _EXITED_STATES = (TaskState.COMPLETE, TaskState.FAILED)
 

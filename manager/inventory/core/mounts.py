@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from api.types.claims import VolumeUse, get_volume_use
-from api.types.containers import Mount
-from api.types.node_volumes import VolumeStorage, classify_storage
-from api.types.tasks import TaskSpec
 from manager.core.mounts import SourceExpander, list_mounts
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
+from skep.api.types.claims import VolumeUse, get_volume_use
+from skep.api.types.containers import Mount
+from skep.api.types.node_volumes import VolumeStorage, classify_storage
+from skep.api.types.tasks import TaskSpec
 
 _STORAGES_ON_NODES = (VolumeStorage.LOCAL, VolumeStorage.PLUGIN)
 

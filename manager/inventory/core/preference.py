@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from api.types.node_volumes import VolumeStorage
 from manager.core.objects.owners import get_owner
 from manager.core.objects.task import Task
 from manager.core.store.query import View
@@ -13,6 +12,7 @@ from manager.core.store.tables import slot_key
 from manager.core.store.transaction import Transaction
 from manager.inventory.core.locations import VolumeCopy, locate_used_copies, locate_volume
 from manager.inventory.core.mounts import list_data_volumes
+from skep.api.types.node_volumes import VolumeStorage
 
 _MAX_SEARCHED_COPIES: Final = 32
 """A volume on more nodes is no slot's own. Searching them for each task would slow a scale-up."""

@@ -10,12 +10,12 @@ from collections.abc import Mapping
 from enum import StrEnum
 from typing import Final
 
-from api.cluster_errors import InvalidSpec
-from api.label_values import unquote
 from manager.core.credentials import HttpCredentials, is_http_url, parse_credentials
 from manager.core.objects.service import Service
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.label_values import unquote
 
 ADDRESS: Final = "skep.rollout.notify"
 SECRET: Final = "skep.rollout.notify.secret"  # noqa: S105 - not a password

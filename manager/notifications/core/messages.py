@@ -7,12 +7,12 @@ from urllib.parse import urlsplit
 
 from msgspec import to_builtins
 
-from api.types.rollouts import RolloutResult, RolloutSide
 from manager.core.objects.rollout import Notification, RolloutState
 from manager.core.objects.service import Service
 from manager.notifications.core.labels import Format
-from process.printable import sanitize_line
-from process.times import to_api_time
+from skep.api.types.rollouts import RolloutResult, RolloutSide
+from skep.process.printable import sanitize_line
+from skep.process.times import to_api_time
 
 _SLACK_HOSTS: Final = frozenset({"hooks.slack.com", "hooks.slack-gov.com"})
 _SLACK_ESCAPES: Final = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;"})

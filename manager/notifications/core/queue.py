@@ -17,7 +17,7 @@ from manager.core.rollout.reasons import is_halted
 from manager.core.store.additions import FIELDS
 from manager.core.store.transaction import Transaction
 from manager.notifications.core.labels import find_webhook_labels
-from process.printable import sanitize_line
+from skep.process.printable import sanitize_line
 
 MAX_QUEUED: Final = 20
 

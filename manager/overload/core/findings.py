@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from api.types.overview import Finding
-from api.types.overview import FindingLevel as Level
 from manager.core.dispatcher.node_status import is_lost
 from manager.core.store.query import View
 from manager.overview.core.finding import FindingSubject, join_names
+from skep.api.types.overview import Finding
+from skep.api.types.overview import FindingLevel as Level
 
 _CLUSTER: Final = FindingSubject("cluster")
 

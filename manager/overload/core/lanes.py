@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import Final
 
-from api.access.operation import Operation, Reach, Server, Transfer
+from skep.api.access.operation import Operation, Reach, Server, Transfer
 
 
 class Lane(StrEnum):

@@ -9,17 +9,17 @@ from typing import Final
 
 from msgspec import Struct
 
-from api.types.nodes import NodeAvailability
-from api.types.overview import Finding
-from api.types.overview import FindingLevel as Level
 from manager.core.dispatcher.node_status import is_disconnected, is_paused, is_unreachable
 from manager.core.objects.node import IssuanceState
 from manager.core.orchestrator.view import is_up
 from manager.core.store.query import View
 from manager.drain.core.status import describe_drain
 from manager.overview.core.finding import FindingSubject, join_names
-from pki.certificates import describe_weak_key, load_certificate
-from pki.errors import BadCertificate
+from skep.api.types.nodes import NodeAvailability
+from skep.api.types.overview import Finding
+from skep.api.types.overview import FindingLevel as Level
+from skep.pki.certificates import describe_weak_key, load_certificate
+from skep.pki.errors import BadCertificate
 
 _STILL_SERVING = "its containers still get traffic, so check its daemon and its link to the leader"
 _CLUSTER: Final = FindingSubject("cluster")

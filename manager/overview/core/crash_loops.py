@@ -4,9 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from api.types.overview import Finding
-from api.types.overview import FindingLevel as Level
-from api.types.stacks import NAMESPACE_LABEL
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.crash_loops import find_slow_loop, has_outlasted, is_in_slow_loop
@@ -15,6 +12,9 @@ from manager.core.revisions import revisions_of
 from manager.core.store.query import View
 from manager.overview.core.finding import FindingSubject
 from manager.stacks.core.history import find_origin
+from skep.api.types.overview import Finding
+from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.stacks import NAMESPACE_LABEL
 
 
 def list_looping_tasks(view: View, service: Service) -> list[Task]:

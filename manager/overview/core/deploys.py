@@ -4,10 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from api.types.overview import Finding
-from api.types.overview import FindingLevel as Level
-from api.types.services import UpdateState, UpdateStatus
-from api.types.stacks import DeployState
 from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.objects.service import Service
 from manager.core.objects.stack import StackRevision
@@ -21,7 +17,11 @@ from manager.core.rollout.changes import describe, is_latest_update
 from manager.core.rollout.reasons import is_halted, is_paused_manually
 from manager.core.store.query import View
 from manager.overview.core.finding import FindingSubject, is_recent, suggest_task_list
-from process.times import from_api_time
+from skep.api.types.overview import Finding
+from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.services import UpdateState, UpdateStatus
+from skep.api.types.stacks import DeployState
+from skep.process.times import from_api_time
 
 
 def check_update(view: View, service: Service, now_ns: int) -> Iterator[Finding]:

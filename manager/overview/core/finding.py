@@ -7,9 +7,9 @@ from typing import Final
 
 from msgspec import Struct
 
-from api.types.overview import Finding, FindingLevel
-from api.types.services import ServiceSpec
-from process.printable import sanitize_line
+from skep.api.types.overview import Finding, FindingLevel
+from skep.api.types.services import ServiceSpec
+from skep.process.printable import sanitize_line
 
 _RECENT_NS: Final = 24 * 3600 * 10**9
 _MAX_NAMES: Final = 3

@@ -8,11 +8,16 @@ from typing import Final
 
 from msgspec import Struct
 
-from api.raft_timing import ELECTION_TICK_S, ELECTION_TICKS, ROUND_TRIPS_PER_TIMEOUT, limit_ticks
-from api.types.overview import Finding
-from api.types.overview import FindingLevel as Level
 from manager.core.store.query import View
 from manager.overview.core.finding import FindingSubject, join_names
+from skep.api.raft_timing import (
+    ELECTION_TICK_S,
+    ELECTION_TICKS,
+    ROUND_TRIPS_PER_TIMEOUT,
+    limit_ticks,
+)
+from skep.api.types.overview import Finding
+from skep.api.types.overview import FindingLevel as Level
 
 _CLUSTER: Final = FindingSubject("cluster")
 _MIN_SLOW_ROUND_TRIP_S: Final = 0.1  # TCP's delayed acknowledgements alone can add 40 ms

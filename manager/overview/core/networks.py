@@ -7,10 +7,6 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Final
 
-from api.subnet_choice import contains
-from api.types.overview import Finding
-from api.types.overview import FindingLevel as Level
-from api.wire_version import supported_version
 from manager.core.allocator.addresses import describe_remedy, list_ipv4_capacities
 from manager.core.allocator.allocation import holds_addresses
 from manager.core.allocator.host_networks import find_hidden_networks
@@ -18,6 +14,10 @@ from manager.core.objects.network import Network
 from manager.core.orchestrator.view import is_up
 from manager.core.store.query import View
 from manager.overview.core.finding import FindingSubject, join_names
+from skep.api.subnet_choice import contains
+from skep.api.types.overview import Finding
+from skep.api.types.overview import FindingLevel as Level
+from skep.api.wire_version import supported_version
 
 _WARNING_SHARE: Final = 0.8
 

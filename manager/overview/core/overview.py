@@ -8,11 +8,6 @@ from typing import Final
 
 from msgspec import Struct
 
-from api.types.autoscale import AutoscalerStatus
-from api.types.gateway import GatewayReport
-from api.types.node_health import HealthReport
-from api.types.overview import Finding, Overview
-from api.types.overview import FindingLevel as Level
 from manager.access.core.findings import check_access, check_audit_log
 from manager.access.core.sockets import check_socket
 from manager.access.core.state import get_access_policy
@@ -43,6 +38,11 @@ from manager.secrets.expiry.core.findings import check_expiries
 from manager.secrets.generate.core.findings import check_renewals
 from manager.secrets.vault.core.status import check_synced_secrets, check_unstable_secrets
 from manager.trust.core.findings import check_trust
+from skep.api.types.autoscale import AutoscalerStatus
+from skep.api.types.gateway import GatewayReport
+from skep.api.types.node_health import HealthReport
+from skep.api.types.overview import Finding, Overview
+from skep.api.types.overview import FindingLevel as Level
 
 MAX_FINDINGS: Final = 100
 """The limit of each list: the problems, and the changes."""

@@ -9,10 +9,6 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.compose_labels import MAY_EXIT
-from api.types.overview import Finding
-from api.types.overview import FindingLevel as Level
-from api.types.tasks import CREDENTIALS_EXPIRED, UNHEALTHY, WAITS_FOR_REGISTRY, TaskState
 from manager.claims.core.placement import WAITS_FOR_DATA
 from manager.claims.core.serving import describe_serving, find_serving_task
 from manager.core.completion import has_completed
@@ -33,6 +29,10 @@ from manager.drain.core.lifecycle import is_healthy
 from manager.overview.core.crash_loops import check_crash_loop, list_looping_tasks
 from manager.overview.core.finding import FindingSubject, suggest_task_list
 from manager.stacks.core.ended import is_ended_server
+from skep.api.compose_labels import MAY_EXIT
+from skep.api.types.overview import Finding
+from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.tasks import CREDENTIALS_EXPIRED, UNHEALTHY, WAITS_FOR_REGISTRY, TaskState
 
 SLOW_START_NS: Final = 5 * 60 * 10**9
 """A task that has not started after this time is a problem, even without an error."""

@@ -8,9 +8,9 @@ from itertools import accumulate, zip_longest
 
 from msgspec import Struct
 
-from api.types.gateway import RequestCount
-from api.types.rollouts import RolloutSeries, SideSeries
 from manager.gateway.core.histogram import interpolate_quantile_ms
+from skep.api.types.gateway import RequestCount
+from skep.api.types.rollouts import RolloutSeries, SideSeries
 
 
 class Traffic(Struct, frozen=True, gc=False):

@@ -12,8 +12,8 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from api.types.rollouts import RolloutSeries
 from manager.rollout_series.core.intervals import Interval, Traffic, build_series
+from skep.api.types.rollouts import RolloutSeries
 
 SAMPLE_INTERVAL_S: Final = 2.0
 MAX_POINTS: Final = 300

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.types.tasks import TaskState
 from manager.core.cluster_network import find_network
 from manager.core.objects.task import OneOff, Task
 from manager.core.orchestrator.view import is_up, may_keep_tasks
 from manager.core.store.query import View
 from manager.drain.core.lifecycle import is_moving_tasks
+from skep.api.types.tasks import TaskState
 
 
 def clean_up(view: View, task: Task, *, is_abandoned: bool) -> Task | None:

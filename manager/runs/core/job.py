@@ -6,9 +6,6 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from api.errors import Conflict, InvalidArgument
-from api.types.runs import JobRunState, JobRunStatus
-from api.types.tasks import TaskState
 from manager.core.cron_schedule import LABEL, OverlapPolicy, find_schedule
 from manager.core.objects.service import JobRun, Service
 from manager.core.objects.task import Task
@@ -17,6 +14,9 @@ from manager.core.orchestrator.draft import get_slot_key
 from manager.core.orchestrator.restart import is_finished
 from manager.core.store.query import View
 from manager.runs.core.status import describe_task
+from skep.api.errors import Conflict, InvalidArgument
+from skep.api.types.runs import JobRunState, JobRunStatus
+from skep.api.types.tasks import TaskState
 
 _FAILED_STATES = (TaskState.FAILED, TaskState.REJECTED)
 _OWN_ENDS = (TaskState.COMPLETE, *_FAILED_STATES)

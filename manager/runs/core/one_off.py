@@ -7,24 +7,18 @@ from zlib import crc32
 
 from msgspec.structs import replace
 
-from api import secret_variables
-from api.errors import Conflict, InvalidArgument
-from api.types.container_spec import ContainerSpec
-from api.types.containers import HealthConfig
-from api.types.objects import Driver
-from api.types.runs import ONE_OFF_LABEL, OneOffRequest
-from api.types.tasks import (
-    RestartCondition,
-    RestartPolicy,
-    TaskSpec,
-    TaskState,
-    TaskStatus,
-)
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import OneOff, Task
 from manager.runs.core.placement import Position
-from process.times import to_api_time
+from skep.api import secret_variables
+from skep.api.errors import Conflict, InvalidArgument
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.containers import HealthConfig
+from skep.api.types.objects import Driver
+from skep.api.types.runs import ONE_OFF_LABEL, OneOffRequest
+from skep.api.types.tasks import RestartCondition, RestartPolicy, TaskSpec, TaskState, TaskStatus
+from skep.process.times import to_api_time
 
 # These would route requests to the task, make it wait for a port, or bind its slot.
 _REPLICA_LABELS: Final = ("skep.http.", "skep.stateful", "traefik.")

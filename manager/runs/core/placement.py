@@ -4,11 +4,6 @@ from __future__ import annotations
 
 from msgspec import Struct, field
 
-from api.errors import Conflict, InvalidArgument
-from api.types.claims import CLAIMED_VOLUMES_LABEL
-from api.types.node_volumes import VolumeStorage
-from api.types.nodes import NodeAvailability
-from api.types.tasks import TaskState
 from manager.claims.core.homes import get_service_user
 from manager.claims.core.labels import is_stateful
 from manager.claims.core.placement import NO_NODE, Home, explain_split, find_home
@@ -24,6 +19,11 @@ from manager.core.orchestrator.view import is_schedulable, is_up
 from manager.core.store.transaction import Transaction
 from manager.inventory.core.locations import locate_volume
 from manager.inventory.core.mounts import VolumeMount, list_service_mounts
+from skep.api.errors import Conflict, InvalidArgument
+from skep.api.types.claims import CLAIMED_VOLUMES_LABEL
+from skep.api.types.node_volumes import VolumeStorage
+from skep.api.types.nodes import NodeAvailability
+from skep.api.types.tasks import TaskState
 
 _STARTED_STATES = (TaskState.STARTING, TaskState.RUNNING, TaskState.COMPLETE, TaskState.FAILED)
 

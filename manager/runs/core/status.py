@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from api.types.runs import RunTask
-from api.types.tasks import TaskState
 from manager.core.dispatcher.member_names import get_container_id
 from manager.core.objects.task import Task
 from manager.core.store.query import View
+from skep.api.types.runs import RunTask
+from skep.api.types.tasks import TaskState
 
 
 def describe_task(view: View, task: Task) -> RunTask:

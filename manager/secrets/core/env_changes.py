@@ -6,10 +6,10 @@ import re
 from collections.abc import Iterable
 from typing import Final
 
-from api.env_files import parse_env_secret
-from api.errors import InvalidArgument
-from api.field_changes import is_credential_name
 from manager.core.objects.secret import Secret
+from skep.api.env_files import parse_env_secret
+from skep.api.errors import InvalidArgument
+from skep.api.field_changes import is_credential_name
 
 # In a damaged file, a line of a key can look like a name.
 _USUAL_NAME: Final = re.compile(r"[A-Z_][A-Z0-9_]{0,49}|[a-z_]{1,30}")

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from api.types.contents import Cause
 from manager.core.object_events import ObjectEvent
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
 from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
+from skep.api.types.contents import Cause
 
 
 def to_version_event(event: StoreEvent) -> ObjectEvent | None:

@@ -13,12 +13,12 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from api.types.contents import Cause
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
 from manager.core.objects.version_record import VersionRecord
 from manager.core.store.query import Rows
 from manager.secrets.core.names import VERSION_OF_LABEL, get_original_name, is_older_version
+from skep.api.types.contents import Cause
 
 T = TypeVar("T", Secret, Config)
 

@@ -6,8 +6,8 @@ import sys
 from collections.abc import Mapping
 from typing import Final
 
-from api.cluster_errors import InvalidSpec
-from api.label_values import unquote
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.label_values import unquote
 
 KEEP_LABEL: Final = "skep.keep-versions"
 KEEP_ALL: Final = sys.maxsize

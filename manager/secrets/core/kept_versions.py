@@ -10,15 +10,15 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from api.task_labels import has_same_tasks
-from api.types.secrets import SecretReference
-from api.types.services import ServiceSpec, UpdateState
-from api.types.stacks import NAMESPACE_LABEL, StackDefaults
 from manager.core.objects.service import Service
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.secrets.core.names import get_original_name
 from manager.secrets.core.references import with_versions
+from skep.api.task_labels import has_same_tasks
+from skep.api.types.secrets import SecretReference
+from skep.api.types.services import ServiceSpec, UpdateState
+from skep.api.types.stacks import NAMESPACE_LABEL, StackDefaults
 
 
 def keeps_secrets(view: View | Transaction, service: Service) -> bool:

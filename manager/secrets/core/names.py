@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from api.cluster_errors import InvalidSpec
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
+from skep.api.cluster_errors import InvalidSpec
 
 VERSION_OF_LABEL: Final = "skep.version-of"
 """The label on an older version that holds the original name of the secret or config."""

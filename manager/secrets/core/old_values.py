@@ -10,10 +10,10 @@ import hmac
 from collections.abc import Sequence
 from typing import Final
 
-from api.types.contents import Cause
 from manager.core.objects.secret import RemovedValue, Secret
 from manager.core.store.query import Rows
 from manager.secrets.core.history import list_versions
+from skep.api.types.contents import Cause
 
 MAX_REMOVED_VALUES: Final = 50
 """The digests that a name keeps of the values of stack files, and as many of other values."""

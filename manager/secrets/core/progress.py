@@ -9,9 +9,6 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Final
 
-from api.types.contents import RotationState, ServiceRotation
-from api.types.nodes import NodeAvailability
-from api.types.tasks import TaskState
 from manager.core.dependencies import describe_unmet_dependencies
 from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.objects.service import Service
@@ -29,7 +26,10 @@ from manager.secrets.core.references import uses_any
 from manager.secrets.core.usage import is_active, list_services_using
 from manager.secrets.reload.core.progress import get_reload_error, is_reloading, list_notified_ids
 from manager.stacks.core.slots import count_wanted_tasks
-from process.printable import sanitize_line
+from skep.api.types.contents import RotationState, ServiceRotation
+from skep.api.types.nodes import NodeAvailability
+from skep.api.types.tasks import TaskState
+from skep.process.printable import sanitize_line
 
 OBSTACLE_TIMEOUT_NS: Final = 30 * SECOND_NS
 """How long an update may stand still for a known reason, such as a task without a node."""

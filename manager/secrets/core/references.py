@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from api.types.tasks import TaskSpec
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
 from manager.secrets.core.names import VERSION_OF_LABEL, get_kind_name
+from skep.api.types.tasks import TaskSpec
 
 if TYPE_CHECKING:  # the store's tables import this module
     from manager.core.store.query import View

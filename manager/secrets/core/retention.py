@@ -9,8 +9,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.cluster_errors import InvalidSpec
-from api.types.contents import Cause
 from manager.core.objects.secret import Secret
 from manager.core.store.query import View
 from manager.core.store.tables import Table
@@ -19,6 +17,8 @@ from manager.secrets.core.history import T, find_rolled_back, list_versions
 from manager.secrets.core.keep_label import KEEP_ALL, parse_keep_count
 from manager.secrets.core.names import is_older_version
 from manager.secrets.core.usage import collect_label_uses, is_active, list_services_using
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.contents import Cause
 
 DEFAULT_KEEP_COUNT: Final = 10
 

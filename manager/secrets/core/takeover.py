@@ -8,10 +8,6 @@ from __future__ import annotations
 
 from typing import Any
 
-from api.errors import Conflict
-from api.types.configs import ConfigSpec
-from api.types.secrets import SecretSpec
-from api.types.stacks import NAMESPACE_LABEL
 from manager.access.core.placement import find_scope
 from manager.core.objects.config import Config
 from manager.core.objects.owners import get_owner
@@ -20,6 +16,10 @@ from manager.core.store.query import Rows, View
 from manager.core.store.transaction import Transaction
 from manager.secrets.core.history import list_older_versions
 from manager.secrets.core.names import get_kind_name, get_original_name
+from skep.api.errors import Conflict
+from skep.api.types.configs import ConfigSpec
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.stacks import NAMESPACE_LABEL
 
 
 def check_older_versions(tx: Transaction, spec: SecretSpec | ConfigSpec) -> None:

@@ -7,10 +7,6 @@ from typing import TypeAlias
 
 from msgspec.structs import replace
 
-from api.label_values import unquote
-from api.types.contents import VersionUse
-from api.types.services import ServiceSpec
-from api.types.tasks import TaskState
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.dirty import is_canary_task
@@ -26,6 +22,10 @@ from manager.secrets.core.history import T
 from manager.secrets.core.names import get_original_name, is_older_version
 from manager.secrets.core.references import secret_and_config_ids
 from manager.secrets.reload.core.progress import list_notified_ids
+from skep.api.label_values import unquote
+from skep.api.types.contents import VersionUse
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskState
 
 LabelUses: TypeAlias = Mapping[str, Sequence[tuple[str, str]]]
 """For the id of a version, the name of each referrer and the kind of its use."""

@@ -6,10 +6,11 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-from api.cluster_errors import InvalidSpec
-from api.env_files import TOTAL_LIMIT_BYTES, parse_env_secret
-from api.errors import InvalidArgument
-from api.secret_variables import (
+from manager.core.store.transaction import Transaction
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.env_files import TOTAL_LIMIT_BYTES, parse_env_secret
+from skep.api.errors import InvalidArgument
+from skep.api.secret_variables import (
     FILES_LABEL,
     PREFIX,
     find_env_files,
@@ -20,9 +21,8 @@ from api.secret_variables import (
     parse_variables,
     to_variable_value,
 )
-from api.types.objects import Driver
-from api.types.services import ServiceSpec
-from manager.core.store.transaction import Transaction
+from skep.api.types.objects import Driver
+from skep.api.types.services import ServiceSpec
 
 _NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]{0,254}")
 _MAX_ENV_FILES: Final = 20

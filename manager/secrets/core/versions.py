@@ -10,7 +10,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.types.contents import Cause
 from manager.core.objects.secret import Secret
 from manager.core.objects.version_record import VersionRecord
 from manager.core.store.additions import FIELDS
@@ -20,6 +19,7 @@ from manager.core.store.transaction import Transaction
 from manager.secrets.core.history import T, get_last_number, list_versions
 from manager.secrets.core.names import VERSION_OF_LABEL, format_old_version_name, get_original_name
 from manager.secrets.core.old_values import merge_removed_values
+from skep.api.types.contents import Cause
 
 RECORDS_SCHEMA: Final = FIELDS[Secret]["records"]
 _REMOVED_VALUES_SCHEMA: Final = FIELDS[Secret]["removed_values"]

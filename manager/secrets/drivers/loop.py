@@ -10,10 +10,6 @@ from typing import Final
 
 import structlog
 
-from api.errors import SkepError
-from api.http.bodies import build_json_decoder
-from api.plugins.client import PluginClient
-from api.plugins.discovery import PluginDirectories, PluginError
 from manager.core.objects.secret import Secret
 from manager.core.objects.task import Task
 from manager.core.store.apply import StoreEvent
@@ -34,9 +30,13 @@ from manager.secrets.drivers.core.protocol import (
 )
 from manager.secrets.drivers.core.values import ReuseScope
 from manager.store.replicated_store import ReplicatedStore
-from process.backoff import Backoff
-from process.clock import Clock
-from process.tasks import wait_first
+from skep.api.errors import SkepError
+from skep.api.http.bodies import build_json_decoder
+from skep.api.plugins.client import PluginClient
+from skep.api.plugins.discovery import PluginDirectories, PluginError
+from skep.process.backoff import Backoff
+from skep.process.clock import Clock
+from skep.process.tasks import wait_first
 
 log = structlog.get_logger(__name__)
 

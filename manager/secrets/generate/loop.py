@@ -8,9 +8,6 @@ from typing import Final
 
 import structlog
 
-from api.access.principal import SYSTEM
-from api.errors import SkepError
-from api.types.contents import Cause
 from manager.cluster.secrets import SECRET
 from manager.core.store.apply import StoreEvent
 from manager.core.store.query import View
@@ -24,7 +21,10 @@ from manager.secrets.generate.core.settings import is_generated, parse_settings
 from manager.secrets.generate.core.values import RandomBytes, generate_value
 from manager.secrets.rotate import store_version
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
+from skep.api.access.principal import SYSTEM
+from skep.api.errors import SkepError
+from skep.api.types.contents import Cause
+from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 

@@ -11,9 +11,6 @@ from typing import Final
 
 import structlog
 
-from api.access.principal import SYSTEM
-from api.cluster_errors import InvalidSpec
-from api.errors import SkepError, Unavailable
 from manager.core.store.apply import StoreEvent
 from manager.core.store.query import View
 from manager.core.store.tables import SECRETS
@@ -43,9 +40,12 @@ from manager.secrets.vault.core.reading import VaultReading
 from manager.secrets.vault.core.status import list_synced_secrets
 from manager.secrets.vault.sync import SyncOutdated, apply_plan, load_members
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
-from vault.core.sources import VaultSource, is_synced
-from vault.errors import VaultError, VaultSealed, VaultUnavailable, VaultUnreachable
+from skep.api.access.principal import SYSTEM
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.errors import SkepError, Unavailable
+from skep.process.clock import Clock
+from skep.vault.core.sources import VaultSource, is_synced
+from skep.vault.errors import VaultError, VaultSealed, VaultUnavailable, VaultUnreachable
 
 log = structlog.get_logger(__name__)
 

@@ -13,16 +13,16 @@ from manager.identity.tokens import issue_token
 from manager.secrets.vault.core.reading import VaultReading, to_reading
 from manager.secrets.vault.core.settings import get_settings_inputs, load_settings
 from manager.store.replicated_store import ReplicatedStore
-from process.clock import Clock
-from vault.core.hints import explain_login_error, explain_read_error
-from vault.core.responses import VaultResponse
-from vault.core.settings import VaultSettings
-from vault.core.sources import MODE
-from vault.core.values import UnusableValue, check_version, split_query
-from vault.errors import VaultDenied, VaultError, VaultRefused, VaultUnreachable
+from skep.process.clock import Clock
+from skep.vault.core.hints import explain_login_error, explain_read_error
+from skep.vault.core.responses import VaultResponse
+from skep.vault.core.settings import VaultSettings
+from skep.vault.core.sources import MODE
+from skep.vault.core.values import UnusableValue, check_version, split_query
+from skep.vault.errors import VaultDenied, VaultError, VaultRefused, VaultUnreachable
 
 if TYPE_CHECKING:
-    from vault.client import VaultClient
+    from skep.vault.client import VaultClient
 
 # Below the time for which a follower waits for the leader's response.
 _TIMEOUT_S: Final = 25.0
@@ -35,7 +35,7 @@ _MAX_LOGINS: Final = 10_000
 
 async def create_client(settings: VaultSettings) -> VaultClient:
     """Return a client. Its module is slow to import, so that happens in a thread."""
-    module = await asyncio.to_thread(import_module, "vault.client")
+    module = await asyncio.to_thread(import_module, "skep.vault.client")
     client: VaultClient = module.VaultClient(settings.address, settings.ca_pem, settings.namespace)
     return client
 

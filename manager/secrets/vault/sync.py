@@ -6,10 +6,6 @@ from collections.abc import Callable, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import Conflict
-from api.ids import new_object_id
-from api.types.contents import Cause, RotateResponse
 from manager.cluster.env import ClusterEnv
 from manager.cluster.secrets import SECRET
 from manager.core.objects.secret import Secret
@@ -28,8 +24,12 @@ from manager.secrets.vault.core.groups import (
 from manager.secrets.vault.core.plan import SyncMember, SyncPlan, build_data, plan_sync
 from manager.secrets.vault.core.problems import describe_problems, store_problems
 from manager.secrets.vault.core.reading import VaultReading
-from vault.core.sources import MODE, VaultSource, parse_source
-from vault.core.values import UnusableValue
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import Conflict
+from skep.api.ids import new_object_id
+from skep.api.types.contents import Cause, RotateResponse
+from skep.vault.core.sources import MODE, VaultSource, parse_source
+from skep.vault.core.values import UnusableValue
 
 # Two reads may differ by chance, as when a static role rotates between them.
 _MAX_FIRST_READS = 3

@@ -9,9 +9,6 @@ from typing import Final
 
 import msgspec
 
-from api.errors import InvalidArgument
-from api.types.projects import MAX_PROJECT_BYTES, StackProject
-from api.types.stacks import StackSpec
 from manager.core.dependencies import (
     LABEL,
     Condition,
@@ -26,6 +23,9 @@ from manager.core.service_spec import REPLICA_LIMIT
 from manager.core.store.transaction import Transaction
 from manager.core.validate.names import quoted
 from manager.stacks.core.slots import count_wanted_tasks
+from skep.api.errors import InvalidArgument
+from skep.api.types.projects import MAX_PROJECT_BYTES, StackProject
+from skep.api.types.stacks import StackSpec
 
 OBJECT_LIMIT: Final = 250
 """The most objects of each kind. The leader checks and writes them in one transaction."""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from api.types.tasks import TaskState
 from manager.core.dependencies import describe_unmet_dependencies
 from manager.core.objects.service import Service
 from manager.core.objects.stack import StackRevision
@@ -12,6 +11,7 @@ from manager.core.objects.task import CrashCount
 from manager.core.orchestrator.crash_loops import find_slow_loop, has_outlasted
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
+from skep.api.types.tasks import TaskState
 
 
 def find_new_crash_loop(

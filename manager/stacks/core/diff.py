@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.field_changes import diff_values
-from api.task_labels import has_same_task_labels
-from api.types.services import ServiceSpec
-from api.types.stacks import FieldChange
 from manager.core.service_spec import with_defaults
 from manager.secrets.core.references import without_versions
+from skep.api.field_changes import diff_values
+from skep.api.task_labels import has_same_task_labels
+from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import FieldChange
 
 
 def diff_specs(old: ServiceSpec, new: ServiceSpec) -> list[FieldChange]:

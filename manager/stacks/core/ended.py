@@ -9,10 +9,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from api.compose_labels import MAY_EXIT, is_on
-from api.types.hazards import Hazard, HazardKind
-from api.types.stacks import NAMESPACE_LABEL, StackChange
-from api.types.tasks import RestartCondition
 from manager.core.completion import has_completed
 from manager.core.dependencies import Condition
 from manager.core.objects.service import Service
@@ -23,6 +19,10 @@ from manager.core.store.transaction import Transaction
 from manager.stacks.core.history import list_revisions
 from manager.stacks.core.members import list_dependencies_on
 from manager.stacks.core.slots import group_slots
+from skep.api.compose_labels import MAY_EXIT, is_on
+from skep.api.types.hazards import Hazard, HazardKind
+from skep.api.types.stacks import NAMESPACE_LABEL, StackChange
+from skep.api.types.tasks import RestartCondition
 
 _LONG_RUN_NS: Final = 300 * SECOND_NS
 

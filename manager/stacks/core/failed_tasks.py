@@ -8,8 +8,6 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.types.stacks import DeployState, FailedTask, ServiceState
-from api.types.tasks import TaskState
 from manager.core.dispatcher.member_names import get_container_id
 from manager.core.objects.secret import Secret
 from manager.core.objects.stack import StackRevision
@@ -20,8 +18,10 @@ from manager.secrets.core.names import get_original_name
 from manager.secrets.drivers.core.admission import is_plugin_secret
 from manager.stacks.core.masking import is_maskable, list_secret_texts, summarize_output
 from manager.stacks.core.progress import ServiceProgress, get_error, list_failures
-from process.printable import sanitize_line
-from vault.core.sources import is_leased
+from skep.api.types.stacks import DeployState, FailedTask, ServiceState
+from skep.api.types.tasks import TaskState
+from skep.process.printable import sanitize_line
+from skep.vault.core.sources import is_leased
 
 MAX_TASKS: Final = 5
 """The most tasks for the failure of a deploy, and as many for that of its rollback."""

@@ -7,9 +7,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.types.projects import StackProject
-from api.types.services import ServiceSpec
-from api.types.stacks import NAMESPACE_LABEL, DeployState, StackDefaults, StackSettings
 from manager.core.features import STACK_DEFAULTS
 from manager.core.objects.service import Service
 from manager.core.objects.stack import StackRevision, StackSnapshot
@@ -18,6 +15,9 @@ from manager.core.store.transaction import Transaction
 from manager.secrets.core.references import secret_and_config_ids
 from manager.stacks.core.diff import is_same_release
 from manager.stacks.core.members import list_services, with_network_names
+from skep.api.types.projects import StackProject
+from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import NAMESPACE_LABEL, DeployState, StackDefaults, StackSettings
 
 KEPT_REVISIONS: Final = 10
 """A stack keeps this many deployed revisions, and as many others."""

@@ -11,8 +11,6 @@ from collections.abc import Collection
 
 from msgspec.structs import replace
 
-from api.types.stacks import DeployState
-from api.types.tasks import TaskState
 from manager.core.cron_schedule import LABEL as SCHEDULE_LABEL
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
@@ -25,6 +23,8 @@ from manager.secrets.core.history import get_current_since_ns
 from manager.secrets.core.names import get_original_name
 from manager.secrets.core.references import find_newest_versions, with_versions
 from manager.stacks.core.history import find_latest
+from skep.api.types.stacks import DeployState
+from skep.api.types.tasks import TaskState
 
 
 def find_in_progress(view: View | Transaction, stack: str) -> StackRevision | None:

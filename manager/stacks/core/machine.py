@@ -25,9 +25,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.types.stacks import DeployState, ServiceState
 from manager.core.objects.stack import DeployStep, StackRevision
 from manager.stacks.core.progress import ServiceProgress
+from skep.api.types.stacks import DeployState, ServiceState
 
 _MAX_ERRORS: Final = 20
 _NEEDS_USER: Final = frozenset({ServiceState.PAUSED, ServiceState.HALTED})

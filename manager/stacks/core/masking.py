@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import Final
 from urllib.parse import quote
 
-from process.printable import escape_control_characters
+from skep.process.printable import escape_control_characters
 
 MASK: Final = "***"
 MAX_LINES: Final = 20

@@ -6,9 +6,6 @@ from collections.abc import Collection
 
 from msgspec.structs import replace
 
-from api.types.cluster_networks import NetworkAttachmentConfig
-from api.types.services import ServiceSpec
-from api.types.stacks import NAMESPACE_LABEL
 from manager.core.dependencies import Dependency, find_service, parse_dependencies
 from manager.core.objects.config import Config
 from manager.core.objects.network import Network
@@ -20,6 +17,9 @@ from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.secrets.core.kept_versions import keeps_secrets, with_rotations_of
 from manager.secrets.core.names import is_older_version
+from skep.api.types.cluster_networks import NetworkAttachmentConfig
+from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import NAMESPACE_LABEL
 
 
 def list_services(view: View | Transaction, stack: str) -> list[Service]:

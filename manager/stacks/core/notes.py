@@ -6,8 +6,12 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.errors import InvalidArgument
-from api.types.stacks import (
+from manager.core.features import REVISION_NOTES, FeatureUnavailable
+from manager.core.store.transaction import Transaction
+from manager.stacks.core.history import list_revisions
+from manager.stacks.core.rollbacks import ROLLBACK_SUMMARY
+from skep.api.errors import InvalidArgument
+from skep.api.types.stacks import (
     MAX_COMMIT_LENGTH,
     MAX_MESSAGE_LENGTH,
     StackDefaults,
@@ -15,10 +19,6 @@ from api.types.stacks import (
     StackDeployResponse,
     StackRollbackRequest,
 )
-from manager.core.features import REVISION_NOTES, FeatureUnavailable
-from manager.core.store.transaction import Transaction
-from manager.stacks.core.history import list_revisions
-from manager.stacks.core.rollbacks import ROLLBACK_SUMMARY
 
 _NOT_RECORDED: Final = "there is no new revision, so the message is not recorded"
 

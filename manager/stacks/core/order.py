@@ -10,10 +10,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.types.claims import VolumeUse, get_volume_use
-from api.types.gateway import PORT_LABEL
-from api.types.services import ServiceSpec, UpdateConfig, UpdateOrder
-from api.types.stacks import NAMESPACE_LABEL
 from manager.claims.core.labels import is_stateful
 from manager.core.dependencies import find_service, parse_dependencies
 from manager.core.mounts import list_mounts
@@ -28,6 +24,10 @@ from manager.drain.core import order as drain_order
 from manager.drain.core.order import takes_traffic
 from manager.stacks.core.history import has_new_defaults
 from manager.stacks.core.members import list_services
+from skep.api.types.claims import VolumeUse, get_volume_use
+from skep.api.types.gateway import PORT_LABEL
+from skep.api.types.services import ServiceSpec, UpdateConfig, UpdateOrder
+from skep.api.types.stacks import NAMESPACE_LABEL
 
 _CLOCK_FILES: Final = ("/etc/localtime", "/etc/timezone")
 """Compose files often mount them without `ro`. Other system paths, such as devices, do conflict."""

@@ -8,9 +8,6 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.types.services import UpdateState
-from api.types.stacks import NAMESPACE_LABEL, DeployState, ServiceState
-from api.types.tasks import TaskState
 from manager.core.dependencies import describe_unmet_dependencies
 from manager.core.dispatcher.network_members import is_target
 from manager.core.objects.rollout import Rollout, RolloutState
@@ -35,7 +32,10 @@ from manager.stacks.core.hotfix import is_running_job
 from manager.stacks.core.members import with_network_names
 from manager.stacks.core.pulls import assess_pulls
 from manager.stacks.core.slots import count_wanted_tasks, group_slots, is_outdated
-from process.printable import sanitize_line
+from skep.api.types.services import UpdateState
+from skep.api.types.stacks import NAMESPACE_LABEL, DeployState, ServiceState
+from skep.api.types.tasks import TaskState
+from skep.process.printable import sanitize_line
 
 NO_NODE_NS: Final = 30 * SECOND_NS
 """How long a task may wait for a node."""

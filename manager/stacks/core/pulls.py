@@ -11,9 +11,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.types.container_spec import ContainerSpec
-from api.types.stacks import NAMESPACE_LABEL, ServiceState
-from api.types.tasks import TaskSpec, TaskState, TaskStatus
 from manager.core.objects.owners import get_owner
 from manager.core.objects.service import Service
 from manager.core.objects.stack import ImagePull, StackRevision
@@ -24,7 +21,10 @@ from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.stacks.core.history import find_latest
 from manager.stacks.core.trial import list_likely_nodes
-from process.times import to_api_time
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.stacks import NAMESPACE_LABEL, ServiceState
+from skep.api.types.tasks import TaskSpec, TaskState, TaskStatus
+from skep.process.times import to_api_time
 
 SLOW_NODE_NS: Final = 30 * SECOND_NS
 """How long a deploy waits for the other nodes once one node has an image."""

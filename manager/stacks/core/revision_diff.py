@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from api.errors import NotFound
-from api.types.revisions import RevisionDiff
-from api.types.services import ServiceSpec
-from api.types.stacks import StackChange
 from manager.stacks.core.diff import diff_specs
+from skep.api.errors import NotFound
+from skep.api.types.revisions import RevisionDiff
+from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import StackChange
 
 SpecsByName = Mapping[str, ServiceSpec]
 

@@ -7,12 +7,12 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.types.stacks import FieldChange, StackChange, StackDefaults
 from manager.core.objects.stack import StackRevision
 from manager.core.store.query import Rows
 from manager.core.store.transaction import Transaction
 from manager.secrets.core.history import T, list_older_versions
 from manager.secrets.core.names import get_original_name
+from skep.api.types.stacks import FieldChange, StackChange, StackDefaults
 
 ROLLBACK_SUMMARY: Final = "rollback to revision "
 """The start of a rollback's summary. The number follows, also in the revisions of release 0.3.0."""

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from api.label_values import unquote
-from api.types.tasks import TaskState
 from manager.core.cron_schedule import LABEL as SCHEDULE_LABEL
 from manager.core.dependencies import find_service, is_skipped
 from manager.core.objects.service import Service
@@ -15,6 +13,8 @@ from manager.core.orchestrator.restart import is_finished
 from manager.core.orchestrator.slots import group_slot_histories, is_global, list_eligible_node_ids
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
+from skep.api.label_values import unquote
+from skep.api.types.tasks import TaskState
 
 _SMOKE_LABEL = "skep.rollout.smoke"
 

@@ -11,10 +11,6 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.errors import SkepError
-from api.types.nodes import NodeState
-from api.types.stacks import TaskForecast
-from api.types.tasks import TaskState, TaskStatus
 from manager.access.core.placement import get_task_constraints
 from manager.claims.core.overlap import with_safe_order
 from manager.claims.core.placement import explain_pending, pin_to_claim
@@ -36,6 +32,10 @@ from manager.core.store.transaction import Transaction
 from manager.inventory.core.preference import list_data_nodes
 from manager.secrets.reload.core.eligibility import may_reload
 from manager.stacks.core.slots import count_wanted_tasks, group_slots, is_outdated
+from skep.api.errors import SkepError
+from skep.api.types.nodes import NodeState
+from skep.api.types.stacks import TaskForecast
+from skep.api.types.tasks import TaskState, TaskStatus
 
 _MIN_LIKELY_NODES: Final = 8
 _MAX_LIKELY_NODES: Final = 100

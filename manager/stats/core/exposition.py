@@ -6,8 +6,8 @@ would block the event loop for most of a second.
 
 from __future__ import annotations
 
-from api.types.cluster_stats import NodeStats, ResourceAmount, ServiceStats, TaskStats
 from manager.stats.core.series import Totals
+from skep.api.types.cluster_stats import NodeStats, ResourceAmount, ServiceStats, TaskStats
 
 _ESCAPES = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"})
 # The help texts by the end of a metric's name. Names that end in `_total` are counters.

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from api.errors import InvalidArgument
-from api.filters import Filters
-from api.types.cluster_stats import (
+from skep.api.errors import InvalidArgument
+from skep.api.filters import Filters
+from skep.api.types.cluster_stats import (
     MAX_HISTORY_PAGE_SIZE,
     MAX_HISTORY_S,
     MAX_PAGE_SIZE,

@@ -4,17 +4,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from api.engineless import has_engine
-from api.types.cluster_stats import (
-    NodeStats,
-    ResourceAmount,
-    ResourceUsage,
-    ServiceStats,
-    TaskStats,
-    UsageHistory,
-)
-from api.types.nodes import NodeState
-from api.types.usage import Usage
 from manager.core.objects.node import Node
 from manager.core.objects.owners import get_owner
 from manager.core.objects.service import Service
@@ -24,7 +13,18 @@ from manager.core.task_state import is_terminal
 from manager.stats.core.series import SeriesTable, TimedSample
 from manager.stats.core.store import ReportProblem, StatsStore
 from manager.stats.core.sums import TaskSum, get_resources
-from process.times import to_api_time
+from skep.api.engineless import has_engine
+from skep.api.types.cluster_stats import (
+    NodeStats,
+    ResourceAmount,
+    ResourceUsage,
+    ServiceStats,
+    TaskStats,
+    UsageHistory,
+)
+from skep.api.types.nodes import NodeState
+from skep.api.types.usage import Usage
+from skep.process.times import to_api_time
 
 _NS_PER_S = 1_000_000_000
 _PROBLEMS = {

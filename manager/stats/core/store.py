@@ -8,9 +8,9 @@ from math import inf
 from typing import Final
 from zlib import crc32
 
-from api.types.usage import UsageReport, UsageSample
 from manager.core.store.query import View
 from manager.stats.core.series import RETENTION_S, SeriesTable, TimedSample
+from skep.api.types.usage import UsageReport, UsageSample
 
 STEP_S: Final = 30
 TASK_STEP_S: Final = 300

@@ -6,12 +6,12 @@ from collections.abc import Iterable, Iterator
 
 from msgspec.structs import astuple
 
-from api.types.cluster_stats import ResourceAmount
-from api.types.tasks import TaskState
-from api.types.usage import Usage
 from manager.core.objects.task import Task
 from manager.stats.core.series import TimedSample
 from manager.stats.core.store import StatsStore
+from skep.api.types.cluster_stats import ResourceAmount
+from skep.api.types.tasks import TaskState
+from skep.api.types.usage import Usage
 
 _NONE = ResourceAmount()
 # A task with a health check is STARTING until it is healthy, although its container runs.

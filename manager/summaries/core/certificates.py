@@ -7,7 +7,6 @@ from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from typing import Final, TypeAlias
 
-from api.types.summaries import CertificateExpiry
 from manager.core.objects.secret import Secret
 from manager.core.store.query import View
 from manager.core.store.tables import NODES
@@ -16,7 +15,8 @@ from manager.secrets.core.names import is_older_version
 from manager.secrets.core.usage import iter_certificate_uses
 from manager.secrets.expiry.core.certificates import find_earliest_validity
 from manager.secrets.expiry.core.expiry import get_expiry
-from process.times import to_api_time
+from skep.api.types.summaries import CertificateExpiry
+from skep.process.times import to_api_time
 
 _COUNT: Final = 5
 

@@ -9,8 +9,8 @@ from typing import Final, TypeVar
 
 from msgspec import Struct
 
-from api.errors import InvalidArgument
-from api.types.tasks import TaskSpec
+from skep.api.errors import InvalidArgument
+from skep.api.types.tasks import TaskSpec
 
 T = TypeVar("T")
 

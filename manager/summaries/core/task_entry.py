@@ -6,8 +6,6 @@ from typing import Final
 
 from msgspec import Struct
 
-from api.types.cluster_stats import ResourceAmount
-from api.types.tasks import TaskState
 from manager.cluster.services.render import counts_as_desired, counts_as_running
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
@@ -17,6 +15,8 @@ from manager.overview.core.tasks import is_steady
 from manager.secrets.reload.core.progress import get_reload_error
 from manager.stats.core.sums import get_resources
 from manager.summaries.core.query import get_image_name, join_searchable
+from skep.api.types.cluster_stats import ResourceAmount
+from skep.api.types.tasks import TaskState
 
 _FAILED_STATES: Final = frozenset({TaskState.FAILED, TaskState.REJECTED, TaskState.ORPHANED})
 _NO_RESOURCES: Final = ResourceAmount()

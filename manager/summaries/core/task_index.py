@@ -9,7 +9,6 @@ from bisect import bisect_left, insort
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from api.types.summaries import TaskSelection
 from manager.core.objects.service import Service
 from manager.core.store.query import View
 from manager.core.store.state import empty_state
@@ -22,6 +21,7 @@ from manager.summaries.core.task_entry import (
     get_recency_key,
     get_service_inputs,
 )
+from skep.api.types.summaries import TaskSelection
 
 
 class IndexedTasks:

@@ -7,17 +7,17 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.references import InvalidReference, Reference, parse_normalized
-from api.types.nodes import NodeDescription
-from api.types.services import ServiceSpec
-from api.types.trust import TrustPolicy
-from api.wire_version import supported_version
 from manager.core.objects.node import Node
 from manager.core.objects.service import ImageCheck, Service
 from manager.core.revisions import MAX_REVISIONS
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
-from signatures.core.rules import RuleMatch, find_rule
+from skep.api.references import InvalidReference, Reference, parse_normalized
+from skep.api.types.nodes import NodeDescription
+from skep.api.types.services import ServiceSpec
+from skep.api.types.trust import TrustPolicy
+from skep.api.wire_version import supported_version
+from skep.signatures.core.rules import RuleMatch, find_rule
 
 _FIRST_ENFORCING_VERSION: Final = 2
 

@@ -5,9 +5,6 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterator, Sequence
 
-from api.types.overview import Finding
-from api.types.overview import FindingLevel as Level
-from api.types.trust import TrustMode
 from manager.core.objects.service import Service
 from manager.core.store.query import View
 from manager.overview.core.finding import FindingSubject, join_names
@@ -19,7 +16,10 @@ from manager.trust.core.checks import (
     get_policy,
     list_older_nodes,
 )
-from signatures.core.rules import RuleMatch
+from skep.api.types.overview import Finding
+from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.trust import TrustMode
+from skep.signatures.core.rules import RuleMatch
 
 
 def check_trust(view: View, mirrors: Sequence[str], now_ns: int) -> Iterator[Finding]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from api.types.logs import LogOptions, LogPosition
+from skep.api.types.logs import LogOptions, LogPosition
 
 
 @dataclass(frozen=True, slots=True)

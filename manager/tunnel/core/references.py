@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import re
 
-from api.errors import AmbiguousPrefix, NoSuchContainer, NoSuchExec
-from api.ids import get_exec_container_prefix
-from api.types.tasks import TaskState
 from manager.core.dispatcher.member_names import get_container_id
 from manager.core.objects.task import Task
 from manager.core.store.query import View
 from manager.core.store.tables import container_key, slot_key
+from skep.api.errors import AmbiguousPrefix, NoSuchContainer, NoSuchExec
+from skep.api.ids import get_exec_container_prefix
+from skep.api.types.tasks import TaskState
 
 # A shorter prefix would often match by chance, and hide images and services from `docker inspect`.
 MIN_PREFIX_CHARACTERS = 6

@@ -5,8 +5,8 @@ from __future__ import annotations
 import msgspec
 from msgspec import Struct
 
-from api.errors import Internal
-from pki.keyring import UNLOCK_FILE
+from skep.api.errors import Internal
+from skep.pki.keyring import UNLOCK_FILE
 
 _VERSION = 1
 

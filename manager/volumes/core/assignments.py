@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Container
 
-from api.types.cluster_volumes import AssignedVolume, PublishState, VolumeInfo
-from api.types.tasks import TaskState
 from manager.core.objects.volume import Volume
 from manager.core.store.query import View
+from skep.api.types.cluster_volumes import AssignedVolume, PublishState, VolumeInfo
+from skep.api.types.tasks import TaskState
 
 
 def list_assigned_volumes(view: View, node_id: str) -> list[AssignedVolume]:

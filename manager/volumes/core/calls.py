@@ -17,9 +17,9 @@ from typing import Final
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from api.types.cluster_volumes import PublishState, VolumeInfo
 from manager.core.objects.volume import CsiCall, CsiMethod, OpenCsiCall, Volume
 from manager.volumes.core.publications import with_publication
+from skep.api.types.cluster_volumes import PublishState, VolumeInfo
 
 CALL_TIMEOUT_S: Final = 60.0
 CALL_EXPIRY_S: Final = 90.0

@@ -7,13 +7,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.container_templates import TemplateContext, expand_container
-from api.templates.limits import Budget
-from api.types.cluster_volumes import PublishState, qualify_driver
-from api.types.container_spec import ContainerSpec
-from api.types.containers import Mount
-from api.types.nodes import NodeCSIInfo, NodeState, Topology
-from api.types.tasks import VolumeAttachment
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.core.objects.volume import Publication, Volume
@@ -21,6 +14,13 @@ from manager.core.scheduler.requirements import has_placeholders, list_cluster_m
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.volumes.core.publications import find_obstacle, reserve
+from skep.api.container_templates import TemplateContext, expand_container
+from skep.api.templates.limits import Budget
+from skep.api.types.cluster_volumes import PublishState, qualify_driver
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.containers import Mount
+from skep.api.types.nodes import NodeCSIInfo, NodeState, Topology
+from skep.api.types.tasks import VolumeAttachment
 
 _GROUP_PREFIX: Final = "group:"
 _IN_USE: Final = "is in use"

@@ -17,10 +17,10 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.types.cluster_volumes import MAX_ERROR_LENGTH, PublishState, VolumeReport
 from manager.core.objects.node import Node
 from manager.core.objects.volume import Publication, Volume
 from manager.core.store.query import Rows
+from skep.api.types.cluster_volumes import MAX_ERROR_LENGTH, PublishState, VolumeReport
 
 
 def is_single_node(volume: Volume) -> bool:

@@ -7,17 +7,17 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.cluster_errors import InvalidSpec
-from api.types.cluster_volumes import (
+from manager.core.secret_labels import check_volume_secret
+from manager.core.store.transaction import Transaction
+from manager.core.validate.names import quoted
+from manager.secrets.core.names import get_original_name
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.cluster_volumes import (
     CapacityRange,
     ClusterVolumeSpec,
     VolumeAccessMode,
     VolumeSecret,
 )
-from manager.core.secret_labels import check_volume_secret
-from manager.core.store.transaction import Transaction
-from manager.core.validate.names import quoted
-from manager.secrets.core.names import get_original_name
 
 _NAME: Final = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,127}")  # CSI allows 128 bytes
 _SECRET_KEY: Final = re.compile(r"[a-zA-Z0-9_.-]+")

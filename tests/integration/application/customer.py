@@ -5,7 +5,7 @@ import threading
 from contextlib import contextmanager
 from itertools import count
 
-from process import linux
+from skep.process import linux
 
 _PAUSE_S = 0.25
 _TIMEOUT_S = 15

@@ -7,7 +7,7 @@ from contextlib import nullcontext
 
 import pytest
 
-from client.exit_codes import ExitCode
+from skep.client.exit_codes import ExitCode
 from tests.integration.application.deployment import SERVICES, prepare_deployment
 from tests.integration.cluster.swarm import leader_of, wait_for_node_state, wait_until_settled
 from tests.integration.node.node import wait_until

@@ -20,15 +20,15 @@ from typing import Any
 
 import msgspec
 
-from api.types.access import AccessPolicy
-from client.docker_config import get_context_dirs
+from skep.api.types.access import AccessPolicy
+from skep.client.docker_config import get_context_dirs
 from tests.fakes.web_certificates import make_certificate
 from tests.integration.cluster.host import Host
 from tests.integration.node.node import TIMEOUT_SCALE, wait_until
 
 TLS_PORT = 2376
 CONTEXT = "cluster"
-SKEP = (sys.executable, "-m", "client")
+SKEP = (sys.executable, "-m", "skep")
 _TIMEOUT_S = 100 * TIMEOUT_SCALE
 _REPOSITORY = Path(__file__).parents[3]
 

@@ -13,7 +13,7 @@ from playwright.sync_api import Browser, Locator, Page, expect
 
 from tests.integration.node.node import TIMEOUT_SCALE
 
-AXE = Path(__file__).parents[3] / "dashboard/web/node_modules/axe-core/axe.min.js"
+AXE = Path(__file__).parents[3] / "skep/dashboard/web/node_modules/axe-core/axe.min.js"
 
 _TIMEOUT_MS = 60_000 * TIMEOUT_SCALE
 _VIEWS = {"light": ("light", 1360), "dark": ("dark", 1360), "phone": ("light", 360)}

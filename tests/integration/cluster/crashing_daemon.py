@@ -116,7 +116,7 @@ def _with_step(call: Callable[..., Any], count_step: Callable[..., None]) -> Cal
 
 
 if __name__ == "__main__":
-    from client.main import main
+    from skep.client.main import main
 
     _install_hooks(os.environ[_COUNTER_VARIABLE])
     sys.exit(main())

@@ -3,9 +3,9 @@
 import json
 import time
 
-from api.access.operation import Reach, Server
-from api.access.roles import BUILT_IN_ROLES, expand_role
-from api.access.table import OPERATIONS
+from skep.api.access.operation import Reach, Server
+from skep.api.access.roles import BUILT_IN_ROLES, expand_role
+from skep.api.access.table import OPERATIONS
 from tests.integration.node.node import wait_until
 
 MARKER = "m4rker"

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Any
 
-from api.errors import SkepError
+from skep.api.errors import SkepError
 from tests.integration.cluster.access import add_tls_ports
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-from api.errors import SkepError
+from skep.api.errors import SkepError
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, start_all
 from tests.integration.node.node import wait_until

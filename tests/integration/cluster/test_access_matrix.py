@@ -18,8 +18,8 @@ from urllib.parse import quote
 
 import pytest
 
-from api.access.table import OPERATIONS, find_operation
-from api.types.access import AccessPolicy, AccessScope, Grant
+from skep.api.access.table import OPERATIONS, find_operation
+from skep.api.types.access import AccessPolicy, AccessScope, Grant
 from tests.fakes.web_certificates import make_certificate
 from tests.integration.cluster.access import (
     TLS_PORT,

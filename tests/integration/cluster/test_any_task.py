@@ -74,7 +74,7 @@ def start_docker(host: Host, *args: str, **options: Any) -> Background:
 
 
 def start_port_forward(host: Host, *args: str) -> Background:
-    command = (sys.executable, "-m", "client", "port-forward", "--address", "127.0.0.1")
+    command = (sys.executable, "-m", "skep", "port-forward", "--address", "127.0.0.1")
     return start(*command, "-H", host.url, *args)
 
 
@@ -269,7 +269,7 @@ def test_forwarded_connection_that_is_unread_reset_or_refused_stalls_no_other(
 
 
 def start_run(host: Host, *args: str, **options: Any) -> Background:
-    return start(sys.executable, "-m", "client", "-H", host.url, "run", *args, **options)
+    return start(sys.executable, "-m", "skep", "-H", host.url, "run", *args, **options)
 
 
 def run(host: Host, *args: str, stdin: bytes = b"") -> tuple[int, bytes, str]:

@@ -4,7 +4,7 @@ import re
 from contextlib import closing
 from pathlib import Path
 
-from api.access.table import find_operation
+from skep.api.access.table import find_operation
 from tests.integration.node.daemon_health import UnixConnection
 
 HOSTS = 1

@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from api.plugins.discovery import PluginDirectories
-from api.types.access import AccessPolicy, AccessScope, Grant
+from skep.api.plugins.discovery import PluginDirectories
+from skep.api.types.access import AccessPolicy, AccessScope, Grant
 from tests.authorization_plugin import run_authorization_plugin
 from tests.integration.cluster.access import UserClient, apply_policy, log_in, request_over_tls
 from tests.integration.cluster.host import Host

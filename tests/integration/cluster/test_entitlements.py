@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from api.types.access import AccessPolicy, AccessScope, Grant
-from client.policy_file import read_policy_file
+from skep.api.types.access import AccessPolicy, AccessScope, Grant
+from skep.client.policy_file import read_policy_file
 from tests.docker_plugins import CONFIGS, needs_plugins
 from tests.integration.cluster.access import (
     TLS_PORT,

@@ -49,7 +49,7 @@ class Reader:
 
 @contextmanager
 def follow(manager: Host, output: Path, *flags: str) -> Iterator[Reader]:
-    command = [sys.executable, "-m", "client", "events", "-H", manager.url, "--format", "json"]
+    command = [sys.executable, "-m", "skep", "events", "-H", manager.url, "--format", "json"]
     with (
         output.open("w") as file,
         subprocess.Popen(

@@ -13,8 +13,8 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from api.formats import CLUSTER_SCHEMA
-from api.types.overview import Overview
+from skep.api.formats import CLUSTER_SCHEMA
+from skep.api.types.overview import Overview
 from tests.integration.cluster.gateway import (
     Connection,
     container_netns,

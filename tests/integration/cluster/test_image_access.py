@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from api.types.access import AccessPolicy, AccessScope, Entitlement, Grant
+from skep.api.types.access import AccessPolicy, AccessScope, Entitlement, Grant
 from tests.docker_plugins import CONFIGS, needs_plugins
 from tests.integration.cluster.access import UserClient, apply_policy, call_as_root, log_in
 from tests.integration.cluster.lan_registry import run_lan_registry

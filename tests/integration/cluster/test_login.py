@@ -15,11 +15,11 @@ from pathlib import Path
 
 import pytest
 
-from api.access.failures import BURST
-from api.access.principal import SYSTEM, encode_principal
-from api.types.access import AccessPolicy, AccessScope, Grant
-from pki.certificates import new_csr
-from pki.keys import new_key
+from skep.api.access.failures import BURST
+from skep.api.access.principal import SYSTEM, encode_principal
+from skep.api.types.access import AccessPolicy, AccessScope, Grant
+from skep.pki.certificates import new_csr
+from skep.pki.keys import new_key
 from tests.docker_plugins import CONFIGS, needs_plugins
 from tests.fakes.web_certificates import make_certificate
 from tests.hosted_dashboard import PageClient

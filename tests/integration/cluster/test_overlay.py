@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from api.addresses import first_address
+from skep.api.addresses import first_address
 from tests.integration.cluster.cpu_priority import prioritize_containers
 from tests.integration.cluster.docker_cli import needs_docker_cli
 from tests.integration.cluster.doctor import wait_until_doctor_passes

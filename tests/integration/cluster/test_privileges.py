@@ -15,8 +15,8 @@ import pytest
 from msgspec.structs import replace
 
 from agent.adapters.unix_http import send_request
-from api.errors import SkepError
-from api.types.access import AccessPolicy, AccessRole, AccessScope, Grant, RoleRule
+from skep.api.errors import SkepError
+from skep.api.types.access import AccessPolicy, AccessRole, AccessScope, Grant, RoleRule
 from tests.integration.cluster.access import add_tls_ports, apply_policy, log_in
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan

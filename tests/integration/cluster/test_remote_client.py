@@ -167,7 +167,7 @@ def test_stream_carries_both_directions_and_half_closes(context: str, laptop: La
     code = f"""
 import sys, threading
 from argparse import Namespace
-from client.connection.api_client import connect
+from skep.client.connection.api_client import connect
 api = connect(Namespace(context="{context}", host=None, docker_config=None))
 config = dict(Cmd=["cat"], AttachStdin=True, AttachStdout=True)
 exec_id = api.post("/containers/{context}/exec", dict, body=config)["Id"]

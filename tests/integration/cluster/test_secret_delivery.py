@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from api.plugins.discovery import PluginDirectories
+from skep.api.plugins.discovery import PluginDirectories
 from tests.formats.second_release import SECOND_RELEASE
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan

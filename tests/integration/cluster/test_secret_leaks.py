@@ -14,10 +14,10 @@ from pathlib import Path
 import pytest
 
 from agent.adapters.unix_http import send_request
-from api.access.operation import Transfer
-from api.access.table import OPERATIONS
-from api.errors import SkepError
-from api.plugins.discovery import PluginDirectories
+from skep.api.access.operation import Transfer
+from skep.api.access.table import OPERATIONS
+from skep.api.errors import SkepError
+from skep.api.plugins.discovery import PluginDirectories
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.lan import run
 from tests.integration.cluster.lan_registry import run_lan_registry

@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from api.errors import SkepError
-from api.go_text import parse_size
+from skep.api.errors import SkepError
+from skep.api.go_text import parse_size
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
 from tests.integration.cluster.releases import SECOND_RELEASE, UpgradableHost, unpack_release

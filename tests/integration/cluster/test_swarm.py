@@ -8,8 +8,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from pki.keyring import KEY_FILE, kek_digest, read_key_file
-from pki.tokens import parse_unlock_key
+from skep.pki.keyring import KEY_FILE, kek_digest, read_key_file
+from skep.pki.tokens import parse_unlock_key
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
 from tests.integration.cluster.lan import is_alive
 from tests.integration.cluster.swarm import (

@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from api.compatibility import ROLLOUT_STATES
-from api.formats import CLUSTER_SCHEMA
-from api.types.access import AccessPolicy, AccessScope, Grant
+from skep.api.compatibility import ROLLOUT_STATES
+from skep.api.formats import CLUSTER_SCHEMA
+from skep.api.types.access import AccessPolicy, AccessScope, Grant
 from tests.integration.cluster.access import add_tls_ports, apply_policy, call_as_root, log_in
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan

@@ -11,9 +11,9 @@ from typing import Any
 
 import yaml
 
-from api.types.stacks import StackSpec
-from client.compose.errors import ComposeError
-from client.compose.load import load_stack
+from skep.api.types.stacks import StackSpec
+from skep.client.compose.errors import ComposeError
+from skep.client.compose.load import load_stack
 from tests.docker_plugins import CONFIGS, needs_plugins
 from tests.integration.compose.corpus import DIRECTORY, SHELL
 

@@ -9,8 +9,8 @@ import msgspec
 import pytest
 import yaml
 
-from api.types.stacks import StackSpec
-from client.compose.load import load_stack
+from skep.api.types.stacks import StackSpec
+from skep.client.compose.load import load_stack
 from tests.docker_plugins import CONFIGS, needs_plugins
 from tests.integration.compose.corpus import (
     SHELL,

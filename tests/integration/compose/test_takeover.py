@@ -8,8 +8,8 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from api.types.stacks import StackPlan
-from client.main import main
+from skep.api.types.stacks import StackPlan
+from skep.client.main import main
 from tests.integration.compose.corpus import (
     SHELL,
     STACK_CASES,

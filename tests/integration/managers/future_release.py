@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import sys
 
-from api.types.secrets import SecretSpec
 from manager.core.store import migrate
+from skep.api.types.secrets import SecretSpec
 
 migrate.SCHEMA += 1  # type: ignore[misc] # before other modules import it
 

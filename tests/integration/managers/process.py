@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from api.access.principal import SYSTEM, Principal, encode_principal
+from skep.api.access.principal import SYSTEM, Principal, encode_principal
 from tests.ports import free_port
 
 _READY_TIMEOUT_S = 20.0

@@ -20,13 +20,13 @@ from openapi_spec_validator import validate
 from agent.adapters.manager_http import ManagerHttp
 from agent.adapters.manager_shortcut import ManagerShortcut
 from agent.routes.manager_proxy import ManagerProxy, ManagerProxyEnv
-from api.access.principal import SYSTEM, Principal, PrincipalKind, encode_principal
-from api.http.app import Api
-from api.http.listeners import TcpAddress
-from api.http.server_tls import TlsFiles
 from manager import wiring
 from manager.startup.options import InitConfig, ManagerOptions
-from process.tasks import race
+from skep.api.access.principal import SYSTEM, Principal, PrincipalKind, encode_principal
+from skep.api.http.app import Api
+from skep.api.http.listeners import TcpAddress
+from skep.api.http.server_tls import TlsFiles
+from skep.process.tasks import race
 from tests.api.served import Client, Reply, serve
 from tests.api.test_manager_proxy import SERVING, find_digest, wait_for_status
 from tests.api.test_manager_shortcut import read_response

@@ -16,15 +16,8 @@ from dataclasses import replace
 
 import pytest
 
-from api.errors import Forbidden, InvalidArgument, SkepError, Unavailable
 from manager.adapters.keys import Keys
 from manager.rpc.roles import ROLES_BY_METHOD
-from pki.certificate_files import CertificateFiles
-from pki.certificates import CertificateRole, Identity
-from pki.channels import Credentials, open_channel
-from pki.join import derive_join_credentials
-from pki.ssl_context import load_credentials
-from pki.tokens import parse_join_token
 from protos.errors import translate_rpc_errors
 from protos.skep.v1 import (
     access_pb2,
@@ -39,10 +32,17 @@ from protos.skep.v1 import (
     relay_pb2,
     tunnel_pb2,
 )
+from skep.api.errors import Forbidden, InvalidArgument, SkepError, Unavailable
+from skep.pki.certificate_files import CertificateFiles
+from skep.pki.certificates import CertificateRole, Identity
+from skep.pki.channels import Credentials, open_channel
+from skep.pki.join import derive_join_credentials
+from skep.pki.ssl_context import load_credentials
+from skep.pki.tokens import parse_join_token
+from skep.transport.core.messages import MESSAGE_LIMIT_BYTES
 from tests.authority import DAY, Authority
 from tests.integration.managers.joining import get_certificate
 from tests.integration.managers.process import ManagerProcess, ManagerResponse, wait_until
-from transport.core.messages import MESSAGE_LIMIT_BYTES
 
 
 def all_rpc_methods() -> Iterator[str]:

@@ -12,11 +12,11 @@ import pytest
 
 from agent.adapters.dispatcher_client import GrpcDispatchers
 from agent.ports.dispatcher import DispatcherClient, SessionMessage, SessionRequest
-from api.errors import Forbidden, InvalidArgument, NotFound, SkepError
-from api.types.nodes import NodeDescription
-from api.types.tasks import TaskState, TaskStatus
-from pki.certificate_files import CertificateFiles
-from pki.channels import Credentials
+from skep.api.errors import Forbidden, InvalidArgument, NotFound, SkepError
+from skep.api.types.nodes import NodeDescription
+from skep.api.types.tasks import TaskState, TaskStatus
+from skep.pki.certificate_files import CertificateFiles
+from skep.pki.channels import Credentials
 from tests.integration.managers.joining import get_certificate
 from tests.integration.managers.process import ManagerProcess, wait_until
 

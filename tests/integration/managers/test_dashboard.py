@@ -10,7 +10,7 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 
 import pytest
 
-from api.access.failures import BURST
+from skep.api.access.failures import BURST
 from tests.browser import CHROMIUM, launch_chromium
 from tests.certificates import create_context
 from tests.hosted_dashboard import PageClient

@@ -12,8 +12,8 @@ import pytest
 
 from manager.adapters.issuer import LocalIssuer
 from manager.core.ca.signer import SigningCa
-from pki.certificate_files import CertificateFiles
-from pki.certificates import CertificateRole, Identity, is_issued_by, load_certificate
+from skep.pki.certificate_files import CertificateFiles
+from skep.pki.certificates import CertificateRole, Identity, is_issued_by, load_certificate
 from tests.integration.managers.conftest import MakeManager
 from tests.integration.managers.joining import get_certificate
 from tests.integration.managers.process import ManagerProcess

@@ -20,7 +20,7 @@ from tests.integration.managers.process import ManagerProcess, wait_until
 from tests.ports import free_port
 
 POLICY = {"Grants": [{"User": "alice", "Role": "viewer", "Scope": "*"}]}
-SKEP = (sys.executable, "-m", "client")
+SKEP = (sys.executable, "-m", "skep")
 
 
 @dataclass

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from api.formats import CLUSTER_SCHEMA
+from skep.api.formats import CLUSTER_SCHEMA
 from tests.integration.cluster.releases import FIRST_RELEASE, unpack_release
 from tests.integration.managers.conftest import MakeManager, is_settled
 from tests.integration.managers.joining import join

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from agent.own_program import build_command
-from pki.keyring import KEY_FILE, kek_digest, read_key_file
-from pki.tokens import parse_unlock_key
+from skep.pki.keyring import KEY_FILE, kek_digest, read_key_file
+from skep.pki.tokens import parse_unlock_key
 from tests.integration.managers.conftest import MakeManager
 from tests.integration.managers.process import ManagerProcess, wait_until
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from api.formats import CLUSTER_SCHEMA
+from skep.api.formats import CLUSTER_SCHEMA
 from tests.integration.cluster.releases import SECOND_RELEASE, unpack_release
 from tests.integration.managers.conftest import MakeManager
 from tests.integration.managers.joining import join

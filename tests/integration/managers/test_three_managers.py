@@ -6,7 +6,7 @@ import base64
 import json
 from typing import Any
 
-from api.swarm_errors import InvalidJoinToken
+from skep.api.swarm_errors import InvalidJoinToken
 from tests.fakes.access import user
 from tests.integration.managers.conftest import MakeManager, is_settled
 from tests.integration.managers.joining import get_certificate, join

@@ -6,7 +6,7 @@ import json
 import socket
 from pathlib import Path
 
-from api.frames import Stream
+from skep.api.frames import Stream
 from tests.frame_decoder import FrameDecoder
 
 

@@ -10,7 +10,6 @@ from typing import Any
 
 import msgspec
 
-from api.access.unrestricted import UNRESTRICTED
 from engine.adapters.images.blobs import FileBlobStore
 from engine.adapters.images.overlayfs import OverlaySnapshotter
 from engine.events.bus import EventBus
@@ -19,9 +18,10 @@ from engine.images.store import ImageStore
 from engine.images.transfers import Transfers, get_upload_limit
 from engine.routes.images import stream_load
 from engine.settings import LiveSettings, Settings
-from process.clock import SystemClock
-from registry.core.manifest import OciPlatform
-from registry.lazy import LazyRegistry
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.process.clock import SystemClock
+from skep.registry.core.manifest import OciPlatform
+from skep.registry.lazy import LazyRegistry
 from tests.fakes.records import FakeRecords
 
 

@@ -10,7 +10,6 @@ import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
-from api.types.networks import EndpointSettings, PortBinding
 from engine.adapters.network.dns_server import DnsServers
 from engine.adapters.network.host_ports import BoundPorts
 from engine.adapters.network.host_ruleset import HostRuleset
@@ -34,7 +33,8 @@ from engine.overlay.driver import OverlayDriver
 from engine.overlay.env import OverlayEnv
 from engine.overlay.state import OverlayState
 from engine.settings import LiveSettings, Settings
-from process.clock import SystemClock
+from skep.api.types.networks import EndpointSettings, PortBinding
+from skep.process.clock import SystemClock
 from tests import xdist_worker
 from tests.fakes.records import FakeRecords
 

@@ -16,9 +16,6 @@ from typing import Any, TypeVar
 
 from msgspec import UNSET
 
-from api.addresses import first_address
-from api.types.networks import EndpointIPAMConfig, EndpointSettings
-from api.types.overlay import Member, OverlayService
 from engine.adapters.network.netns import enter_network
 from engine.networks.close_sandbox import close_sandbox
 from engine.networks.env import NetworksEnv
@@ -29,6 +26,9 @@ from engine.networks.sandbox import SandboxRequest
 from engine.overlay.env import OverlayEnv
 from engine.overlay.networks import put_overlay, set_members, set_services
 from engine.settings import Settings
+from skep.api.addresses import first_address
+from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings
+from skep.api.types.overlay import Member, OverlayService
 from tests.fakes.overlay import overlay_network
 from tests.fakes.records import FakeRecords
 from tests.integration.cluster.lan import Lan, run

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 import yaml
 
-from api.access.table import DOCKER_OPERATIONS
+from skep.api.access.table import DOCKER_OPERATIONS
 from tests.api.swagger import SwaggerSpec
 from tests.integration.node.daemon_health import UnixConnection
 from tests.integration.node.node import Node

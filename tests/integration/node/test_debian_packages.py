@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from process.version import installed_version
+from skep.process.version import installed_version
 from tests.integration.cluster.docker_host import DOCKER_26, docker_beside_skep
 from tests.integration.cluster.releases import FIRST_RELEASE, unpack_release
 from tests.integration.node.conftest import new_node, with_busybox
@@ -71,7 +71,7 @@ def test_package_has_the_dashboard(machine: SystemdMachine) -> None:
     (folder,) = machine.root.glob("usr/lib/skep/lib/*/site-packages/dashboard")
 
     check_installed_dashboard(folder)
-    machine.run("/usr/lib/skep/bin/python3", "-Ic", "import client.dashboard.run")
+    machine.run("/usr/lib/skep/bin/python3", "-Ic", "import skep.client.dashboard.run")
 
 
 def test_requests_wait_and_containers_run_on_while_the_daemon_restarts(

@@ -12,7 +12,7 @@ from docker.client import DockerClient
 from docker.errors import APIError, ContainerError, ImageNotFound, NotFound
 from docker.types import LogConfig, Mount, Ulimit
 
-from api.frames import Stream
+from skep.api.frames import Stream
 from tests.frame_decoder import FrameDecoder
 from tests.integration.node.images import busybox_archive
 from tests.integration.node.node import Node

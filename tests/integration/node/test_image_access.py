@@ -15,9 +15,6 @@ import pytest
 import pytest_asyncio
 from aiohttp import web
 
-from api.errors import InvalidArgument, NoSuchImage, NotFound, PermissionDenied, SkepError
-from api.types.access import AccessPolicy, AccessScope, Entitlement, Grant
-from api.types.registry import AuthConfig
 from engine.images.access.views import (
     check_removable,
     restrict_images,
@@ -40,7 +37,10 @@ from engine.images.save import save
 from engine.images.search import search
 from engine.images.store import ImageStore
 from engine.images.tag import tag
-from registry.core.manifest import OciPlatform
+from skep.api.errors import InvalidArgument, NoSuchImage, NotFound, PermissionDenied, SkepError
+from skep.api.types.access import AccessPolicy, AccessScope, Entitlement, Grant
+from skep.api.types.registry import AuthConfig
+from skep.registry.core.manifest import OciPlatform
 from tests.fakes.access import build_rights
 from tests.integration.node.image_store import EMPTY_STORE, ImageStoreHarness, stream_chunks
 from tests.integration.node.images import ImageFile, ImageSpec, docker_archive, make_layer

@@ -16,7 +16,6 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from api.errors import Conflict, Internal, InvalidArgument, NoSuchImage, SkepError
 from engine.adapters.mounts import detach
 from engine.builder.dockerfile.changes import apply_changes
 from engine.images.commit import CommitSpec, commit_image, parse_commit_reference
@@ -31,7 +30,8 @@ from engine.images.release import restore
 from engine.images.remove import remove
 from engine.images.save import save
 from engine.images.tag import tag
-from process.linux import mount
+from skep.api.errors import Conflict, Internal, InvalidArgument, NoSuchImage, SkepError
+from skep.process.linux import mount
 from tests.integration.node.image_store import EMPTY_STORE, ImageStoreHarness, stream_chunks
 from tests.integration.node.images import ImageFile, ImageSpec, docker_archive, make_layer
 

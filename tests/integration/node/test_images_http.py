@@ -9,9 +9,9 @@ from urllib.parse import quote
 
 import pytest
 
-from api.access.control import ALLOW_ALL
-from api.http.app import Api
 from engine.routes.images import router
+from skep.api.access.control import ALLOW_ALL
+from skep.api.http.app import Api
 from tests.api.served import Client, serve
 from tests.integration.node.image_store import EMPTY_STORE, ImageStoreHarness, decode_lines
 from tests.integration.node.images import ImageFile, ImageSpec, docker_archive, make_layer

@@ -14,7 +14,6 @@ import msgspec
 import pytest
 import pytest_asyncio
 
-from api.errors import Conflict, NotFound
 from engine.images.create_index import (
     IndexSpec,
     PlatformImage,
@@ -33,8 +32,9 @@ from engine.images.remove import remove
 from engine.images.save import save
 from engine.images.tag import tag
 from engine.images.tag_index import tag_index
-from registry.core.manifest import OCI_CONFIG, OCI_INDEX, Descriptor, Manifest, OciPlatform
-from registry.core.media_types import ACCEPTED_MANIFESTS
+from skep.api.errors import Conflict, NotFound
+from skep.registry.core.manifest import OCI_CONFIG, OCI_INDEX, Descriptor, Manifest, OciPlatform
+from skep.registry.core.media_types import ACCEPTED_MANIFESTS
 from tests.integration.node.image_store import EMPTY_STORE, ImageStoreHarness
 from tests.integration.node.images import ImageFile, ImageSpec, docker_archive, make_layer
 from tests.integration.node.registry import BINARY, run_registry

@@ -5,7 +5,6 @@ import json
 
 import pytest
 
-from api.errors import Conflict, NotFound
 from engine.images.attestations import list_attestations
 from engine.images.env import ContainerImageRef
 from engine.images.inspect import inspect
@@ -20,7 +19,8 @@ from engine.images.remove import remove
 from engine.images.save import save
 from engine.images.tag import tag
 from engine.routes.images import stream_pull
-from registry.core.manifest import OciPlatform
+from skep.api.errors import Conflict, NotFound
+from skep.registry.core.manifest import OciPlatform
 from tests.integration.node import test_save_formats as formats
 from tests.integration.node.image_store import EMPTY_STORE, ImageStoreHarness, stream_chunks
 from tests.integration.node.images import ImageFile, ImageSpec, docker_archive, make_layer

@@ -12,14 +12,14 @@ from typing import Any
 import msgspec
 import pytest
 
-from api.errors import NotFound
 from engine.images.history import list_history
 from engine.images.inspect import inspect
 from engine.images.list import list_images
 from engine.images.remove import remove
 from engine.images.save import save
 from engine.routes.images import stream_load
-from registry.core.manifest import OciPlatform
+from skep.api.errors import NotFound
+from skep.registry.core.manifest import OciPlatform
 from tests.integration.node.image_store import ImageStoreHarness, decode_lines, stream_chunks
 from tests.integration.node.images import ImageSpec, busybox_archive, docker_archive, make_layer
 from tests.integration.node.node import Node

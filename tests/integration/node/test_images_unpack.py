@@ -19,9 +19,9 @@ import zstandard
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from api.errors import InvalidArgument
 from engine.adapters.images.overlayfs import OverlaySnapshotter
 from engine.ports.storage import Layer
+from skep.api.errors import InvalidArgument
 from tests.examples import scaled
 from tests.integration.node.node import wait_until
 

@@ -6,9 +6,9 @@ import os
 
 import pytest
 
-from api.errors import SkepError
 from engine.images.import_ import ImportSpec
 from engine.images.import_url import import_url
+from skep.api.errors import SkepError
 from tests.integration.node.image_store import EMPTY_STORE, ImageStoreHarness
 from tests.integration.node.images import ImageFile, make_layer
 from tests.integration.node.registry import digest_of

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import subprocess
 
-from api.frames import Stream
+from skep.api.frames import Stream
 from tests.integration.node.hijacked import HijackedClient
 from tests.integration.node.node import Node
 

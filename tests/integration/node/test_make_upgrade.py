@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from api.formats import CLUSTER_SCHEMA
+from skep.api.formats import CLUSTER_SCHEMA
 from tests.certificates import make_certificates
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.releases import FIRST_RELEASE, UpgradableHost, unpack_release

@@ -12,13 +12,13 @@ from typing import Any
 
 import pytest
 
-from api.errors import SkepError
-from api.types.networks import NetworkCreateRequest, PortBinding
 from engine.core.networks.firewall import PortMapping
 from engine.networks.close_sandbox import close_sandbox
 from engine.networks.create import create
 from engine.networks.open_sandbox import open_sandbox
 from engine.networks.publish import PublishingFailed
+from skep.api.errors import SkepError
+from skep.api.types.networks import NetworkCreateRequest, PortBinding
 from tests import xdist_worker
 from tests.integration.node.network_harness import NetworkHarness, create_harness, request, run
 from tests.integration.node.node import TIMEOUT_SCALE, wait_until

@@ -11,7 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from api.types.networks import NetworkCreateRequest
 from engine.adapters.network.netlink_socket import NetlinkSocket
 from engine.core.networks.link_names import mac_from_ipv4
 from engine.core.overlay.overlay import VniInUse, VxlanPortInUse, VxlanTunnel
@@ -19,6 +18,7 @@ from engine.networks.create import create
 from engine.networks.inspect import inspect
 from engine.overlay.networks import put_overlay
 from engine.ports.overlay import OverlayNamespaceSpec
+from skep.api.types.networks import NetworkCreateRequest
 from tests.integration.cluster.lan import run
 from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import (

@@ -7,12 +7,12 @@ from collections.abc import Iterator
 
 import pytest
 
-from api.types.cluster_networks import PortConfig
-from api.types.connections import ConnectionCount
-from api.types.overlay import OverlayService
 from engine.overlay.connections import CountingState, count_connections, stop_counting_host
 from engine.overlay.ingress import close_ingress, open_ingress, set_published_services
 from engine.overlay.networks import put_overlay
+from skep.api.types.cluster_networks import PortConfig
+from skep.api.types.connections import ConnectionCount
+from skep.api.types.overlay import OverlayService
 from tests.integration.node.overlay_harness import (
     NET,
     OverlayNode,

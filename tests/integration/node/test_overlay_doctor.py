@@ -8,10 +8,10 @@ from itertools import count
 
 import pytest
 
-from api.types.overlay import OverlayService
 from engine.core.networks.link_names import mac_from_ipv4
 from engine.overlay.doctor import diagnose
 from engine.overlay.networks import set_services
+from skep.api.types.overlay import OverlayService
 from tests.integration.cluster.lan import run
 from tests.integration.node.overlay_harness import (
     NET,

@@ -13,11 +13,11 @@ from contextlib import contextmanager
 
 import pytest
 
-from api.types.overlay import OverlayKey
 from engine.core.networks.link_names import mac_from_ipv4
 from engine.core.overlay.overlay import EncryptionUnavailable, default_mtu
 from engine.overlay.doctor import diagnose
 from engine.overlay.encryption import set_keys
+from skep.api.types.overlay import OverlayKey
 from tests.integration.node.frame_kinds import unexpected_frames
 from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import (

@@ -13,13 +13,13 @@ from pathlib import Path
 
 import pytest
 
-from api.types.cluster_networks import PortConfig
-from api.types.overlay import OverlayService
 from engine.adapters.overlay.conntrack import open_conntrack
 from engine.networks.sandbox import INGRESS_SANDBOX
 from engine.overlay.flows import delete_unanswered_flows
 from engine.overlay.ingress import close_ingress, open_ingress, set_published_services
 from engine.overlay.networks import put_overlay
+from skep.api.types.cluster_networks import PortConfig
+from skep.api.types.overlay import OverlayService
 from tests.integration.cluster.lan import run
 from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import (

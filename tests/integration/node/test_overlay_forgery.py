@@ -9,10 +9,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from api.node_networks import PREDEFINED_NETWORK_IDS
 from engine.core.networks.link_names import mac_from_ipv4
 from engine.overlay.doctor import diagnose
 from engine.overlay.networks import remove_overlay
+from skep.api.node_networks import PREDEFINED_NETWORK_IDS
 from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import (
     NET,

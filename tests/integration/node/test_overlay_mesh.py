@@ -11,8 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from api.types.cluster_networks import PortConfig
-from api.types.overlay import OverlayService
 from engine.networks.sandbox import HOST_NETNS, INGRESS_SANDBOX
 from engine.overlay.doctor import diagnose
 from engine.overlay.flows import age_flows
@@ -25,6 +23,8 @@ from engine.overlay.ingress import (
     set_published_services,
 )
 from engine.overlay.networks import put_overlay
+from skep.api.types.cluster_networks import PortConfig
+from skep.api.types.overlay import OverlayService
 from tests.integration.cluster.lan import run
 from tests.integration.node.overlay_harness import (
     NET,

@@ -13,9 +13,6 @@ from pathlib import Path
 
 import pytest
 
-from api.types.cluster_networks import PortConfig
-from api.types.node_health import BrokenPath, PathFault
-from api.types.overlay import Member, NetworkUpdate, OverlayService
 from engine.networks.sandbox import INGRESS_SANDBOX
 from engine.overlay.doctor import diagnose
 from engine.overlay.ingress import close_ingress
@@ -23,8 +20,11 @@ from engine.overlay.networks import put_overlay
 from engine.overlay.update import apply_update
 from engine.paths.prober import run_prober
 from engine.paths.report import list_broken_paths, probe_paths
-from process.clock import SystemClock
-from process.tasks import cancel
+from skep.api.types.cluster_networks import PortConfig
+from skep.api.types.node_health import BrokenPath, PathFault
+from skep.api.types.overlay import Member, NetworkUpdate, OverlayService
+from skep.process.clock import SystemClock
+from skep.process.tasks import cancel
 from tests.integration.cluster.lan import run
 from tests.integration.node.dns_client import resolve_addresses
 from tests.integration.node.node import wait_until

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from api.types.overlay import OverlayService, TargetsChange
 from engine.overlay.networks import set_targets
+from skep.api.types.overlay import OverlayService, TargetsChange
 from tests.integration.node.dns_client import resolve_addresses
 from tests.integration.node.overlay_harness import (
     NET,

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from api.errors import InvalidArgument, NotFound
 from engine.adapters.pinned_paths import BindMountPinner
-from process import linux
+from skep.api.errors import InvalidArgument, NotFound
+from skep.process import linux
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 

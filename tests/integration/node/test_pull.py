@@ -17,9 +17,6 @@ import msgspec
 import pytest
 import pytest_asyncio
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import Internal, NotFound, SkepError
-from api.types.registry import AuthConfig
 from engine.adapters.images.blobs import FileBlobStore
 from engine.adapters.images.overlayfs import OverlaySnapshotter
 from engine.events.bus import EventBus
@@ -31,10 +28,13 @@ from engine.images.store import ImageStore
 from engine.images.transfers import Transfers, get_upload_limit
 from engine.routes.images import stream_pull
 from engine.settings import LiveSettings, Settings
-from process.clock import SystemClock
-from registry.core.errors import RegistryUnreachable
-from registry.core.manifest import OciPlatform
-from registry.lazy import LazyRegistry
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import Internal, NotFound, SkepError
+from skep.api.types.registry import AuthConfig
+from skep.process.clock import SystemClock
+from skep.registry.core.errors import RegistryUnreachable
+from skep.registry.core.manifest import OciPlatform
+from skep.registry.lazy import LazyRegistry
 from tests.fakes.records import FakeRecords
 from tests.fakes.token_server import serve_tokens
 from tests.integration.node.images import ImageFile, busybox_layer, make_layer

@@ -17,12 +17,12 @@ import pytest
 import pytest_asyncio
 from aiohttp import web
 
-from api.errors import InvalidArgument
-from api.types.registry import AuthConfig
 from engine.images.remove import remove
 from engine.images.tag import tag
 from engine.routes.images import stream_pull, stream_push
-from registry.core.manifest import OciPlatform
+from skep.api.errors import InvalidArgument
+from skep.api.types.registry import AuthConfig
+from skep.registry.core.manifest import OciPlatform
 from tests.integration.node.image_store import ImageStoreHarness, decode_lines
 from tests.integration.node.images import (
     ImageFile,

@@ -15,7 +15,6 @@ from typing import Any
 
 import pytest
 
-from api.types.containers import ContainerConfig, HostConfig
 from engine.adapters.kernel import read_features
 from engine.adapters.runtime.bundles import BundleDirectories
 from engine.adapters.runtime.conmon import Conmon
@@ -26,6 +25,7 @@ from engine.core.runtime.oci_spec import Namespaces, SpecInput, build_exec_proce
 from engine.core.runtime.users import ProcessUser
 from engine.ports.runtime import ExecSpec, MonitoredProcess, MonitorSpec
 from engine.settings import LiveSettings, RuntimeBinary, Settings
+from skep.api.types.containers import ContainerConfig, HostConfig
 from tests.integration.node.node import TIMEOUT_SCALE
 
 pytestmark = [
@@ -440,8 +440,8 @@ async def test_many_waiters_get_the_same_exit(harness: RuntimeHarness) -> None:
 _CREATOR = """
 import asyncio, os, signal, sys
 from pathlib import Path
-from tests.integration.node.test_runtime import RuntimeHarness
-from api.types.containers import ContainerConfig
+
+from skep.api.types.containers import ContainerConfig
 async def main() -> None:
     box = RuntimeHarness.__new__(RuntimeHarness)
     RuntimeHarness.__init__(box, Path(sys.argv[1]))

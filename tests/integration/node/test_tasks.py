@@ -20,12 +20,6 @@ from agent.core.task_files import TaskFile
 from agent.core.task_to_container import TemplateNodeInfo
 from agent.ports.task_records import TaskRecord
 from agent.tasks.worker import TaskWorker, WorkerEnv
-from api.types.assignments import AssignedSecret, AssignedTask
-from api.types.cluster_networks import ClusterNetwork, NetworkSpec, PortConfig
-from api.types.container_spec import ContainerSpec
-from api.types.containers import HealthConfig
-from api.types.secrets import FileTarget, SecretReference
-from api.types.tasks import TaskSpec, TaskState, TaskStatus
 from engine.containers.archive import get_archive
 from engine.containers.env import ContainersEnv
 from engine.containers.inspect import inspect
@@ -33,7 +27,13 @@ from engine.images.load import load
 from engine.overlay.state import OverlayState
 from engine.settings import LiveSettings, Settings
 from engine.wiring import start
-from process.clock import SystemClock
+from skep.api.types.assignments import AssignedSecret, AssignedTask
+from skep.api.types.cluster_networks import ClusterNetwork, NetworkSpec, PortConfig
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.containers import HealthConfig
+from skep.api.types.secrets import FileTarget, SecretReference
+from skep.api.types.tasks import TaskSpec, TaskState, TaskStatus
+from skep.process.clock import SystemClock
 from tests.fakes.credential_files import FakeCredentialFiles
 from tests.fakes.dispatchers import FakeManager
 from tests.fakes.overlay_plane import idle_overlays

@@ -9,10 +9,6 @@ from dataclasses import replace
 import msgspec
 import pytest
 
-from api.access.scopes import ScopeIndex
-from api.errors import Internal
-from api.types.access import AccessScope
-from api.types.registry import AuthConfig
 from engine.core.images.namespaces import add_namespace
 from engine.images.access.views import restrict_to_task
 from engine.images.inspect import inspect
@@ -21,7 +17,11 @@ from engine.images.push import push
 from engine.images.remove import remove
 from engine.images.store import ImageStore
 from engine.trust.enforcer import TrustEnforcer
-from signatures.core.rules import UntrustedImage
+from skep.api.access.scopes import ScopeIndex
+from skep.api.errors import Internal
+from skep.api.types.access import AccessScope
+from skep.api.types.registry import AuthConfig
+from skep.signatures.core.rules import UntrustedImage
 from tests.integration.node.image_store import ImageStoreHarness
 from tests.integration.node.images import ImageFile, ImageSpec, docker_archive, make_layer
 from tests.integration.node.registry import BINARY, htpasswd_auth, run_registry

@@ -5,8 +5,8 @@ from contextlib import closing
 
 import pytest
 
-from api.errors import Internal
 from engine.adapters.images.overlayfs import OverlaySnapshotter
+from skep.api.errors import Internal
 
 
 @pytest.fixture

@@ -6,13 +6,13 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from api.errors import SkepError
-from api.types.networks import IPAM, IPAMConfig, NetworkCreateRequest
 from engine.networks.create import create
 from engine.networks.inspect import inspect
 from engine.networks.open_sandbox import open_sandbox
 from engine.networks.remove import NetworkInUse, remove
 from engine.networks.subnets import PoolOverlaps
+from skep.api.errors import SkepError
+from skep.api.types.networks import IPAM, IPAMConfig, NetworkCreateRequest
 from tests.integration.node.network_harness import NetworkHarness, create_harness, request, run
 
 

@@ -11,7 +11,7 @@ import pytest
 _RESOLVE_SCRIPT = """
 import sys
 from agent.startup.remapping import apply_userns_remap
-from api.errors import SkepError
+from skep.api.errors import SkepError
 from engine.settings import Settings
 try:
     settings = apply_userns_remap(Settings(userns_remap=sys.argv[1]))

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from api.errors import Internal
 from engine.adapters.large_tree_copy import copy_in_process
 from engine.adapters.volume_disk import LocalVolumeDisk
+from skep.api.errors import Internal
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 

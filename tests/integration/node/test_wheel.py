@@ -39,10 +39,10 @@ def test_installation_from_a_git_url_runs_a_container(tmp_path: Path, monkeypatc
     assert {"skep.service", "docs"} <= {path.name for path in (home / "share/skep").iterdir()}
     # The commit's files, which may differ from those of the working tree.
     committed = run("git", "-C", str(REPOSITORY), "ls-tree", "-r", "--name-only", "HEAD",
-                    "dashboard/static").split()  # fmt: skip
-    assert "dashboard/static/index.html" in committed
+                    "skep/dashboard/static").split()  # fmt: skip
+    assert "skep/dashboard/static/index.html" in committed
     assert [name for name in committed if not (site / name).is_file()] == []
-    assert not (site / "dashboard/web").exists()
+    assert not (site / "skep/dashboard/web").exists()
 
 
 def test_source_distribution_has_the_dashboard(tmp_path: Path) -> None:

@@ -14,16 +14,16 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 import pytest
 from msgspec.structs import replace
 
-from api.errors import SkepError
-from api.oidc import ProviderUnavailable, derive_nonce
-from api.types.logins import CertificateRequest
-from api.types.providers import Provider
-from client.oidc.id_token import IdTokenOptions, prepare_login
 from manager.access.oidc.core.claims import derive_user, merge_userinfo, verify_access_token
 from manager.access.oidc.core.providers import describe_provider
 from manager.access.oidc.core.tokens import verify_nonce
 from manager.adapters.lazy_id_token_verifier import LazyIdTokenVerifier
-from process.clock import SystemClock
+from skep.api.errors import SkepError
+from skep.api.oidc import ProviderUnavailable, derive_nonce
+from skep.api.types.logins import CertificateRequest
+from skep.api.types.providers import Provider
+from skep.client.oidc.id_token import IdTokenOptions, prepare_login
+from skep.process.clock import SystemClock
 from tests.integration.node.node import wait_until
 from tests.oidc.browser import log_in
 from tests.oidc.keycloak import Keycloak

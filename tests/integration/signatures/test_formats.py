@@ -11,20 +11,20 @@ from aiohttp import web
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from msgspec.structs import replace
 
-from api.errors import SkepError
-from api.references import parse_normalized
-from api.types.trust import TrustPolicy
-from client.policy_file import read_policy_file
 from engine.settings import LiveSettings, Settings
-from process.clock import SystemClock
-from registry.core.digest import digest_of
-from registry.core.manifest import OCI_INDEX, OCI_MANIFEST
-from registry.lazy import LazyRegistry
-from signatures.core.errors import NotSigned
-from signatures.core.proof import SignatureFormat
-from signatures.core.signers import validate_signer
-from signatures.registry_repository import RegistryRepository
-from signatures.verifier import Verifier
+from skep.api.errors import SkepError
+from skep.api.references import parse_normalized
+from skep.api.types.trust import TrustPolicy
+from skep.client.policy_file import read_policy_file
+from skep.process.clock import SystemClock
+from skep.registry.core.digest import digest_of
+from skep.registry.core.manifest import OCI_INDEX, OCI_MANIFEST
+from skep.registry.lazy import LazyRegistry
+from skep.signatures.core.errors import NotSigned
+from skep.signatures.core.proof import SignatureFormat
+from skep.signatures.core.signers import validate_signer
+from skep.signatures.registry_repository import RegistryRepository
+from skep.signatures.verifier import Verifier
 from tests.fakes.signatures import build_index, push_signatures
 from tests.integration.node.registry import BINARY, run_intercepting_proxy, run_registry
 from tests.manual.pages import example

@@ -50,6 +50,6 @@ def test_idle_manager_imports_no_feature():
 
 
 def test_every_lazy_module_loads():
-    code = "import agent.daemon, manager.wiring, process.lazy_imports as lazy; lazy.load_all()"
+    code = "import agent.daemon, manager.wiring, skep.process.lazy_imports as lazy; lazy.load_all()"
 
     assert list_loaded(code, ("agent.node_wiring",)) == ["agent.node_wiring"]

@@ -5,9 +5,12 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from api.errors import Unsupported
-from api.types.cluster_networks import ClusterNetwork, PortConfig
-from api.types.overlay import (
+from protos.overlay import attachment_from_wire, attachment_to_wire, from_wire, to_wire
+from protos.skep.v1 import dispatcher_pb2
+from protos.skep.v1 import overlay_pb2 as wire
+from skep.api.errors import Unsupported
+from skep.api.types.cluster_networks import ClusterNetwork, PortConfig
+from skep.api.types.overlay import (
     AttachmentAddresses,
     Member,
     NetworkUpdate,
@@ -16,10 +19,7 @@ from api.types.overlay import (
     OverlayUpdate,
     TargetsChange,
 )
-from api.wire_version import VERSION
-from protos.overlay import attachment_from_wire, attachment_to_wire, from_wire, to_wire
-from protos.skep.v1 import dispatcher_pb2
-from protos.skep.v1 import overlay_pb2 as wire
+from skep.api.wire_version import VERSION
 
 NETWORK = ClusterNetwork(ID="net")
 UPDATE = OverlayUpdate(

@@ -9,10 +9,10 @@ from collections.abc import AsyncIterator
 import pytest
 import pytest_asyncio
 
-from process.tasks import cancel
 from protos.skep.v1.tunnel_pb2 import Frame, Packet, RequestHead, ResponseHead
 from protos.tunnel import WINDOW_BYTES, Multiplexer, StreamBroken, TunnelProtocolError, TunnelStream
-from transport.core.messages import MESSAGE_LIMIT_BYTES
+from skep.process.tasks import cancel
+from skep.transport.core.messages import MESSAGE_LIMIT_BYTES
 
 
 class Tunnel:

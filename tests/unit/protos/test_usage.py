@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from api.types.usage import Usage, UsageReport, UsageSample
 from protos.skep.v1.dispatcher_pb2 import HeartbeatRequest
 from protos.usage import from_wire, to_wire
+from skep.api.types.usage import Usage, UsageReport, UsageSample
 
 SAMPLE = UsageSample(Usage(0.5, 1 << 40, 3, 4), 4.5)
 

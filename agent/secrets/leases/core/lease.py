@@ -21,12 +21,12 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from agent.secrets.leases.core.requests import LeaseRequest
-from api.types.tasks import CREDENTIALS_EXPIRED
-from process.backoff import Backoff
-from vault.core.expiry import find_lifetime_s, find_rotation_s, is_stored
-from vault.core.responses import VaultResponse
-from vault.core.settings import VaultSettings
-from vault.core.values import UnusableValue, check_version, read_fields, render_value
+from skep.api.types.tasks import CREDENTIALS_EXPIRED
+from skep.process.backoff import Backoff
+from skep.vault.core.expiry import find_lifetime_s, find_rotation_s, is_stored
+from skep.vault.core.responses import VaultResponse
+from skep.vault.core.settings import VaultSettings
+from skep.vault.core.values import UnusableValue, check_version, read_fields, render_value
 
 BACKOFF: Final = Backoff(initial_s=0.5, max_s=15.0)
 

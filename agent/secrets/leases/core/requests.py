@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterable
 
 from msgspec import Struct
 
-from api.types.assignments import AssignedSecret
-from vault.core.sources import VaultSource, expand_placeholders, parse_source_labels
+from skep.api.types.assignments import AssignedSecret
+from skep.vault.core.sources import VaultSource, expand_placeholders, parse_source_labels
 
 
 class LeasedSecret(Struct, frozen=True, order=True):

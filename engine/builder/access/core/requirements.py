@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
-from api.access.fields.mounts import list_target_requirements
-from api.access.fields.process import list_ulimit_requirements
-from api.access.fields.rules import HARMLESS, FieldRule, apply_rules, require_if
-from api.access.rights import Requirement
-from api.types.access import Entitlement
-from api.types.containers import Ulimit
 from engine.builder.cache.core.keys import list_inputs
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.steps import BuildPlan, GitFiles, Mount, RemoteFile, RunCommand
+from skep.api.access.fields.mounts import list_target_requirements
+from skep.api.access.fields.process import list_ulimit_requirements
+from skep.api.access.fields.rules import HARMLESS, FieldRule, apply_rules, require_if
+from skep.api.access.rights import Requirement
+from skep.api.types.access import Entitlement
+from skep.api.types.containers import Ulimit
 
 _HARMLESS_MOUNTS: Final = frozenset({"bind", "cache", "tmpfs", "secret", "ssh"})
 

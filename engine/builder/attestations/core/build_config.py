@@ -9,7 +9,6 @@ import base64
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from api.url_credentials import redact_credentials
 from engine.builder.attestations.core.capture import ProvenanceCapture, list_required_steps
 from engine.builder.cache.core.keys import list_inputs
 from engine.builder.plan.steps import (
@@ -29,6 +28,7 @@ from engine.builder.plan.steps import (
     StepFiles,
     UseImage,
 )
+from skep.api.url_credentials import redact_credentials
 
 _MOUNT_TYPES = {"bind": 0, "secret": 1, "ssh": 2, "cache": 3, "tmpfs": 4}
 _NO_INDEX = -1  # LLB's value for "no input" and "no output"

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from engine.builder.cache.core.keys import list_inputs
 from engine.builder.dockerfile.instructions import Dockerfile
 from engine.builder.plan.steps import BaseImage, BuildStep, BuildTarget, ImageRequest, StepFiles
-from registry.core.manifest import OciPlatform
+from skep.registry.core.manifest import OciPlatform
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

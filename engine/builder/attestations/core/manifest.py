@@ -13,8 +13,8 @@ from msgspec.structs import replace
 
 from engine.builder.attestations.core.statement import Attestation, Subject, encode_statement
 from engine.core.images.push_plan import encode_manifest
-from registry.core.digest import digest_of
-from registry.core.manifest import (
+from skep.registry.core.digest import digest_of
+from skep.registry.core.manifest import (
     DOCKER_MANIFEST,
     OCI_CONFIG,
     OCI_LAYER,

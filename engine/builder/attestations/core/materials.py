@@ -9,7 +9,6 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from api.url_credentials import redact_credentials
 from engine.builder.attestations.core.capture import ProvenanceCapture, list_required_steps
 from engine.builder.attestations.core.purl import format_image_purl
 from engine.builder.cache.core.keys import list_inputs
@@ -27,6 +26,7 @@ from engine.builder.plan.steps import (
     UseImage,
 )
 from engine.core.images.platform import parse_platform
+from skep.api.url_credentials import redact_credentials
 
 _INPUT_PREFIX, _OCI_LAYOUT_PREFIX = "input:", "oci-layout://"
 _DOCKERFILE = "dockerfile"

@@ -6,8 +6,8 @@ import csv
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from api.errors import InvalidArgument
-from api.go_text import parse_bool
+from skep.api.errors import InvalidArgument
+from skep.api.go_text import parse_bool
 
 DEFAULT_GENERATOR = "docker/buildkit-syft-scanner:stable-1"
 

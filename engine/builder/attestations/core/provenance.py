@@ -9,7 +9,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from api.url_credentials import redact_credentials
 from engine.builder.attestations.core.build_config import LlbDefinition
 from engine.builder.attestations.core.capture import ProvenanceCapture
 from engine.builder.attestations.core.materials import Materials, collect_materials, to_digest_set
@@ -17,7 +16,8 @@ from engine.builder.attestations.core.options import ProvenanceOptions
 from engine.builder.plan.steps import BuildTarget
 from engine.core.images.platform import format_platform, normalize_platform
 from engine.core.timestamps import format_utc
-from registry.core.manifest import Descriptor
+from skep.api.url_credentials import redact_credentials
+from skep.registry.core.manifest import Descriptor
 
 _BUILD_TYPE_V1 = (
     "https://github.com/moby/buildkit/blob/master/docs/attestations/slsa-definitions.md"

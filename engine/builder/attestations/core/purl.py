@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from urllib.parse import quote
 
-from api.references import parse_normalized
 from engine.core.images.platform import format_platform, normalize_platform
-from registry.core.manifest import OciPlatform
+from skep.api.references import parse_normalized
+from skep.registry.core.manifest import OciPlatform
 
 
 def format_image_purl(reference: str, platform: OciPlatform | None) -> str:

@@ -11,9 +11,9 @@ from dataclasses import dataclass
 import msgspec
 from msgspec import Struct, field
 
-from api.errors import InvalidArgument
 from engine.builder.attestations.core.materials import to_digest_set
 from engine.builder.plan.sbom_scan import MAIN_SBOM_NAME
+from skep.api.errors import InvalidArgument
 
 SPDX_PREDICATE_TYPE = "https://spdx.dev/Document"
 

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 
 from google.protobuf.message import Message
 
-from api.access.request import AccessRequest
-from api.errors import InvalidArgument, SkepError, Unavailable
 from engine.builder.buildkit.http2.messages import MessageReader, pack_message
-from process.notifier import Notifier
+from skep.api.access.request import AccessRequest
+from skep.api.errors import InvalidArgument, SkepError, Unavailable
+from skep.process.notifier import Notifier
 
 if TYPE_CHECKING:
     from engine.builder.buildkit.http2.connection import Http2Connection

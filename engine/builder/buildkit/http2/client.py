@@ -14,7 +14,6 @@ from functools import partial
 from h2.errors import ErrorCodes
 from h2.exceptions import ProtocolError
 
-from api.errors import SkepError, Unavailable
 from engine.builder.buildkit.http2.call import Call, Headers
 from engine.builder.buildkit.http2.connection import (
     CONNECTION_CLOSED,
@@ -22,6 +21,7 @@ from engine.builder.buildkit.http2.connection import (
     Http2Connection,
 )
 from engine.builder.buildkit.http2.status import parse_trailers
+from skep.api.errors import SkepError, Unavailable
 
 _STREAM_TIMEOUT_S = 600
 

@@ -15,7 +15,6 @@ from h2.errors import ErrorCodes
 from h2.exceptions import ProtocolError
 from h2.settings import SettingCodes, Settings
 
-from api.errors import SkepError, Unavailable
 from engine.builder.buildkit.http2.call import WINDOW_BYTES, Call, Headers
 from engine.builder.buildkit.http2.data_frames import merge_data_frames
 from engine.builder.buildkit.http2.limits import (
@@ -26,8 +25,9 @@ from engine.builder.buildkit.http2.limits import (
     PlainEncoder,
     ProtocolViolation,
 )
-from process.notifier import Notifier
-from process.tasks import cancel
+from skep.api.errors import SkepError, Unavailable
+from skep.process.notifier import Notifier
+from skep.process.tasks import cancel
 
 CONNECTION_CLOSED = "the client closed the connection"
 MAX_CALLS = 1000

@@ -8,9 +8,9 @@ from typing import Any, TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
-from api.errors import InvalidArgument
 from engine.builder.buildkit.http2.call import Call
 from engine.builder.buildkit.http2.server import Handler
+from skep.api.errors import InvalidArgument
 
 Request = TypeVar("Request", bound=Message)
 

@@ -12,10 +12,10 @@ from urllib.parse import quote
 import structlog
 from h2.errors import ErrorCodes
 
-from api.errors import Internal, SkepError, Unsupported
 from engine.builder.buildkit.http2.call import Call, Headers
 from engine.builder.buildkit.http2.connection import MAX_CALLS, ByteTransport, Http2Connection
-from process.tasks import cancel
+from skep.api.errors import Internal, SkepError, Unsupported
+from skep.process.tasks import cancel
 
 log = structlog.get_logger(__name__)
 

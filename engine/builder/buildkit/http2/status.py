@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from urllib.parse import unquote
 
-from api.errors import (
+from skep.api.errors import (
     Conflict,
     Expired,
     Forbidden,

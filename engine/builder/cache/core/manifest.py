@@ -14,7 +14,7 @@ import base64
 import msgspec
 from msgspec import Struct, field
 
-from api.errors import InvalidArgument
+from skep.api.errors import InvalidArgument
 
 CACHE_CONFIG = "application/vnd.buildkit.cacheconfig.v0"
 MAX_CACHE_BYTES = 32 << 20

@@ -9,7 +9,7 @@ from heapq import heapify, heappop, heappush
 
 from msgspec import Struct
 
-from api.errors import InvalidArgument
+from skep.api.errors import InvalidArgument
 
 REGULAR = "regular"  # a step's layer
 CACHE_MOUNT = "exec.cachemount"

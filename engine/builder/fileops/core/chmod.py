@@ -5,7 +5,7 @@ Source:  chmod(1p). A clause without u, g, o or a applies to all three classes.
 
 from __future__ import annotations
 
-from api.errors import InvalidArgument
+from skep.api.errors import InvalidArgument
 
 _SHIFTS = {"u": 6, "g": 3, "o": 0}
 _BITS = {"r": 4, "w": 2, "x": 1}

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from api.errors import InvalidArgument
 from engine.core.runtime.users import resolve_user
+from skep.api.errors import InvalidArgument
 
 
 class LinkRequiresNumericOwner(InvalidArgument):

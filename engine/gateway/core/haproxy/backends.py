@@ -16,9 +16,9 @@ from __future__ import annotations
 from ipaddress import ip_address
 from typing import Final
 
-from api.types.gateway import Side, TaskProtocol
 from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.gateway.core.route import ProxyRoute
+from skep.api.types.gateway import Side, TaskProtocol
 
 _REPEATABLE_SUFFIX: Final = ".repeatable"
 _BACKEND_SUFFIXES: Final = (

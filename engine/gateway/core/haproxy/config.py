@@ -14,7 +14,6 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
-from api.types.gateway import HTTP_PORT, HTTPS_PORT, LATENCY_BOUNDS_MS
 from engine.gateway.core.haproxy import cold_start, trailers
 from engine.gateway.core.haproxy.backends import (
     REPEATABLE_SETTINGS,
@@ -30,6 +29,7 @@ from engine.gateway.core.haproxy.certificates import (
 from engine.gateway.core.haproxy.entries import MAPS, SAMPLE_RANGE, build_entries
 from engine.gateway.core.haproxy.rules import LATENCIES, render_host_rules, render_route_port_rules
 from engine.gateway.core.haproxy.slots import FIRST_PORT, RouteSlot
+from skep.api.types.gateway import HTTP_PORT, HTTPS_PORT, LATENCY_BOUNDS_MS
 
 CONFIG: Final = "haproxy.cfg"
 SCRIPT: Final = "run.sh"

@@ -27,7 +27,13 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.types.gateway import RequestCount, ServiceRequests, Side, SideRequestCount, StatusClass
+from skep.api.types.gateway import (
+    RequestCount,
+    ServiceRequests,
+    Side,
+    SideRequestCount,
+    StatusClass,
+)
 
 TABLES: Final = ("requests", "answers")
 SHOW_TABLES: Final = tuple(f"show table {table}" for table in TABLES)

@@ -22,7 +22,6 @@ from enum import IntEnum, StrEnum
 from ipaddress import ip_address, ip_network
 from typing import Final, NamedTuple
 
-from api.types.gateway import HostRule, RequestField, Side, Split
 from engine.gateway.core.haproxy.backends import (
     get_repeatable_backend,
     get_side_backends,
@@ -33,6 +32,7 @@ from engine.gateway.core.haproxy.counts import NO_PERIOD
 from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.gateway.core.haproxy.validation import MAX_MATCHES
 from engine.gateway.core.route import ProxyRoute
+from skep.api.types.gateway import HostRule, RequestField, Side, Split
 
 ROUTES: Final = "routes.map"
 HOSTS: Final = "hosts.map"

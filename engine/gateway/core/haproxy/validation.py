@@ -7,8 +7,8 @@ from collections.abc import Iterable
 from ipaddress import ip_address, ip_network
 from typing import Final
 
-from api.types.gateway import Split
 from engine.gateway.core.route import ProxyRoute
+from skep.api.types.gateway import Split
 
 MAX_MATCHES: Final = 2
 HOST_NAME: Final = re.compile(r"(\*\.)?[a-z0-9_][a-z0-9_.-]{0,252}")

@@ -7,10 +7,10 @@ from typing import Any, Final
 
 from msgspec import Struct, field
 
-from api.addresses import get_ip_version
-from api.types.networks import EndpointSettings
 from engine.core.networks.bindings import PortRequest
 from engine.networks.record import EndpointRecord, NetworkRecord, PoolRecord
+from skep.api.addresses import get_ip_version
+from skep.api.types.networks import EndpointSettings
 
 NETWORK_DRIVER: Final = "NetworkDriver"
 IPAM_DRIVER: Final = "IpamDriver"

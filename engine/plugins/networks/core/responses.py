@@ -8,11 +8,11 @@ from typing import Final
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from api.addresses import parse_cidr, parse_ip
-from api.errors import InvalidArgument
-from api.types.networks import EndpointSettings
 from engine.core.networks.link_names import parse_mac
 from engine.networks.record import EndpointRecord, JoinRecord
+from skep.api.addresses import parse_cidr, parse_ip
+from skep.api.errors import InvalidArgument
+from skep.api.types.networks import EndpointSettings
 
 ALL_ADDRESSES: Final = {4: "0.0.0.0/0", 6: "::/0"}
 _INTERFACE_NAME: Final = re.compile(r"\w[\w.-]{0,14}", re.ASCII)

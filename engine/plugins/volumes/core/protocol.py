@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from msgspec import Struct, field
 
-from api.errors import InvalidArgument
+from skep.api.errors import InvalidArgument
 
 _MAX_NAME_LENGTH: Final = 1024
 

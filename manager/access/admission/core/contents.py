@@ -7,13 +7,6 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from api.access.fields.rules import HARMLESS, FieldRule, apply_rules, require_if
-from api.access.operation import Resource
-from api.access.rights import AdminRequired, MissingRight, Requirement
-from api.labels import LabelScope
-from api.types.access import Entitlement
-from api.types.objects import Driver
-from api.types.secrets import SecretSpec
 from manager.access.admission.core.labels import list_label_requirements
 from manager.access.admission.core.limits import list_vault_requirements
 from manager.access.admission.core.owners import (
@@ -38,7 +31,14 @@ from manager.secrets.core.names import VERSION_OF_LABEL, get_original_name, is_o
 from manager.secrets.core.references import uses_any
 from manager.secrets.core.usage import list_services_using
 from manager.secrets.drivers.core.admission import is_plugin_secret
-from vault.core.sources import parse_source
+from skep.api.access.fields.rules import HARMLESS, FieldRule, apply_rules, require_if
+from skep.api.access.operation import Resource
+from skep.api.access.rights import AdminRequired, MissingRight, Requirement
+from skep.api.labels import LabelScope
+from skep.api.types.access import Entitlement
+from skep.api.types.objects import Driver
+from skep.api.types.secrets import SecretSpec
+from skep.vault.core.sources import parse_source
 
 Content = Secret | Config
 

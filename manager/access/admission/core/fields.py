@@ -7,39 +7,39 @@ from typing import Final
 
 from msgspec import Struct
 
-from api.access import privileges
-from api.access.fields.mounts import list_mount_requirements, list_target_requirements
-from api.access.fields.networks import list_endpoint_requirements
-from api.access.fields.process import (
+from manager.access.admission.core.labels import (
+    list_label_requirements,
+    list_node_label_requirements,
+)
+from manager.access.admission.core.placeholders import OPENING, fill_plain_placeholders
+from skep.api.access import privileges
+from skep.api.access.fields.mounts import list_mount_requirements, list_target_requirements
+from skep.api.access.fields.networks import list_endpoint_requirements
+from skep.api.access.fields.process import (
     list_capability_requirements,
     list_log_requirements,
     list_oom_requirements,
     list_sysctl_requirements,
     list_ulimit_requirements,
 )
-from api.access.fields.rules import HARMLESS, FieldRule, apply_rules, require_if
-from api.access.rights import Requirement
-from api.labels import LabelScope
-from api.node_networks import find_predefined_network
-from api.secret_variables import list_sources
-from api.types.access import AccessScope, Entitlement
-from api.types.cluster_networks import EndpointSpec, NetworkAttachmentConfig, PortConfig
-from api.types.container_spec import (
+from skep.api.access.fields.rules import HARMLESS, FieldRule, apply_rules, require_if
+from skep.api.access.rights import Requirement
+from skep.api.labels import LabelScope
+from skep.api.node_networks import find_predefined_network
+from skep.api.secret_variables import list_sources
+from skep.api.types.access import AccessScope, Entitlement
+from skep.api.types.cluster_networks import EndpointSpec, NetworkAttachmentConfig, PortConfig
+from skep.api.types.container_spec import (
     AppArmorOptions,
     ContainerSpec,
     Privileges,
     SeccompOptions,
     SELinuxContext,
 )
-from api.types.containers import Mount, VolumeDriverConfig, VolumeOptions
-from api.types.resources import Limit, ResourceObject, ResourceRequirements
-from api.types.services import ServiceSpec
-from api.types.tasks import RuntimeType, TaskSpec
-from manager.access.admission.core.labels import (
-    list_label_requirements,
-    list_node_label_requirements,
-)
-from manager.access.admission.core.placeholders import OPENING, fill_plain_placeholders
+from skep.api.types.containers import Mount, VolumeDriverConfig, VolumeOptions
+from skep.api.types.resources import Limit, ResourceObject, ResourceRequirements
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import RuntimeType, TaskSpec
 
 _SECURITY_OPTIONS: Final = Entitlement.SECURITY_OPTIONS
 

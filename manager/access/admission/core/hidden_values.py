@@ -9,11 +9,11 @@ from typing import Any
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.access.field_plans import find_field_class
-from api.access.redaction import HIDDEN, hide_variables
-from api.access.visibility import PUBLIC, VARIABLES
-from api.errors import InvalidArgument
-from api.types.services import ServiceSpec
+from skep.api.access.field_plans import find_field_class
+from skep.api.access.redaction import HIDDEN, hide_variables
+from skep.api.access.visibility import PUBLIC, VARIABLES
+from skep.api.errors import InvalidArgument
+from skep.api.types.services import ServiceSpec
 
 
 def restore_values(sent: ServiceSpec, stored: ServiceSpec) -> ServiceSpec:

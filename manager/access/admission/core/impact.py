@@ -7,18 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from api.access.fields.references import may_refer
-from api.access.grants import NO_POLICY, GrantIndex
-from api.access.rights import Requirement, Rights
-from api.access.roles import ADMIN, ALL
-from api.access.scopes import ScopeIndex
-from api.errors import PermissionDenied
-from api.references import DEFAULT_DOMAIN
-from api.types.access import AccessPolicy, AccessScope, Grant
-from api.types.container_spec import ContainerSpec
-from api.types.containers import VolumeOptions
-from api.types.stacks import NAMESPACE_LABEL
-from api.types.tasks import TaskState
 from manager.access.admission.core.fields import list_service_requirements
 from manager.access.admission.core.limits import list_vault_requirements
 from manager.access.admission.core.placeholders import get_fixed_prefix
@@ -33,7 +21,19 @@ from manager.core.store.query import View
 from manager.overview.core.finding import join_names
 from manager.secrets.core.names import is_older_version
 from manager.trust.core.checks import parse_image
-from vault.core.sources import parse_source
+from skep.api.access.fields.references import may_refer
+from skep.api.access.grants import NO_POLICY, GrantIndex
+from skep.api.access.rights import Requirement, Rights
+from skep.api.access.roles import ADMIN, ALL
+from skep.api.access.scopes import ScopeIndex
+from skep.api.errors import PermissionDenied
+from skep.api.references import DEFAULT_DOMAIN
+from skep.api.types.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.containers import VolumeOptions
+from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.tasks import TaskState
+from skep.vault.core.sources import parse_source
 
 
 def list_impact(view: View, policy: AccessPolicy) -> list[str]:

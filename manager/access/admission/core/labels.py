@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from api import host_labels, socket_labels
-from api.access.fields.references import is_reserved_label
-from api.access.rights import Requirement
-from api.labels import LABELS, LabelScope, to_registry_key
-from api.types.access import Entitlement
-from api.types.stacks import NAMESPACE_LABEL
 from manager.notifications.core.labels import is_inactive_label
+from skep.api import host_labels, socket_labels
+from skep.api.access.fields.references import is_reserved_label
+from skep.api.access.rights import Requirement
+from skep.api.labels import LABELS, LabelScope, to_registry_key
+from skep.api.types.access import Entitlement
+from skep.api.types.stacks import NAMESPACE_LABEL
 
 _PROJECT_LABEL: Final = "com.docker.compose.project"
 _MAX_QUOTED_LENGTH: Final = 100
@@ -47,7 +47,7 @@ REQUEST_LABELS: Final = frozenset(
 PRIVILEGE_LABELS: Final = frozenset(
     label for label in LABELS if label.startswith((host_labels.PREFIX, socket_labels.PREFIX))
 )
-"""The labels whose requirements depend on their values (api/access/privileges.py)."""
+"""The labels whose requirements depend on their values (skep/api/access/privileges.py)."""
 
 
 def list_label_requirements(labels: Mapping[str, str], scope: LabelScope) -> list[Requirement]:

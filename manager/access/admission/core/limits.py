@@ -7,14 +7,6 @@ from collections.abc import Iterator
 from functools import lru_cache
 from typing import Final
 
-from api.access.fields.networks import list_port_requirements, parse_port_range
-from api.access.rights import Requirement
-from api.access.scopes import ScopeIndex
-from api.cluster_errors import InvalidSpec
-from api.errors import InvalidArgument, PermissionDenied
-from api.types.access import AccessScope, Entitlement
-from api.types.gateway import HostRule
-from api.types.services import ServiceSpec
 from manager.access.admission.core.placeholders import OPENING
 from manager.access.admission.core.quota import parse_quota
 from manager.access.admission.core.review import Review
@@ -23,6 +15,14 @@ from manager.core.objects.owners import get_owner
 from manager.core.scheduler.constraint import parse_constraints
 from manager.gateway.core.certificate_label import get_certificate_settings
 from manager.gateway.core.labels import HOST, http_settings, parse_host_rule
+from skep.api.access.fields.networks import list_port_requirements, parse_port_range
+from skep.api.access.rights import Requirement
+from skep.api.access.scopes import ScopeIndex
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.errors import InvalidArgument, PermissionDenied
+from skep.api.types.access import AccessScope, Entitlement
+from skep.api.types.gateway import HostRule
+from skep.api.types.services import ServiceSpec
 
 _PORT_RANGE: Final = re.compile(r"[0-9]{1,5}(?:-[0-9]{1,5})?")
 _MAX_PORT: Final = 65535

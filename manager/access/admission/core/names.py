@@ -5,18 +5,16 @@ from __future__ import annotations
 from bisect import bisect_left
 from functools import lru_cache
 
-from api.access.fields.references import (
-    check_unlisted,
-)
-from api.access.ownership import check_name
-from api.access.rights import Rights
-from api.access.scopes import ScopeIndex
-from api.errors import PermissionDenied
-from api.types.container_spec import ContainerSpec
-from api.types.services import ServiceSpec
 from manager.access.admission.core.placeholders import fill_plain_placeholders, get_fixed_prefix
 from manager.access.core.placement import get_short_name
 from manager.core.objects.network import Network
+from skep.api.access.fields.references import check_unlisted
+from skep.api.access.ownership import check_name
+from skep.api.access.rights import Rights
+from skep.api.access.scopes import ScopeIndex
+from skep.api.errors import PermissionDenied
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.services import ServiceSpec
 
 
 def check_dns_names(

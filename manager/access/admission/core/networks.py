@@ -7,14 +7,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.access.fields.networks import list_driver_requirements
-from api.access.fields.rules import HARMLESS, FieldRule, apply_rules, require_if
-from api.access.rights import AdminRequired, Requirement
-from api.labels import LabelScope
-from api.node_networks import PREDEFINED_NETWORK_IDS
-from api.types.access import Entitlement
-from api.types.cluster_networks import IPAMOptions
-from api.types.objects import Driver
 from manager.access.admission.core.labels import list_label_requirements
 from manager.access.admission.core.owners import choose_new_owner, store_owner
 from manager.access.admission.core.review import Review
@@ -22,6 +14,14 @@ from manager.core.objects.cluster import Cluster
 from manager.core.objects.network import Network
 from manager.core.objects.owners import get_owner
 from manager.core.store.tables import NETWORKS
+from skep.api.access.fields.networks import list_driver_requirements
+from skep.api.access.fields.rules import HARMLESS, FieldRule, apply_rules, require_if
+from skep.api.access.rights import AdminRequired, Requirement
+from skep.api.labels import LabelScope
+from skep.api.node_networks import PREDEFINED_NETWORK_IDS
+from skep.api.types.access import Entitlement
+from skep.api.types.cluster_networks import IPAMOptions
+from skep.api.types.objects import Driver
 
 _SYSTEM_NAMES: Final = frozenset({*PREDEFINED_NETWORK_IDS, "ingress", "docker_gwbridge"})
 

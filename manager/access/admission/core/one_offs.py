@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.errors import PermissionDenied
-from api.types.tasks import TaskState
 from manager.access.admission.core.fields import list_service_requirements
 from manager.access.admission.core.quota import (
     compute_scope_usage,
@@ -16,6 +14,8 @@ from manager.access.admission.core.quota import (
 from manager.access.admission.core.review import Review
 from manager.core.objects.owners import get_owner
 from manager.core.objects.task import Task
+from skep.api.errors import PermissionDenied
+from skep.api.types.tasks import TaskState
 
 
 def admit_one_off(review: Review, task: Task, *, is_new: bool) -> None:

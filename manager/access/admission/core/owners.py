@@ -6,11 +6,6 @@ from typing import Final, TypeVar
 
 from msgspec.structs import replace
 
-from api.access.fields.references import check_unlisted
-from api.access.operation import Resource
-from api.access.ownership import choose_owner
-from api.errors import PermissionDenied
-from api.types.stacks import NAMESPACE_LABEL
 from manager.access.admission.core.review import Review
 from manager.core.objects.config import Config
 from manager.core.objects.network import Network
@@ -18,6 +13,11 @@ from manager.core.objects.owners import get_owner
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
 from manager.core.store.tables import Table
+from skep.api.access.fields.references import check_unlisted
+from skep.api.access.operation import Resource
+from skep.api.access.ownership import choose_owner
+from skep.api.errors import PermissionDenied
+from skep.api.types.stacks import NAMESPACE_LABEL
 
 Owned = Service | Network | Secret | Config
 T = TypeVar("T", bound=Owned)

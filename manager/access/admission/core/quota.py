@@ -15,13 +15,6 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from api.cluster_errors import InvalidSpec
-from api.errors import PermissionDenied
-from api.go_text import parse_size
-from api.types.access import AccessScope, Quota
-from api.types.resources import Limit, ResourceObject, ResourceRequirements
-from api.types.services import ServiceSpec
-from api.types.tasks import TaskSpec, TaskState
 from manager.access.admission.core.review import Review
 from manager.access.core.nodes import may_run_on
 from manager.autoscale.core.policy import get_policy
@@ -37,6 +30,13 @@ from manager.core.specs_in_use import specs_in_use
 from manager.core.store.query import View
 from manager.core.store.tables import ROLLOUTS, SERVICES
 from manager.core.store.transaction import Transaction
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.errors import PermissionDenied
+from skep.api.go_text import parse_size
+from skep.api.types.access import AccessScope, Quota
+from skep.api.types.resources import Limit, ResourceObject, ResourceRequirements
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskSpec, TaskState
 
 _NANO: Final = 10**9
 _MAX_CPUS: Final = 10**9

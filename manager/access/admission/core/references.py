@@ -5,18 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from api.access.fields.references import (
-    ListedKind,
-    check_reference,
-    get_listed_names,
-)
-from api.access.ownership import check_name
-from api.access.rights import Rights
-from api.errors import PermissionDenied
-from api.label_values import unquote
-from api.types.container_spec import ContainerSpec
-from api.types.services import ServiceSpec
-from api.types.stacks import NAMESPACE_LABEL
 from manager.access.admission.core.names import check_dns_names, check_volume_name
 from manager.core.dependencies import find_service, parse_dependencies
 from manager.core.objects.config import Config
@@ -27,6 +15,14 @@ from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.certificate_label import get_certificate_settings
 from manager.secrets.core.names import get_original_name
+from skep.api.access.fields.references import ListedKind, check_reference, get_listed_names
+from skep.api.access.ownership import check_name
+from skep.api.access.rights import Rights
+from skep.api.errors import PermissionDenied
+from skep.api.label_values import unquote
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import NAMESPACE_LABEL
 
 _SMOKE_LABEL: Final = "skep.rollout.smoke"
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from api.errors import PermissionDenied
 from manager.core.image_registry import get_registry
 from manager.core.objects.service import Service
-from registry.core.auth import MalformedAuth, auth_from_header
+from skep.api.errors import PermissionDenied
+from skep.registry.core.auth import MalformedAuth, auth_from_header
 
 
 def check_registry_auth(old: Service, new: Service) -> None:

@@ -7,12 +7,12 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from api.access.operation import Resource
-from api.access.rights import Requirement, Rights
 from manager.core.objects.meta import StoredObject
 from manager.core.store.query import Rows
 from manager.core.store.tables import STACK_REVISIONS, Table
 from manager.core.store.transaction import Transaction
+from skep.api.access.operation import Resource
+from skep.api.access.rights import Requirement, Rights
 
 T = TypeVar("T", bound=StoredObject)
 

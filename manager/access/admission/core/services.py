@@ -6,12 +6,6 @@ from operator import attrgetter
 
 from msgspec.structs import replace
 
-from api import identity_labels
-from api.access.rights import AdminRequired, OutsideScope
-from api.label_values import unquote
-from api.types.assignments import Confinement
-from api.types.container_spec import ContainerSpec
-from api.types.services import ServiceMode, ServiceSpec
 from manager.access.admission.core.fields import list_service_requirements
 from manager.access.admission.core.limits import check_hosts, list_new_port_requirements
 from manager.access.admission.core.owners import (
@@ -30,6 +24,12 @@ from manager.core.rollout.changes import stable_service
 from manager.core.service_spec import with_defaults
 from manager.core.specs_in_use import may_roll_back
 from manager.core.store.tables import ROLLOUTS, SERVICES
+from skep.api import identity_labels
+from skep.api.access.rights import AdminRequired, OutsideScope
+from skep.api.label_values import unquote
+from skep.api.types.assignments import Confinement
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.services import ServiceMode, ServiceSpec
 
 
 def admit_service(review: Review, old: Service | None, new: Service | None) -> None:

@@ -7,9 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from api.access.scopes import ScopeIndex
-from api.types.access import AccessPolicy, AccessScope
-from api.types.overview import Finding, FindingLevel
 from manager.access.admission.core.limits import iter_foreign_hosts, list_new_port_requirements
 from manager.access.admission.core.quota import compute_scope_usage, iter_excesses, parse_quota
 from manager.access.core.nodes import may_run_on
@@ -19,6 +16,9 @@ from manager.core.orchestrator.slots import is_global
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.overview.core.finding import FindingSubject
+from skep.api.access.scopes import ScopeIndex
+from skep.api.types.access import AccessPolicy, AccessScope
+from skep.api.types.overview import Finding, FindingLevel
 
 
 def list_violations(state: View | Transaction, policy: AccessPolicy) -> list[str]:

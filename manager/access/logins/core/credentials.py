@@ -7,11 +7,11 @@ from typing import Final
 
 from msgspec import Struct
 
-from api.errors import Conflict, InvalidArgument, Unauthenticated
-from api.types.access import Credential, CredentialKind, User
 from manager.core.objects.access import StoredCredential
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
+from skep.api.errors import Conflict, InvalidArgument, Unauthenticated
+from skep.api.types.access import Credential, CredentialKind, User
 
 MAX_TOKENS_PER_USER: Final = 100
 MAX_CERTIFICATES_PER_USER: Final = 200

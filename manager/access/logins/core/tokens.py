@@ -7,16 +7,6 @@ from typing import Final
 
 from msgspec import Struct
 
-from api.access.rights import AdminRequired
-from api.errors import (
-    AmbiguousPrefix,
-    InvalidArgument,
-    NotFound,
-    PermissionDenied,
-    Unauthenticated,
-)
-from api.types.access import Credential, CredentialKind, User
-from api.types.logins import CredentialStatus, TokenSpec
 from manager.access.logins.core.credentials import (
     MAX_DESCRIPTION_CHARS,
     Login,
@@ -30,6 +20,16 @@ from manager.access.logins.core.credentials import (
 from manager.access.logins.core.users import require_user
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
+from skep.api.access.rights import AdminRequired
+from skep.api.errors import (
+    AmbiguousPrefix,
+    InvalidArgument,
+    NotFound,
+    PermissionDenied,
+    Unauthenticated,
+)
+from skep.api.types.access import Credential, CredentialKind, User
+from skep.api.types.logins import CredentialStatus, TokenSpec
 
 _MIN_PREFIX_CHARS: Final = 4
 

@@ -8,14 +8,14 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.access.identity import ANONYMOUS_USER
-from api.errors import Conflict, InvalidArgument, NotFound
-from api.types.access import User
-from api.types.logins import GroupChange, UserSpec
 from manager.access.logins.core.credentials import list_credentials, remove_credentials
 from manager.core.objects.access import ACCESS_SETTINGS_ID, StoredUser
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
+from skep.api.access.identity import ANONYMOUS_USER
+from skep.api.errors import Conflict, InvalidArgument, NotFound
+from skep.api.types.access import User
+from skep.api.types.logins import GroupChange, UserSpec
 
 MAX_USERS: Final = 10_000
 MAX_GROUPS: Final = 100

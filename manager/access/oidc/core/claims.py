@@ -10,14 +10,14 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from api.errors import Unauthenticated
-from api.oidc import MAX_TOKEN_BYTES
-from api.types.access import AccessPolicy
-from api.types.providers import Provider
 from manager.access.oidc.core.job_rules import REF_CLAIMS, REPOSITORY_CLAIMS, find_job_rule
 from manager.access.oidc.core.providers import DEFAULT_GROUPS_CLAIM, get_person_claims
 from manager.access.oidc.core.tokens import InvalidIdToken
-from process.printable import sanitize_line
+from skep.api.errors import Unauthenticated
+from skep.api.oidc import MAX_TOKEN_BYTES
+from skep.api.types.access import AccessPolicy
+from skep.api.types.providers import Provider
+from skep.process.printable import sanitize_line
 
 _MAX_NAME_LENGTH: Final = 256
 _MAX_GROUPS: Final = 1000

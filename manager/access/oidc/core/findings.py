@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from api.types.overview import Finding, FindingLevel
 from manager.overview.core.finding import FindingSubject
+from skep.api.types.overview import Finding, FindingLevel
 
 
 def check_providers(failures: Mapping[str, str]) -> Iterator[Finding]:

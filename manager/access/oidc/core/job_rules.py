@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from api.types.providers import JobRule
+from skep.api.types.providers import JobRule
 
 REPOSITORY_CLAIMS: Final = ("repository_id", "repository", "project_id", "project_path")
 REF_CLAIMS: Final = ("ref", "ref_path", "environment")

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from api.types.access import AccessPolicy, User
-from api.types.providers import Provider
 from manager.access.logins.core.users import revoke_user
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
+from skep.api.types.access import AccessPolicy, User
+from skep.api.types.providers import Provider
 
 
 def list_orphaned_users(state: View | Transaction, policy: AccessPolicy) -> list[User]:

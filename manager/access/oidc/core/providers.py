@@ -5,14 +5,14 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from api.access.identity import CERTIFICATE_PREFIX, UNIX_PREFIX
-from api.access.principal import SERVICE_PREFIX
-from api.errors import InvalidArgument
-from api.label_values import parse_duration
-from api.oidc import is_loopback_redirect, is_secure_url
-from api.types.providers import LoginProvider, Provider
 from manager.access.oidc.core.job_rules import find_rule_problem
-from process.printable import sanitize_line
+from skep.api.access.identity import CERTIFICATE_PREFIX, UNIX_PREFIX
+from skep.api.access.principal import SERVICE_PREFIX
+from skep.api.errors import InvalidArgument
+from skep.api.label_values import parse_duration
+from skep.api.oidc import is_loopback_redirect, is_secure_url
+from skep.api.types.providers import LoginProvider, Provider
+from skep.process.printable import sanitize_line
 
 DEFAULT_GROUPS_CLAIM: Final = "groups"
 _NAME: Final = re.compile(r"[a-z0-9][a-z0-9_.-]{0,31}")

@@ -15,10 +15,10 @@ from joserfc.jwk import KeySet
 from joserfc.jws import JWSRegistry
 from msgspec import Struct
 
-from api.errors import Unauthenticated
-from api.oidc import MAX_TOKEN_BYTES
-from api.types.providers import Provider
-from process.printable import sanitize_line
+from skep.api.errors import Unauthenticated
+from skep.api.oidc import MAX_TOKEN_BYTES
+from skep.api.types.providers import Provider
+from skep.process.printable import sanitize_line
 
 ALGORITHMS: Final = (
     "RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "Ed25519",

@@ -6,16 +6,16 @@ import shlex
 
 from msgspec.structs import replace
 
-from api.errors import PermissionDenied
-from api.ids import new_object_id
-from api.types.access import AccessPolicy, User
 from manager.access.logins.core.credentials import get_now_s
 from manager.access.logins.core.users import find_user, save_user
 from manager.access.oidc.core.claims import ProviderUser
 from manager.access.oidc.core.tokens import IdToken, InvalidIdToken
 from manager.core.objects.access import UsedIdToken
 from manager.core.store.transaction import Transaction
-from process.printable import sanitize_line
+from skep.api.errors import PermissionDenied
+from skep.api.ids import new_object_id
+from skep.api.types.access import AccessPolicy, User
+from skep.process.printable import sanitize_line
 
 
 class UserRefused(PermissionDenied):

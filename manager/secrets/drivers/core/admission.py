@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.cluster_errors import InvalidSpec
-from api.plugins.names import is_plugin_name
-from api.types.secrets import SecretSpec
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.plugins.names import is_plugin_name
+from skep.api.types.secrets import SecretSpec
 
 _BUILT_IN_DRIVERS: Final = ("generate", "vault")
 # The name becomes part of a path.

@@ -9,11 +9,11 @@ from typing import Final
 
 from msgspec import Struct, field
 
-from api.types.cluster_networks import EndpointSpec
-from api.types.container_spec import ContainerSpec
 from manager.core.objects.secret import Secret
 from manager.core.objects.task import Task
 from manager.secrets.core.names import VERSION_OF_LABEL, get_original_name
+from skep.api.types.cluster_networks import EndpointSpec
+from skep.api.types.container_spec import ContainerSpec
 
 CAPABILITY: Final = "secretprovider"
 GET_SECRET: Final = "SecretProvider.GetSecret"  # noqa: S105 - the name of a method

@@ -14,15 +14,15 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from api.change_mode import is_reloadable
-from api.types.assignments import AssignedSecret
-from api.types.tasks import TaskState
 from manager.core.objects.secret import Secret
 from manager.core.objects.task import Task
 from manager.core.store.query import View
 from manager.secrets.core.names import get_original_name
 from manager.secrets.core.references import with_versions
 from manager.secrets.drivers.core.admission import is_plugin_secret
+from skep.api.change_mode import is_reloadable
+from skep.api.types.assignments import AssignedSecret
+from skep.api.types.tasks import TaskState
 
 
 class ReuseScope(NamedTuple):

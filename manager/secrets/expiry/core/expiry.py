@@ -6,7 +6,6 @@ from typing import Final
 
 from msgspec import Struct
 
-from api.types.tasks import TaskSpec
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
 from manager.core.store.transaction import Transaction
@@ -15,6 +14,7 @@ from manager.secrets.core.names import get_kind_name, get_original_name
 from manager.secrets.core.references import secret_and_config_ids
 from manager.secrets.expiry.core.certificates import find_earliest_validity
 from manager.secrets.expiry.core.label import ExpiresLabel, get_expires
+from skep.api.types.tasks import TaskSpec
 
 _MAX_WARNING_NS: Final = 14 * 24 * 3600 * 10**9
 _MAX_CACHED_VERSIONS: Final = 20_000

@@ -6,8 +6,6 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec import Struct
 
-from api.types.overview import Finding
-from api.types.overview import FindingLevel as Level
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
 from manager.core.specs_in_use import task_specs_in_use
@@ -18,6 +16,8 @@ from manager.secrets.core.references import secret_and_config_ids
 from manager.secrets.core.usage import iter_certificate_uses
 from manager.secrets.expiry.core.expiry import Expiry, get_expiry
 from manager.secrets.generate.core.renewals import compute_renewal_ns
+from skep.api.types.overview import Finding
+from skep.api.types.overview import FindingLevel as Level
 
 
 class ExpiringVersion(Struct, frozen=True):

@@ -8,8 +8,8 @@ from typing import Final
 
 from msgspec import Struct
 
-from api.cluster_errors import InvalidSpec
-from api.label_values import parse_duration, unquote
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.label_values import parse_duration, unquote
 
 EXPIRES: Final = "skep.expires"
 

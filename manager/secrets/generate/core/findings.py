@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from api.types.overview import Finding
-from api.types.overview import FindingLevel as Level
 from manager.core.objects.secret import Secret
 from manager.core.store.query import View
 from manager.gateway.core.certificate_secrets import format_time
 from manager.overview.core.finding import FindingSubject
 from manager.secrets.generate.core.renewals import compute_renewal_ns, describe_obstacle
+from skep.api.types.overview import Finding
+from skep.api.types.overview import FindingLevel as Level
 
 _FAILURE_DELAY_NS: Final = 60 * 10**9
 

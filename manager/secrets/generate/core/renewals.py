@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Set
 
-from api.cluster_errors import InvalidSpec
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
@@ -18,6 +17,7 @@ from manager.secrets.core.names import is_older_version
 from manager.secrets.core.references import uses_any
 from manager.secrets.core.usage import list_services_using
 from manager.secrets.generate.core.settings import is_generated, parse_settings
+from skep.api.cluster_errors import InvalidSpec
 
 
 def compute_renewal_ns(version: Secret | Config) -> int:

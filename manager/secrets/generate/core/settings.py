@@ -7,12 +7,12 @@ from typing import Final
 
 from msgspec import Struct
 
-from api.cluster_errors import InvalidSpec
-from api.label_values import label_error, parse_duration, unquote
-from api.types.configs import ConfigSpec
-from api.types.secrets import SecretSpec
 from manager.core.cron_schedule import CronSchedule, parse_cron, parse_zone
 from manager.secrets.generate.core.values import ValueFormat, ValueSpec
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.label_values import label_error, parse_duration, unquote
+from skep.api.types.configs import ConfigSpec
+from skep.api.types.secrets import SecretSpec
 
 DRIVER: Final = "generate"
 FORMAT: Final = "skep.generate"

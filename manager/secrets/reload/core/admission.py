@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 import posixpath
 
-from api.change_mode import (
+from manager.core.store.transaction import Transaction
+from skep.api.change_mode import (
     MODE_LABEL,
     RESERVED_PREFIX,
     SIGNAL_LABEL,
@@ -16,12 +17,11 @@ from api.change_mode import (
     parse_change_mode,
     split_target,
 )
-from api.cluster_errors import InvalidSpec
-from api.errors import InvalidArgument
-from api.secret_variables import VariableSource, list_sources, list_variable_sources
-from api.signals import parse_signal
-from api.types.services import ServiceSpec
-from manager.core.store.transaction import Transaction
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.errors import InvalidArgument
+from skep.api.secret_variables import VariableSource, list_sources, list_variable_sources
+from skep.api.signals import parse_signal
+from skep.api.types.services import ServiceSpec
 
 _UNCATCHABLE_SIGNALS = ("KILL", "STOP")
 _MAX_QUOTED_LENGTH = 100

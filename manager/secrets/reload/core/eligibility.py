@@ -6,17 +6,17 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from api.change_mode import is_reloadable
-from api.secret_variables import list_variable_ids
-from api.task_labels import has_same_tasks
-from api.types.container_spec import ContainerSpec
-from api.types.services import ServiceSpec
-from api.types.tasks import UNHEALTHY, TaskSpec, TaskState
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.dirty import needs_update
 from manager.core.orchestrator.view import is_up
+from skep.api.change_mode import is_reloadable
+from skep.api.secret_variables import list_variable_ids
+from skep.api.task_labels import has_same_tasks
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import UNHEALTHY, TaskSpec, TaskState
 
 
 def is_reload(old: ServiceSpec, new: ServiceSpec) -> bool:

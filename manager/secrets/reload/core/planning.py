@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from api.change_mode import is_reloadable
-from api.types.tasks import TaskState
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.defaults import UpdateSettings
@@ -11,6 +9,8 @@ from manager.core.orchestrator.draft import ServiceDraft
 from manager.core.orchestrator.view import is_up
 from manager.secrets.reload.core.eligibility import may_reload
 from manager.secrets.reload.core.progress import get_ready_ns, has_reload_failed, is_reloading
+from skep.api.change_mode import is_reloadable
+from skep.api.types.tasks import TaskState
 
 
 def try_reload(draft: ServiceDraft, tasks: list[Task], version: Service) -> bool:

@@ -12,9 +12,9 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.types.tasks import NODE_RESTARTED, UNHEALTHY, TaskSpec, TaskState
 from manager.core.objects.task import Task, TaskReload
 from manager.secrets.core.references import secret_and_config_ids
+from skep.api.types.tasks import NODE_RESTARTED, UNHEALTHY, TaskSpec, TaskState
 
 
 def request_reload(task: Task, spec: TaskSpec, spec_version: int, now_ns: int) -> Task:

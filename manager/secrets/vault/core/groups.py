@@ -5,13 +5,19 @@ from __future__ import annotations
 import zlib
 from typing import Final, NamedTuple
 
-from api.types.secrets import SecretSpec
 from manager.core.objects.secret import Secret
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.identity.core.claims import get_stack
 from manager.secrets.core.names import is_older_version
-from vault.core.sources import PATH, VaultSource, collect_labels, is_synced, parse_source_labels
+from skep.api.types.secrets import SecretSpec
+from skep.vault.core.sources import (
+    PATH,
+    VaultSource,
+    collect_labels,
+    is_synced,
+    parse_source_labels,
+)
 
 # The rest of the interval is the time for the request and the commit.
 _PERIOD_SHARE: Final = 0.9

@@ -9,14 +9,14 @@ from typing import Any, NamedTuple
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from api.cluster_errors import InvalidSpec
-from api.types.secrets import SecretSpec
 from manager.core.objects.secret import Secret
 from manager.core.store.query import View
 from manager.core.validate.secrets import SECRET_LIMIT_BYTES, check_secret_spec
 from manager.secrets.core.history import find_rolled_back, get_number
-from vault.core.sources import VaultSource
-from vault.core.values import UnusableValue, render_value
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.secrets import SecretSpec
+from skep.vault.core.sources import VaultSource
+from skep.vault.core.values import UnusableValue, render_value
 
 
 class SyncMember(NamedTuple):

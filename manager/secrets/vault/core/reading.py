@@ -7,9 +7,9 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from vault.core.expiry import find_lifetime_s, find_rotation_s, is_stored
-from vault.core.responses import VaultResponse
-from vault.core.values import read_fields
+from skep.vault.core.expiry import find_lifetime_s, find_rotation_s, is_stored
+from skep.vault.core.responses import VaultResponse
+from skep.vault.core.values import read_fields
 
 _USED_SHARE_OF_LIFETIME: Final = 0.6
 _MIN_REREAD_S: Final = 1.0

@@ -6,11 +6,11 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from api.cluster_errors import InvalidSpec
-from api.label_values import parse_label, unquote
 from manager.core.store.query import View
 from manager.gateway.core.ca_labels import get_swarm_labels, load_root_cas
-from vault.core.settings import ADDRESS, CA, SYNTAX, VaultSettings, parse_settings
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.label_values import parse_label, unquote
+from skep.vault.core.settings import ADDRESS, CA, SYNTAX, VaultSettings, parse_settings
 
 
 def load_settings(view: View) -> VaultSettings:

@@ -7,10 +7,6 @@ from collections.abc import Iterator
 from itertools import pairwise
 from typing import Final
 
-from api.types.contents import Cause
-from api.types.overview import Finding
-from api.types.overview import FindingLevel as Level
-from api.types.tasks import TaskSpec
 from manager.core.object_events import ObjectEvent
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
@@ -24,7 +20,11 @@ from manager.secrets.core.names import get_original_name, is_older_version
 from manager.secrets.core.references import secret_and_config_ids
 from manager.secrets.vault.core.groups import is_current_synced, parse_member
 from manager.secrets.vault.core.problems import SERVER_PROBLEM_ID, format_problem_id
-from vault.core.sources import MODE, PATH, is_synced
+from skep.api.types.contents import Cause
+from skep.api.types.overview import Finding
+from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.tasks import TaskSpec
+from skep.vault.core.sources import MODE, PATH, is_synced
 
 _UNSTABLE_VERSIONS: Final = 4
 

@@ -15,9 +15,9 @@ from pathlib import Path
 import pytest
 import zstandard
 
-from api.errors import InvalidArgument
 from engine.builder.plan.steps import RemoteFile
 from engine.core.runtime.id_maps import IdMap, IdMaps
+from skep.api.errors import InvalidArgument
 from tests.integration.node.builder.fileops_harness import (
     FileOpsHarness,
     mode_and_owner,

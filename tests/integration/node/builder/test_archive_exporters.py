@@ -12,11 +12,11 @@ from typing import Any
 import pytest
 import pytest_asyncio
 
-from api.errors import Unsupported
 from engine.builder.exporters.export import export
 from engine.builder.requests import Export
 from engine.images.load import load
 from engine.images.remove import remove
+from skep.api.errors import Unsupported
 from tests.fakes.layout_store import LayoutStore
 from tests.integration.node.builder.harness import BuildHarness, running_builder
 from tests.integration.node.image_store import stream_chunks

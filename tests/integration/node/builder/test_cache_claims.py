@@ -9,8 +9,6 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from api.access.unrestricted import UNRESTRICTED
-from api.references import parse_normalized
 from engine.builder.cache.core.manifest import ExportedStep, create_cache_config
 from engine.builder.cache.directories import CacheDirectories
 from engine.builder.cache.restore import restore_cache
@@ -19,8 +17,10 @@ from engine.builder.mounts import StepMounts
 from engine.builder.progress.journal import ProgressJournal
 from engine.builder.solver.import_cache import ImportedCache
 from engine.builder.sources.blob_stores import RemoteBlobStore
-from registry.core.digest import digest_of
-from registry.core.manifest import Descriptor
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.references import parse_normalized
+from skep.registry.core.digest import digest_of
+from skep.registry.core.manifest import Descriptor
 from tests.fakes.build_client import FakeBuildClient
 from tests.integration.node.image_store import ImageStoreHarness
 from tests.integration.node.images import ImageFile, ImageSpec, docker_archive, make_layer

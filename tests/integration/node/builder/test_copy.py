@@ -12,11 +12,11 @@ from pathlib import Path
 
 import pytest
 
-from api.errors import InvalidArgument
 from engine.builder.dockerfile.errors import NoSuchSource
 from engine.builder.fileops.core.chown import LinkRequiresNumericOwner
 from engine.core.runtime.id_maps import IdMap, IdMaps
 from engine.core.runtime.users import NoSuchUser
+from skep.api.errors import InvalidArgument
 from tests.integration.node.builder.fileops_harness import (
     FileOpsHarness,
     mode_and_owner,

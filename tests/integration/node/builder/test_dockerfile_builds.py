@@ -25,7 +25,7 @@ from engine.builder.snapshots.views import view_layers
 from engine.builder.subrequests import run_subrequest
 from engine.images.load import load
 from engine.images.remove import remove
-from registry.core.digest import layout_blob_path
+from skep.registry.core.digest import layout_blob_path
 from tests.fakes.layout_store import LayoutStore
 from tests.integration.node.builder.harness import BuildHarness, running_builder
 from tests.integration.node.image_store import stream_chunks

@@ -12,11 +12,11 @@ from pathlib import Path
 
 import pytest
 
-from api.errors import Expired
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.core.runtime.id_maps import IdMap, IdMaps
 from engine.settings import BuilderSettings
-from process.tasks import cancel
+from skep.api.errors import Expired
+from skep.process.tasks import cancel
 from tests.integration.node.builder.build_until_killed import DOCKERFILE
 from tests.integration.node.builder.harness import (
     BuildHarness,

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from registry.core.media_types import ACCEPTED_MANIFESTS
+from skep.registry.core.media_types import ACCEPTED_MANIFESTS
 from tests.docker_plugins import needs_plugins
 from tests.integration.node.builder.conftest import Project
 from tests.integration.node.builder.servers import GitServer, run_git_daemon

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from engine.adapters.mounts import detach
-from process.linux import mount
+from skep.process.linux import mount
 from tests.docker_plugins import needs_plugins
 from tests.integration.node.builder.conftest import Project
 from tests.integration.node.images import BUSYBOX, ImageFile, ImageSpec, docker_archive, make_layer

@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from api.errors import Unsupported
 from engine.builder.build import build, release_result
 from engine.builder.cache.core.usage import PruneRule
 from engine.builder.cache.prune import prune
@@ -18,6 +17,7 @@ from engine.builder.progress.events import Vertex
 from engine.builder.requests import CacheEntry, Export
 from engine.images.push import push
 from engine.images.remove import remove
+from skep.api.errors import Unsupported
 from tests.integration.node.builder.harness import BuildHarness, running_builder
 from tests.integration.node.registry import BINARY, RegistryServer, run_registry
 

@@ -12,7 +12,6 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from api.errors import SkepError
 from engine.builder.dockerfile.errors import DockerfileError, StepFailed
 from engine.builder.dockerfile.instructions import LineRange
 from engine.builder.plan.options import StepLimits
@@ -27,7 +26,8 @@ from engine.builder.plan.steps import (
 from engine.builder.progress.events import CANCELED, Vertex
 from engine.builder.solver.solve import solve
 from engine.settings import RuntimeBinary
-from process.tasks import cancel
+from skep.api.errors import SkepError
+from skep.process.tasks import cancel
 from tests.integration.node.builder.harness import CONTEXT, BuildHarness, running_builder
 from tests.integration.node.node import TIMEOUT_SCALE
 

@@ -15,12 +15,12 @@ from typing import Any
 
 from aiohttp import ClientSession, DummyCookieJar, TCPConnector, web
 
-from api.types.gateway import HttpRoute, RequestCount, Side
 from engine.adapters.network import netns
 from engine.gateway.core.route import ProxyRoute
 from engine.gateway.haproxy.proxy import HaProxy
 from engine.gateway.haproxy.runtime_api import RuntimeApi
-from process.clock import SystemClock
+from skep.api.types.gateway import HttpRoute, RequestCount, Side
+from skep.process.clock import SystemClock
 from tests.integration.node.network_harness import run
 
 GATEWAY = "127.0.0.1"

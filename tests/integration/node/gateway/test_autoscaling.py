@@ -6,10 +6,10 @@ import asyncio
 
 import pytest
 
-from api.types.gateway import HostRule, RequestField, ServiceRequests, Split
 from engine.gateway.core.haproxy import rules
 from engine.gateway.core.haproxy.config import LOG
 from engine.gateway.core.haproxy.slots import INITIAL_POOL_SIZE
+from skep.api.types.gateway import HostRule, RequestField, ServiceRequests, Split
 from tests.integration.node.gateway.harness import GATEWAY, GatewayHarness, raw_request, until
 
 AT_ZERO = {"is_counted": True, "waits_for_task": True, "hosts": (HostRule(name="shop.test"),)}

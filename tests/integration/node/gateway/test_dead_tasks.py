@@ -12,7 +12,7 @@ from structlog.testing import capture_logs
 
 from engine.gateway.core.haproxy import silence
 from engine.gateway.haproxy.dead_connections import watch_without_daemon
-from process.tasks import cancel
+from skep.process.tasks import cancel
 from tests.integration.node.gateway.harness import GatewayHarness, new_client, steady_load, until
 
 

@@ -13,14 +13,14 @@ from pathlib import Path
 import pytest
 from aiohttp import ClientError
 
-from api.errors import Internal, Unsupported
-from api.types.gateway import HostRule, Split
 from engine.adapters.runtime import pidfd
 from engine.gateway.core.haproxy.slots import INITIAL_POOL_SIZE
 from engine.gateway.haproxy import process
 from engine.gateway.haproxy.proxy import HaProxy
 from engine.gateway.haproxy.runtime_api import RuntimeApi
-from process.clock import SystemClock
+from skep.api.errors import Internal, Unsupported
+from skep.api.types.gateway import HostRule, Split
+from skep.process.clock import SystemClock
 from tests.integration.node.gateway.harness import (
     GATEWAY,
     GatewayHarness,

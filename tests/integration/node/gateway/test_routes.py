@@ -10,7 +10,7 @@ import pytest
 from aiohttp import ClientError
 from msgspec.structs import replace
 
-from api.types.gateway import HostRule, Split, streams_marker
+from skep.api.types.gateway import HostRule, Split, streams_marker
 from tests.integration.node.gateway.harness import GatewayHarness, raw_request, steady_load, until
 
 FORGED = {

@@ -11,11 +11,11 @@ import pytest
 from msgspec import msgpack
 
 from agent.access.audit_shipper import AuditShipper
-from api.audit.files import SeriesWriter, list_series
-from api.types.containers import LogConfig
 from engine.adapters.logs.log_delivery import RemoteLogDelivery
-from process.clock import SystemClock
-from process.tasks import race
+from skep.api.audit.files import SeriesWriter, list_series
+from skep.api.types.containers import LogConfig
+from skep.process.clock import SystemClock
+from skep.process.tasks import race
 from tests.fakes.small_cluster import until
 from tests.integration.node.test_log_delivery import SyslogServer
 

@@ -3,8 +3,8 @@
 import msgspec
 
 from agent.access.replica import AccessReplica
-from api.access.documents import AccessUpdate
-from api.types.access import AccessPolicy, Credential, CredentialKind, User
+from skep.api.access.documents import AccessUpdate
+from skep.api.types.access import AccessPolicy, Credential, CredentialKind, User
 from tests.fakes.access_source import build_policy
 from tests.fakes.records import FakeRecords
 

@@ -8,14 +8,14 @@ from structlog.testing import capture_logs
 from agent.adapters.engine_executor import EngineExecutor
 from agent.adapters.start_queues import MAX_CONCURRENT_STARTS
 from agent.core.task_to_container import TaskContainer
-from api.types.containers import (
+from engine.overlay.state import OverlayState
+from skep.api.types.containers import (
     ContainerCreateRequest,
     HostConfig,
     Mount,
     VolumeDriverConfig,
     VolumeOptions,
 )
-from engine.overlay.state import OverlayState
 from tests.fakes.node import Machine, settled
 from tests.fakes.plugins import FakePlugins
 from tests.fakes.small_cluster import until

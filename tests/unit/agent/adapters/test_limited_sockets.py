@@ -11,10 +11,10 @@ import pytest
 from starlette.types import Receive, Scope, Send
 
 from agent.adapters.limited_sockets import LimitedSockets
-from api.access.principal import Principal, PrincipalKind
-from api.http.hijack import get_connection
-from api.http.limited_server import MAX_CONNECTIONS
-from api.http.principals import get_principal
+from skep.api.access.principal import Principal, PrincipalKind
+from skep.api.http.hijack import get_connection
+from skep.api.http.limited_server import MAX_CONNECTIONS
+from skep.api.http.principals import get_principal
 
 PRINCIPAL = Principal(PrincipalKind.SERVICE, "web", role="viewer", scope="*")
 Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]

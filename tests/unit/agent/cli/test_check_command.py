@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from client.main import main
+from skep.client.main import main
 
 
 def test_old_haproxy_is_named(tmp_path, monkeypatch, capsys):
@@ -32,7 +32,9 @@ def test_old_haproxy_is_named(tmp_path, monkeypatch, capsys):
     ids=["name", "modules"],
 )
 def test_missing_parts_of_python_are_named(removal, names):
-    script = f"import os, sys; {removal}; from client.main import main; sys.exit(main(['check']))"
+    script = (
+        f"import os, sys; {removal}; from skep.client.main import main; sys.exit(main(['check']))"
+    )
 
     result = subprocess.run(
         [sys.executable, "-c", script], capture_output=True, text=True, check=False

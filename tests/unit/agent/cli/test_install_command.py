@@ -8,8 +8,8 @@ import pytest
 
 from agent.cli.check_command import find_legacy_distribution, find_shadowed_packages
 from agent.core.requirements import PROGRAMS
-from client.main import main
 from engine.adapters.runtime.container_files import INIT_BINARIES
+from skep.client.main import main
 
 REPOSITORY = Path(__file__).parents[4]
 

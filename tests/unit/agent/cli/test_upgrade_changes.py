@@ -6,9 +6,9 @@ import msgspec
 import pytest
 
 from agent.cli.upgrade_changes import LevelInfo, check_behavior_changes
-from api import compatibility as table
-from api.compatibility import CHANGES, CompatibilityLevel
-from api.types.services import Service
+from skep.api import compatibility as table
+from skep.api.compatibility import CHANGES, CompatibilityLevel
+from skep.api.types.services import Service
 
 OLD = CompatibilityLevel.V0_2
 TRAEFIK = {"traefik.enable": "true", "traefik.http.services.a.loadbalancer.server.port": "80"}

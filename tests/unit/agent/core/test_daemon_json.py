@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from agent.core.daemon_json import decode
-from api.errors import InvalidArgument
+from skep.api.errors import InvalidArgument
 
 MARK = "\ufeff"
 

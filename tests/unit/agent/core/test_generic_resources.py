@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from agent.core.generic_resources import parse_generic_resources
-from api.errors import InvalidArgument
-from api.types.resources import DiscreteGenericResource, GenericResource, NamedGenericResource
+from skep.api.errors import InvalidArgument
+from skep.api.types.resources import DiscreteGenericResource, GenericResource, NamedGenericResource
 
 
 def test_discrete_and_named_resources_are_parsed() -> None:

@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 
 from agent.core.host_access import PrivilegeNotAllowed, with_host_access
-from api.cluster_errors import InvalidSpec
-from api.host_labels import DEVICES, PREFIX, Privilege
-from api.types.assignments import AssignedTask
-from api.types.containers import DeviceMapping, DeviceRequest, HostConfig
-from api.types.resources import GenericResource, NamedGenericResource
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.host_labels import DEVICES, PREFIX, Privilege
+from skep.api.types.assignments import AssignedTask
+from skep.api.types.containers import DeviceMapping, DeviceRequest, HostConfig
+from skep.api.types.resources import GenericResource, NamedGenericResource
 
 ALL = tuple(Privilege)
 

@@ -7,8 +7,8 @@ from ipaddress import ip_address
 import pytest
 
 from agent.core.host_bindings import resolve_subnets
-from api.errors import InvalidArgument
-from api.types.networks import PortBinding
+from skep.api.errors import InvalidArgument
+from skep.api.types.networks import PortBinding
 
 BINDINGS = {"80/tcp": [PortBinding(HostIp="10.0.0.0/24", HostPort="8080")]}
 

@@ -1,8 +1,8 @@
 """The networks that a node reports."""
 
 from agent.core.host_networks import build_host_networks, has_moved
-from api.addresses import overlaps
-from api.types.host_networks import MAX_HOST_NETWORKS, HostNetworks
+from skep.api.addresses import overlaps
+from skep.api.types.host_networks import MAX_HOST_NETWORKS, HostNetworks
 
 
 def test_bridges_loopback_and_default_routes_are_not_the_machines_networks():

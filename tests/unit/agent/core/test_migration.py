@@ -11,7 +11,7 @@ from agent.core.migration.inventory import Inventory
 from agent.core.migration.journal import MigrationJournal
 from agent.core.migration.plan import plan_migration
 from agent.core.migration.requests import build_container_request, list_differences
-from api.errors import InvalidArgument
+from skep.api.errors import InvalidArgument
 
 DATABASE: dict[str, Any] = {
     "Id": "ab" * 32,

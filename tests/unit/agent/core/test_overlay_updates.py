@@ -6,8 +6,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.core.overlay_updates import merge_updates
-from api.types.cluster_networks import ClusterNetwork
-from api.types.overlay import (
+from skep.api.types.cluster_networks import ClusterNetwork
+from skep.api.types.overlay import (
     Member,
     NetworkUpdate,
     OverlayService,

@@ -14,7 +14,7 @@ from agent.core.step import (
     next_step,
     to_intent,
 )
-from api.types.tasks import TaskState
+from skep.api.types.tasks import TaskState
 
 HAPPY_PATH = [
     (TaskState.ASSIGNED, ControllerCall.TRANSITION),

@@ -11,7 +11,7 @@ from agent.core.swarm_status import (
     get_local_node_state,
     is_control_available,
 )
-from api.types.nodes import NodeRole
+from skep.api.types.nodes import NodeRole
 
 WORKER = SwarmStatus(in_swarm=True, role=NodeRole.WORKER, has_session=True)
 MANAGER = SwarmStatus(

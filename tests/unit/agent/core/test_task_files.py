@@ -6,15 +6,15 @@ import pytest
 from msgspec.structs import replace
 
 from agent.core.task_files import MissingDependency, TaskFile, build_task_files
-from api.compatibility import CompatibilityLevel
-from api.errors import InvalidArgument
-from api.templates.errors import TemplateError
-from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
-from api.types.configs import ConfigReference, RuntimeTarget
-from api.types.container_spec import ContainerSpec
-from api.types.objects import Driver
-from api.types.secrets import FileTarget, SecretReference
-from api.types.tasks import TaskSpec
+from skep.api.compatibility import CompatibilityLevel
+from skep.api.errors import InvalidArgument
+from skep.api.templates.errors import TemplateError
+from skep.api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
+from skep.api.types.configs import ConfigReference, RuntimeTarget
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.objects import Driver
+from skep.api.types.secrets import FileTarget, SecretReference
+from skep.api.types.tasks import TaskSpec
 from tests.unit.agent.core.test_task_to_container import NODE, TASK
 
 SECRETS = {"s": AssignedSecret(ID="s", Name="password", Data=b"hunter2")}

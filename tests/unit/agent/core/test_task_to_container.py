@@ -9,11 +9,11 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from agent.core.task_to_container import TemplateNodeInfo, build_task_container, task_name
-from api.errors import InvalidArgument, NoSuchNetwork, Unsupported
-from api.templates.errors import TemplateError
-from api.types.assignments import AssignedNetwork, AssignedTask
-from api.types.cluster_networks import ClusterNetwork, NetworkSpec, PortConfig
-from api.types.container_spec import (
+from skep.api.errors import InvalidArgument, NoSuchNetwork, Unsupported
+from skep.api.templates.errors import TemplateError
+from skep.api.types.assignments import AssignedNetwork, AssignedTask
+from skep.api.types.cluster_networks import ClusterNetwork, NetworkSpec, PortConfig
+from skep.api.types.container_spec import (
     AppArmorOptions,
     ContainerSpec,
     CredentialSpec,
@@ -22,10 +22,16 @@ from api.types.container_spec import (
     SeccompOptions,
     SELinuxContext,
 )
-from api.types.containers import ContainerCreateRequest, HealthConfig, HostConfig, Mount, Ulimit
-from api.types.networks import EndpointIPAMConfig, EndpointSettings, PortBinding
-from api.types.objects import Driver
-from api.types.resources import (
+from skep.api.types.containers import (
+    ContainerCreateRequest,
+    HealthConfig,
+    HostConfig,
+    Mount,
+    Ulimit,
+)
+from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings, PortBinding
+from skep.api.types.objects import Driver
+from skep.api.types.resources import (
     DiscreteGenericResource,
     GenericResource,
     Limit,
@@ -33,7 +39,7 @@ from api.types.resources import (
     ResourceObject,
     ResourceRequirements,
 )
-from api.types.tasks import TaskSpec
+from skep.api.types.tasks import TaskSpec
 
 NODE = TemplateNodeInfo("n1", "host0", "linux", "x86_64")
 TASK = AssignedTask(

@@ -7,9 +7,9 @@ import pytest
 from agent.core.assignments import RunningTask
 from agent.core.task_to_container import PREDEFINED_LABEL
 from agent.health.disconnected_tasks import check_disconnected_tasks
-from api.types.assignments import AssignedNetwork, AssignedTask
-from api.types.cluster_networks import ClusterNetwork, NetworkSpec
-from api.types.networks import EndpointSettings
+from skep.api.types.assignments import AssignedNetwork, AssignedTask
+from skep.api.types.cluster_networks import ClusterNetwork, NetworkSpec
+from skep.api.types.networks import EndpointSettings
 
 OWN = EndpointSettings(NetworkID="n1", IPAddress="10.0.1.5")
 

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from agent.health.monitor import HealthMonitor
-from api.errors import Forbidden
-from api.types.node_health import HealthReport, NodeProblem
+from skep.api.errors import Forbidden
+from skep.api.types.node_health import HealthReport, NodeProblem
 from tests.fakes.clock import FakeClock
 from tests.fakes.dispatchers import FakeManager
 

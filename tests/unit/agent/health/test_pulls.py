@@ -8,8 +8,8 @@ from collections.abc import AsyncIterator
 import pytest
 
 from agent.health.pulls import PullWatch
-from process.tasks import cancel
-from registry.activity import RegistryActivity, record_chunks
+from skep.process.tasks import cancel
+from skep.registry.activity import RegistryActivity, record_chunks
 from tests.fakes.clock import FakeClock
 
 NOTICE = "waits for its image: the registry r.example:5000 does not answer"

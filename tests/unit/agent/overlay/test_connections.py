@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from agent.overlay.connections import ConnectionCounter
-from api.types.connections import ConnectionCount
+from skep.api.types.connections import ConnectionCount
 from tests.fakes.clock import FakeClock
 from tests.fakes.dispatchers import FakeManager
 from tests.fakes.overlay_plane import FakeOverlayPlane

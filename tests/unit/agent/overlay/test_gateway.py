@@ -2,8 +2,8 @@
 
 import asyncio
 
-from api.errors import Unavailable, Unsupported
-from api.types.gateway import GatewayReport
+from skep.api.errors import Unavailable, Unsupported
+from skep.api.types.gateway import GatewayReport
 from tests.unit.agent.overlay.test_sync import OverlayHarness, full_update
 from tests.unit.agent.waiting import until
 

@@ -9,12 +9,12 @@ import pytest
 
 from agent.core.addresses import Interface
 from agent.overlay.mtu import MtuFollower
-from api.types.node_health import BrokenPath, PathFault
 from engine.core.overlay.path_mtu import compute_inner_mtu
 from engine.networks.sandbox import INGRESS_SANDBOX
 from engine.overlay.networks import put_overlay
 from engine.overlay.record import build_overlay_record
 from engine.overlay.update import apply_update
+from skep.api.types.node_health import BrokenPath, PathFault
 from tests.fakes.clock import FakeClock
 from tests.fakes.node import Daemon, Machine
 from tests.unit.engine.overlay.test_update import COMPLETE_UPDATE, VNIS, ingress_network

@@ -10,9 +10,9 @@ import pytest
 
 from agent.overlay.sync import NoManagerReachable, OverlaySync
 from agent.ports.dispatcher import SessionClosed
-from api.errors import Unavailable
-from api.types.cluster_networks import ClusterNetwork, NetworkSpec
-from api.types.overlay import (
+from skep.api.errors import Unavailable
+from skep.api.types.cluster_networks import ClusterNetwork, NetworkSpec
+from skep.api.types.overlay import (
     AttachmentAddresses,
     NetworkUpdate,
     OverlayKey,

@@ -11,9 +11,9 @@ from agent.adapters.overlay_journal import FILE, OverlayJournal
 from agent.core.overlay_state import AppliedUpdates
 from agent.core.overlay_updates import merge_updates
 from agent.overlay.sync import OverlaySync
-from api.errors import Internal
-from api.types.gateway import GatewayReport, HostCertificate, HostRule, HttpRoute
-from api.types.overlay import (
+from skep.api.errors import Internal
+from skep.api.types.gateway import GatewayReport, HostCertificate, HostRule, HttpRoute
+from skep.api.types.overlay import (
     Member,
     NetworkUpdate,
     OverlayKey,
@@ -22,7 +22,7 @@ from api.types.overlay import (
     PropagationStatus,
     TargetsChange,
 )
-from process.tasks import cancel
+from skep.process.tasks import cancel
 from tests.unit.agent.overlay.test_sync import OverlayHarness, full_update
 from tests.unit.agent.waiting import until
 

@@ -6,7 +6,7 @@ import pytest
 
 from agent.startup.config import build_config
 from agent.swarm_wiring import open_metrics_listeners
-from api.http.listeners import CannotListen
+from skep.api.http.listeners import CannotListen
 
 
 def test_an_address_of_another_machine_is_refused_before_anything_begins() -> None:

@@ -9,12 +9,12 @@ from msgspec.structs import replace
 
 from agent.core.assignments import AssignmentsMessage
 from agent.secrets.reloader import SETTLE_S
-from api.change_mode import MODE_LABEL, SIGNAL_LABEL
-from api.types.assignments import AssignedSecret, AssignedTask
-from api.types.container_spec import ContainerSpec
-from api.types.objects import Driver
-from api.types.secrets import FileTarget, SecretReference
-from api.types.tasks import ReloadStatus, TaskSpec, TaskState, TaskStatus
+from skep.api.change_mode import MODE_LABEL, SIGNAL_LABEL
+from skep.api.types.assignments import AssignedSecret, AssignedTask
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.objects import Driver
+from skep.api.types.secrets import FileTarget, SecretReference
+from skep.api.types.tasks import ReloadStatus, TaskSpec, TaskState, TaskStatus
 from tests.unit.agent.tasks.test_worker import TASK, WorkerHarness
 from tests.unit.agent.waiting import until
 

@@ -10,9 +10,9 @@ import pytest
 
 from agent.startup.config import apply_reload, build_config, read_config
 from agent.startup.engine_settings import InvalidConfiguration
-from api.http.listeners import TcpAddress, UnixAddress
-from client.main import main
 from engine.settings import AddressPool, RuntimeBinary, Settings
+from skep.api.http.listeners import TcpAddress, UnixAddress
+from skep.client.main import main
 
 
 def _file(directory: Path, content: Any) -> Path:

@@ -12,11 +12,11 @@ import pytest
 from agent.startup import tls
 from agent.startup.config import DaemonConfig, read_config
 from agent.startup.origin import write_origin
-from api.http.listeners import check_access
-from api.http.server_tls import ServerTls
-from client.main import main
 from engine.settings import LiveSettings
-from registry.hosts import RegistryHosts
+from skep.api.http.listeners import check_access
+from skep.api.http.server_tls import ServerTls
+from skep.client.main import main
+from skep.registry.hosts import RegistryHosts
 from tests.certificates import make_certificates
 
 # The entries by which a release's data root is recognized.

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from agent.startup.origin import follow_cluster_level, read_origin, set_node_level, write_origin
-from api.compatibility import NEWEST_LEVEL, CompatibilityLevel
-from api.errors import Internal
 from engine.settings import LiveSettings, Settings
+from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
+from skep.api.errors import Internal
 
 OLD, NEW = CompatibilityLevel.V0_2, CompatibilityLevel.V0_3
 

@@ -9,7 +9,7 @@ import pytest
 
 from agent.stats import kernel_counters
 from agent.stats.kernel_counters import KernelCounters, TaskProcess
-from process.clock import SystemClock
+from skep.process.clock import SystemClock
 
 _NO_SUCH_PID = (1 << 22) + 1
 

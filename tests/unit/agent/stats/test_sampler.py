@@ -9,8 +9,8 @@ import pytest_asyncio
 from structlog.testing import capture_logs
 
 from agent.stats.sampler import UsageSampler
-from api.types.usage import UsageReport
-from process.tasks import cancel
+from skep.api.types.usage import UsageReport
+from skep.process.tasks import cancel
 from tests.fakes.clock import FakeClock
 from tests.fakes.counters import FakeCounters
 

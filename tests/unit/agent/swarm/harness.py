@@ -16,10 +16,10 @@ from agent.ports.ca import SourceAddress
 from agent.ports.manager_process import ManagerReady
 from agent.swarm.env import SwarmEnv, SwarmMembership
 from agent.swarm.node import NodeEnv, SwarmNode
-from api.errors import Unsupported
-from api.types.host_networks import HostNetworks
-from api.types.nodes import NodeDescription, NodeRole
-from api.types.swarm import SwarmJoinRequest
+from skep.api.errors import Unsupported
+from skep.api.types.host_networks import HostNetworks
+from skep.api.types.nodes import NodeDescription, NodeRole
+from skep.api.types.swarm import SwarmJoinRequest
 from tests.fakes.certificates import FakeCertificates
 from tests.fakes.clock import FakeClock
 from tests.fakes.counters import idle_sampler

@@ -15,7 +15,7 @@ from agent.swarm.address_follower import check_addresses, update_saved_addresses
 from agent.swarm.bootstrap import ResumeSwarm
 from agent.swarm.init import init
 from agent.swarm.resume import resume
-from api.types.swarm import SwarmInitRequest
+from skep.api.types.swarm import SwarmInitRequest
 from tests.fakes.manager_api import FakeManagerResponse
 from tests.fakes.manager_process import FakeLauncher
 from tests.unit.agent.swarm.harness import REMOTE, SELF, SwarmHarness

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from agent.ports.dispatcher import LeaderRedirect, SessionMessage, SessionRequest
-from api.errors import Unavailable, Unsupported
+from skep.api.errors import Unavailable, Unsupported
 from tests.fakes.dispatchers import FakeManager, session_message
 from tests.fakes.relays import RELAYED, FakeRelays
 from tests.unit.agent.swarm.test_session import BOTH, ONE, TWO, SessionHarness

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from agent.swarm.events import follow_events
-from api.errors import Internal
+from skep.api.errors import Internal
 from tests.fakes.manager_api import FakeManagerClient, FakeManagerResponse
 
 TARGET = (b"GET", b"/cluster/events")

@@ -9,7 +9,7 @@ import pytest
 
 from agent.swarm.info import SLOW_LEADER_MESSAGE, SwarmView
 from agent.swarm.init import init
-from api.types.swarm import SwarmInfo, SwarmInitRequest
+from skep.api.types.swarm import SwarmInfo, SwarmInitRequest
 from tests.fakes.manager_api import FakeManagerResponse
 from tests.unit.agent.swarm.harness import SwarmHarness
 

@@ -11,8 +11,8 @@ from agent.core.addresses import NoSystemAddress
 from agent.core.swarm_status import ManagerPhase, SwarmStatus
 from agent.ports.manager_process import ManagerFailed, ManagerReady
 from agent.swarm.init import InitTimedOut, init
-from api.swarm_errors import AlreadyInSwarm
-from api.types.swarm import SwarmInitRequest
+from skep.api.swarm_errors import AlreadyInSwarm
+from skep.api.types.swarm import SwarmInitRequest
 from tests.unit.agent.swarm.harness import SwarmHarness
 
 

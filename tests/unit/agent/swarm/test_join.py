@@ -10,10 +10,10 @@ import pytest
 from agent.core.addresses import Interface
 from agent.core.swarm_status import ManagerPhase, SwarmStatus
 from agent.swarm.join import join
-from api.errors import InvalidArgument
-from api.swarm_errors import InvalidJoinToken, JoinTimedOut
-from api.types.nodes import NodeRole
-from api.types.swarm import SwarmJoinRequest
+from skep.api.errors import InvalidArgument
+from skep.api.swarm_errors import InvalidJoinToken, JoinTimedOut
+from skep.api.types.nodes import NodeRole
+from skep.api.types.swarm import SwarmJoinRequest
 from tests.fakes.dispatchers import session_message
 from tests.unit.agent.swarm.harness import JOIN, SELF, SwarmHarness
 

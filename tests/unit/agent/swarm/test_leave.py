@@ -8,10 +8,10 @@ from agent.core.swarm_status import ManagerPhase, SwarmStatus
 from agent.swarm.init import init
 from agent.swarm.join import join
 from agent.swarm.leave import ManagerErrorResponse, leave
-from api.errors import Unsupported
-from api.swarm_errors import CutOffManagerLeaves, NotInSwarm
-from api.types.nodes import NodeRole
-from api.types.swarm import SwarmInitRequest
+from skep.api.errors import Unsupported
+from skep.api.swarm_errors import CutOffManagerLeaves, NotInSwarm
+from skep.api.types.nodes import NodeRole
+from skep.api.types.swarm import SwarmInitRequest
 from tests.fakes.manager_api import FakeManagerResponse
 from tests.unit.agent.swarm.harness import JOIN, SwarmHarness
 

@@ -11,7 +11,7 @@ from agent.core.addresses import Interface
 from agent.ports.ca import SourceAddress
 from agent.swarm.join import join
 from agent.swarm.nat_check import BehindNat
-from api.types.nodes import NodeRole
+from skep.api.types.nodes import NodeRole
 from tests.unit.agent.swarm.harness import JOIN, REMOTE, SwarmHarness
 
 PUBLIC = "203.0.113.5"

@@ -17,9 +17,9 @@ from agent.health.monitor import HealthMonitor
 from agent.ports.manager_process import ManagerFailed, ManagerReady
 from agent.swarm.bootstrap import CreateSwarm, JoinSwarm, ResumeSwarm, StartMode
 from agent.swarm.node import NodeEnv, SwarmNode
-from api.errors import NotFound, Unavailable
-from api.swarm_errors import InvalidJoinToken
-from api.types.nodes import NodeDescription, NodeRole
+from skep.api.errors import NotFound, Unavailable
+from skep.api.swarm_errors import InvalidJoinToken
+from skep.api.types.nodes import NodeDescription, NodeRole
 from tests.fakes.certificates import FakeCertificates
 from tests.fakes.clock import FakeClock
 from tests.fakes.counters import idle_sampler

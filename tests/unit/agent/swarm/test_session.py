@@ -12,10 +12,10 @@ from agent.core.peers import ManagerPeers
 from agent.ports.dispatcher import LeaderRedirect, SessionMessage, SessionRequest
 from agent.swarm.detour import Detour
 from agent.swarm.session import ManagerSession, SessionEnv
-from api.errors import NotFound, Overloaded, SkepError, Unavailable
-from api.types.nodes import NodeDescription
-from pki.channels import Credentials
-from process.notifier import Notifier
+from skep.api.errors import NotFound, Overloaded, SkepError, Unavailable
+from skep.api.types.nodes import NodeDescription
+from skep.pki.channels import Credentials
+from skep.process.notifier import Notifier
 from tests.fakes.clock import FakeClock
 from tests.fakes.dispatchers import FakeDispatchers, FakeManager, session_message
 from tests.fakes.relays import FakeRelays

@@ -13,7 +13,7 @@ import pytest
 from agent.core.swarm_status import ManagerPhase
 from agent.ports.manager_process import ManagerArguments, ManagerFailed, ManagerReady
 from agent.swarm.supervisor import Supervisor, SupervisorStatus
-from process.manager_exit import EXIT_CODE_REMOVED
+from skep.process.manager_exit import EXIT_CODE_REMOVED
 from tests.fakes.clock import FakeClock
 from tests.fakes.manager_process import FakeLauncher
 

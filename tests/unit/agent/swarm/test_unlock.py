@@ -12,8 +12,8 @@ from agent.swarm.bootstrap import ResumeSwarm
 from agent.swarm.init import init
 from agent.swarm.leave import ManagerErrorResponse, leave
 from agent.swarm.unlock import unlock
-from api.swarm_errors import CannotLeaveWhileLocked, NotManager, SwarmNotLocked
-from api.types.swarm import SwarmInitRequest, SwarmUnlockRequest
+from skep.api.swarm_errors import CannotLeaveWhileLocked, NotManager, SwarmNotLocked
+from skep.api.types.swarm import SwarmInitRequest, SwarmUnlockRequest
 from tests.fakes.manager_api import FakeManagerResponse
 from tests.unit.agent.swarm.harness import SELF, SwarmHarness
 

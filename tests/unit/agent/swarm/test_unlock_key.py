@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from agent.swarm.unlock_key import fetch_unlock_key
-from api.errors import Unavailable
+from skep.api.errors import Unavailable
 from tests.fakes.manager_api import FakeManagerClient, FakeManagerResponse
 
 

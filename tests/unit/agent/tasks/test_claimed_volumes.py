@@ -11,9 +11,9 @@ from agent.tasks.claimed_volumes import (
     label_claimed_volumes,
     with_image_volumes,
 )
-from api.types.assignments import AssignedTask
-from api.types.claims import CLAIMED_VOLUMES_LABEL, CLAIMS_LABEL, KEEPS_UNNAMED_LABEL
-from api.types.containers import ContainerCreateRequest, HostConfig, Mount
+from skep.api.types.assignments import AssignedTask
+from skep.api.types.claims import CLAIMED_VOLUMES_LABEL, CLAIMS_LABEL, KEEPS_UNNAMED_LABEL
+from skep.api.types.containers import ContainerCreateRequest, HostConfig, Mount
 from tests.fakes.executor import FakeExecutor
 
 MOUNTS = [

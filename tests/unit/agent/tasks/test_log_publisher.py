@@ -12,10 +12,10 @@ from agent.ports.dispatcher import LogSubscriptionMessage, PublishLogsMessage
 from agent.ports.task_logs import ContainerLogChunk
 from agent.tasks.log_publisher import LogPublisher
 from agent.tasks.runner import TaskRunner
-from api.types.assignments import AssignedTask
-from api.types.logs import LIVE_WATERMARK_NS, LogOptions, LogPosition
-from api.types.tasks import TaskState, TaskStatus
-from process.notifier import Notifier
+from skep.api.types.assignments import AssignedTask
+from skep.api.types.logs import LIVE_WATERMARK_NS, LogOptions, LogPosition
+from skep.api.types.tasks import TaskState, TaskStatus
+from skep.process.notifier import Notifier
 from tests.fakes.dispatchers import FakeManager
 from tests.fakes.small_cluster import until
 from tests.fakes.task_logs import FakeTaskLogs

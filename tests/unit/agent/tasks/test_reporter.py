@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Mapping
 
 from agent.tasks.reporter import Reporter
-from api.types.tasks import TaskState, TaskStatus
+from skep.api.types.tasks import TaskState, TaskStatus
 from tests.unit.agent.waiting import until
 
 

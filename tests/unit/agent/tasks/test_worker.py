@@ -15,13 +15,13 @@ from agent.core.task_to_container import TemplateNodeInfo
 from agent.ports.executor import ExitStatus
 from agent.ports.task_records import TaskRecord
 from agent.tasks.worker import TaskWorker, WorkerEnv
-from api.errors import Internal, NoSuchImage, SkepError
-from api.types.assignments import AssignedNetwork, AssignedSecret, AssignedTask
-from api.types.cluster_networks import ClusterNetwork, PortConfig
-from api.types.container_spec import ContainerSpec
-from api.types.overlay import OverlayUpdate
-from api.types.secrets import FileTarget, SecretReference
-from api.types.tasks import (
+from skep.api.errors import Internal, NoSuchImage, SkepError
+from skep.api.types.assignments import AssignedNetwork, AssignedSecret, AssignedTask
+from skep.api.types.cluster_networks import ClusterNetwork, PortConfig
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.overlay import OverlayUpdate
+from skep.api.types.secrets import FileTarget, SecretReference
+from skep.api.types.tasks import (
     NODE_RESTARTED,
     PORT_TIMEOUT_LABEL,
     UNHEALTHY,

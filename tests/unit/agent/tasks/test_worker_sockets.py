@@ -5,10 +5,10 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from agent.core.task_files import TaskFileMount
-from api.access.principal import Principal, PrincipalKind
-from api.host_labels import PRIVILEGED
-from api.socket_labels import ROLE
-from api.types.tasks import TaskState
+from skep.api.access.principal import Principal, PrincipalKind
+from skep.api.host_labels import PRIVILEGED
+from skep.api.socket_labels import ROLE
+from skep.api.types.tasks import TaskState
 from tests.unit.agent.tasks.test_worker import NAME, TASK, WorkerHarness
 from tests.unit.agent.waiting import until
 

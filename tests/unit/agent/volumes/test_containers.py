@@ -6,11 +6,11 @@ import pytest
 
 from agent.core.task_to_container import LABEL_PREFIX
 from agent.volumes import containers
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import Conflict
-from api.types.containers import ContainerCreateRequest, HostConfig
 from engine.containers.create import create
 from engine.containers.start import start
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import Conflict
+from skep.api.types.containers import ContainerCreateRequest, HostConfig
 from tests.fakes.node import Daemon, Machine
 from tests.unit.engine.containers.lifecycle import exit_container, run_container
 

@@ -2,13 +2,13 @@
 
 from msgspec.structs import replace
 
-from api.access.unrestricted import UNRESTRICTED
-from api.references import parse_normalized
-from api.types.assignments import Confinement
-from api.types.containers import ContainerConfig, ContainerCreateRequest, HostConfig
 from engine.access.tasks import create_admission
 from engine.containers.create import create
 from engine.images.record import LayerRecord
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.references import parse_normalized
+from skep.api.types.assignments import Confinement
+from skep.api.types.containers import ContainerConfig, ContainerCreateRequest, HostConfig
 from tests.fakes.node import IMAGE, LAYER
 
 BIND_OPTIONS = {"type": "none", "o": "bind", "device": "/etc"}

@@ -6,9 +6,9 @@ import dataclasses
 import pytest
 from msgspec.structs import replace
 
-from api.types.assignments import Confinement
-from api.types.containers import Mount, Ulimit
 from engine.core.runtime.mount_points import HiddenFile
+from skep.api.types.assignments import Confinement
+from skep.api.types.containers import Mount, Ulimit
 from tests.fakes.node import settled
 from tests.fakes.node_api import STACK_LABEL, NodeApi
 from tests.unit.engine.access.harness import BIND_OPTIONS, add_image, create_task

@@ -12,16 +12,16 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from api.access.fields import mounts, networks
-from api.access.fields.rules import HARMLESS
-from api.access.unrestricted import UNRESTRICTED
-from api.types.containers import ContainerCreateRequest, HostConfig
 from engine.access import admission, holdings
 from engine.access.core import fields
 from engine.containers import confinement
 from engine.containers.create import create
 from engine.core.runtime import capabilities
 from engine.core.runtime.mount_points import HiddenFile
+from skep.api.access.fields import mounts, networks
+from skep.api.access.fields.rules import HARMLESS
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.types.containers import ContainerCreateRequest, HostConfig
 from tests.fakes import node
 from tests.fakes.node_api import STACK_LABEL, NodeApi
 

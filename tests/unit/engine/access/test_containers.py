@@ -2,8 +2,8 @@
 
 import pytest
 
-from api.access.operation import Reach, Server
-from api.access.table import OPERATIONS
+from skep.api.access.operation import Reach, Server
+from skep.api.access.table import OPERATIONS
 from tests.fakes.node_api import STACK_LABEL
 
 ENTERING_ROUTES = [

@@ -7,12 +7,6 @@ from pathlib import Path
 import pytest
 
 import engine
-from api.access.rights import MissingEntitlement, MissingRight
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import PermissionDenied
-from api.filters import Filters
-from api.types.containers import ContainerCreateRequest
-from api.types.networks import NetworkCreateRequest
 from engine.access.stores import restrict_containers, restrict_networks, restrict_volumes
 from engine.containers.create import create as create_container
 from engine.containers.list import list_containers
@@ -23,6 +17,12 @@ from engine.networks.remove import remove as remove_network
 from engine.volumes.create import create as create_volume
 from engine.volumes.list import list_volumes
 from engine.volumes.remove import remove as remove_volume
+from skep.api.access.rights import MissingEntitlement, MissingRight
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import PermissionDenied
+from skep.api.filters import Filters
+from skep.api.types.containers import ContainerCreateRequest
+from skep.api.types.networks import NetworkCreateRequest
 from tests.fakes.access import build_rights
 from tests.fakes.node_api import POLICY
 

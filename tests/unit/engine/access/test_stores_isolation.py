@@ -5,9 +5,9 @@ from urllib.parse import quote
 
 from msgspec.structs import replace
 
-from api.references import parse_normalized
 from engine.images.access.views import restrict_images
 from engine.images.record import LayerRecord
+from skep.api.references import parse_normalized
 from tests.fakes.access import build_rights
 from tests.fakes.node import IMAGE, LAYER
 from tests.fakes.node_api import POLICY

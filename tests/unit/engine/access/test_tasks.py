@@ -5,10 +5,10 @@ import dataclasses
 import pytest
 from msgspec.structs import replace
 
-from api.errors import NoSuchImage, PermissionDenied
-from api.socket_labels import CONTAINER_ROLE, CONTAINER_SCOPE
-from api.types.assignments import Confinement
-from api.types.containers import Mount, VolumeDriverConfig, VolumeOptions
+from skep.api.errors import NoSuchImage, PermissionDenied
+from skep.api.socket_labels import CONTAINER_ROLE, CONTAINER_SCOPE
+from skep.api.types.assignments import Confinement
+from skep.api.types.containers import Mount, VolumeDriverConfig, VolumeOptions
 from tests.fakes.node_api import POLICY, STACK_LABEL, WEB
 from tests.unit.engine.access.harness import BIND_OPTIONS, add_image, create_task
 

@@ -3,10 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
-from api.access.redaction import HIDDEN, hide_credentials
-from api.errors import PermissionDenied
-from api.types.assignments import Confinement
-from api.types.containers import Mount, VolumeDriverConfig, VolumeOptions
+from skep.api.access.redaction import HIDDEN, hide_credentials
+from skep.api.errors import PermissionDenied
+from skep.api.types.assignments import Confinement
+from skep.api.types.containers import Mount, VolumeDriverConfig, VolumeOptions
 from tests.fakes.plugins import FakePlugins
 from tests.fakes.volume_plugin import FakeVolumePlugin
 from tests.unit.engine.access.harness import create_task

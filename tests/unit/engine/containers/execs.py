@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 
-from api.types.exec import ExecCreateRequest, ExecInspectResponse, ExecStartRequest
 from engine.containers.exec_inspect import exec_inspect
 from engine.containers.exec_start import exec_start
+from skep.api.types.exec import ExecCreateRequest, ExecInspectResponse, ExecStartRequest
 from tests.fakes.client import FakeClient
 from tests.fakes.container_io import ContainerHarness
 

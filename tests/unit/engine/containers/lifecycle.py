@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from api.access.unrestricted import UNRESTRICTED
-from api.types.containers import ContainerCreateRequest, HostConfig
 from engine.containers.create import create
 from engine.containers.start import start
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.types.containers import ContainerCreateRequest, HostConfig
 from tests.fakes.node import Daemon, settled
 
 VOLUMES = HostConfig(Binds=["named:/n", "/anonymous"])

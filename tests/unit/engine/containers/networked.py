@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from api.access.unrestricted import UNRESTRICTED
-from api.types.containers import ContainerCreateRequest
-from api.types.networks import NetworkConnectRequest, NetworkCreateRequest
 from engine.containers.connect import connect
 from engine.containers.create import create
 from engine.containers.start import start
 from engine.networks.create import create as create_network
 from engine.overlay.networks import put_overlay
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.types.containers import ContainerCreateRequest
+from skep.api.types.networks import NetworkConnectRequest, NetworkCreateRequest
 from tests.fakes.cluster import SHOP, FakeAttachments
 from tests.fakes.node import Daemon, Machine, settled
 

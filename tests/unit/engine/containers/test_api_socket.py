@@ -6,11 +6,11 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import InvalidArgument
-from api.types.containers import ContainerCreateRequest, HostConfig, Mount
 from engine.containers.create import create
 from engine.settings import Settings
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import ContainerCreateRequest, HostConfig, Mount
 from tests.fakes.node import Daemon, Machine
 
 OWN = "/run/skep.sock"

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from api.errors import Conflict, InvalidArgument
-from api.types.containers import ContainerConfig
 from engine.containers.attach import AttachQuery, attach
 from engine.containers.wait import wait
 from engine.core.containers.container_state import Status
+from skep.api.errors import Conflict, InvalidArgument
+from skep.api.types.containers import ContainerConfig
 from tests.fakes.client import FakeClient
 from tests.fakes.container_io import CONTAINER_ID, ContainerHarness
 from tests.fakes.monitor_stream import FakeMonitorStream

@@ -7,13 +7,13 @@ from typing import Any
 
 import pytest
 
-from api.errors import Internal, SkepError
-from api.types.networks import NetworkConnectRequest, NetworkCreateRequest
 from engine.containers.connect import connect
 from engine.containers.record import ContainerRecord
 from engine.containers.start import start
 from engine.containers.stop import stop
 from engine.networks.create import create as create_network
+from skep.api.errors import Internal, SkepError
+from skep.api.types.networks import NetworkConnectRequest, NetworkCreateRequest
 from tests.fakes.node import Machine, settled
 from tests.unit.engine.containers.networked import (
     CRASH_POINTS,

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import Internal, InvalidArgument, NoSuchImage, SkepError
-from api.types.containers import ContainerCreateRequest, HostConfig, Mount
-from api.types.networks import NetworkCreateRequest, PortBinding
 from engine.containers.create import create
 from engine.networks.create import create as create_network
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import Internal, InvalidArgument, NoSuchImage, SkepError
+from skep.api.types.containers import ContainerCreateRequest, HostConfig, Mount
+from skep.api.types.networks import NetworkCreateRequest, PortBinding
 from tests.fakes.node import Daemon
 from tests.unit.engine.containers.lifecycle import VOLUMES, create_container
 

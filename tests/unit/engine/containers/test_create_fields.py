@@ -13,15 +13,15 @@ from typing import Any
 import msgspec
 import pytest
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import SkepError
-from api.types.containers import ContainerConfig, ContainerCreateRequest, HostConfig
-from api.types.networks import EndpointIPAMConfig, EndpointSettings, NetworkCreateRequest
-from api.types.update import ContainerUpdateRequest
 from engine.containers.create import create
 from engine.containers.start import start
 from engine.containers.update import update
 from engine.networks.create import create as create_network
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import SkepError
+from skep.api.types.containers import ContainerConfig, ContainerCreateRequest, HostConfig
+from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings, NetworkCreateRequest
+from skep.api.types.update import ContainerUpdateRequest
 from tests.fakes.node import Daemon, Machine, settled
 from tests.unit.engine.containers.lifecycle import run_container
 from tests.unit.engine.containers.networked import boot_daemon, join_cluster
@@ -72,7 +72,7 @@ COMPANIONS: dict[str, dict[str, Any]] = {
     "ConsoleSize": {"Tty": True},
 }
 # These act after the start, or on another kind of host:
-# see tests/unit/api/test_types_request_fields.py.
+# see tests/unit/skep/api/test_types_request_fields.py.
 APPLIED_ELSEWHERE = {
     "Healthcheck", "StopSignal", "StopTimeout", "Shell", "StdinOnce", "ExposedPorts", "Labels",
     "RestartPolicy", "AutoRemove", "UsernsMode",

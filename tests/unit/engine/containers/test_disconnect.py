@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import SkepError
-from api.types.networks import NetworkConnectRequest, NetworkDisconnectRequest
 from engine.containers.connect import connect
 from engine.containers.disconnect import disconnect
+from skep.api.errors import SkepError
+from skep.api.types.networks import NetworkConnectRequest, NetworkDisconnectRequest
 from tests.fakes.node import Machine, settled
 from tests.unit.engine.containers.networked import (
     CRASH_POINTS,

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import InvalidArgument
-from api.types.containers import ContainerCreateRequest, HostConfig
-from api.types.networks import PortBinding
 from engine.containers.create import create
 from engine.containers.start import start
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import ContainerCreateRequest, HostConfig
+from skep.api.types.networks import PortBinding
 from tests.fakes.node import Daemon, Machine
 
 

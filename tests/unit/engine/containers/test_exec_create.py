@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import Conflict, InvalidArgument
-from api.types.exec import ExecCreateRequest
 from engine.containers.exec_create import exec_create
 from engine.containers.exec_start import exec_start
 from engine.core.containers.container_state import NotRunning, Status
+from skep.api.errors import Conflict, InvalidArgument
+from skep.api.types.exec import ExecCreateRequest
 from tests.fakes.container_io import CONTAINER_ID, ContainerHarness
 from tests.unit.engine.containers.execs import DETACHED, LIST
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import NoSuchExec
 from engine.containers.exec_create import exec_create
 from engine.containers.exec_start import exec_start
+from skep.api.errors import NoSuchExec
 from tests.fakes.container_io import CONTAINER_ID, ContainerHarness
 from tests.unit.engine.containers.execs import DETACHED, LIST, inspect, settle
 

@@ -6,10 +6,10 @@ import asyncio
 
 import pytest
 
-from api.errors import Conflict
 from engine.containers.exec_create import exec_create
 from engine.containers.exec_resize import exec_resize
 from engine.containers.exec_start import exec_start
+from skep.api.errors import Conflict
 from tests.fakes.client import FakeClient
 from tests.fakes.container_io import ContainerHarness
 from tests.unit.engine.containers.execs import DETACHED, SHELL, settle, start_attached

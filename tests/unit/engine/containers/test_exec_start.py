@@ -6,13 +6,13 @@ import asyncio
 
 import pytest
 
-from api.errors import Conflict, NoSuchExec
-from api.frames import Stream
-from api.types.exec import ExecCreateRequest, ExecStartRequest
 from engine.containers.exec_create import exec_create
 from engine.containers.exec_start import exec_start
 from engine.core.containers.container_state import Status
 from engine.core.errors import RuntimeFailed
+from skep.api.errors import Conflict, NoSuchExec
+from skep.api.frames import Stream
+from skep.api.types.exec import ExecCreateRequest, ExecStartRequest
 from tests.fakes.client import FakeClient
 from tests.fakes.container_io import ContainerHarness
 from tests.frame_decoder import FrameDecoder

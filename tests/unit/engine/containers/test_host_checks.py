@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import InvalidArgument
-from api.types.containers import ContainerCreateRequest, HostConfig
 from engine.containers.create import create
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import ContainerCreateRequest, HostConfig
 from tests.fakes.node import Daemon, Machine
 
 

@@ -6,14 +6,14 @@ import asyncio
 
 import pytest
 
-from api.errors import Internal
-from api.types.containers import HostConfig
-from api.types.networks import EndpointSettings
 from engine.containers.start import start
 from engine.containers.wait import wait
 from engine.core.containers.container_state import Status
 from engine.core.errors import RuntimeFailed
 from engine.settings import Settings
+from skep.api.errors import Internal
+from skep.api.types.containers import HostConfig
+from skep.api.types.networks import EndpointSettings
 from tests.fakes.node import Daemon, Machine, settled
 from tests.unit.engine.containers.lifecycle import (
     VOLUMES,

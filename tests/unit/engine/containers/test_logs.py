@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from api.errors import InvalidArgument, NoSuchContainer
-from api.types.containers import ContainerConfig, HostConfig, LogConfig
 from engine.adapters.logs.log_files import DiskLogFiles
 from engine.containers.logs import LogsUnreadable, logs
 from engine.core.containers.container_state import Status
 from engine.core.logs.log_renderer import LogQuery
+from skep.api.errors import InvalidArgument, NoSuchContainer
+from skep.api.types.containers import ContainerConfig, HostConfig, LogConfig
 from tests.fakes.container_io import CONTAINER_ID, ContainerHarness
 
 TERMINAL = ContainerConfig(Tty=True)

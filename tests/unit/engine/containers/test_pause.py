@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import Conflict
 from engine.containers.pause import pause
 from engine.containers.remove import CannotRemove, remove
 from engine.containers.unpause import unpause
 from engine.core.containers.container_state import Status
+from skep.api.errors import Conflict
 from tests.fakes.node import Daemon
 from tests.unit.engine.containers.lifecycle import run_container
 

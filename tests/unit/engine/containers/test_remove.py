@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import Internal, NoSuchContainer
 from engine.containers.remove import CannotRemove, remove
 from engine.core.containers.container_state import Status
+from skep.api.errors import Internal, NoSuchContainer
 from tests.fakes.node import Daemon, settled
 from tests.unit.engine.containers.lifecycle import create_container, run_container
 

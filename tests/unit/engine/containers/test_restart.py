@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from api.types.containers import HostConfig
 from engine.containers.restart import restart
 from engine.core.containers.container_state import Status
+from skep.api.types.containers import HostConfig
 from tests.fakes.node import Daemon, settled
 from tests.unit.engine.containers.lifecycle import run_container
 

@@ -6,13 +6,13 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from api.types.containers import HostConfig, RestartPolicy
 from engine.containers.record import ContainerRecord
 from engine.containers.restore import shutdown
 from engine.containers.stop import stop
 from engine.core.containers.container_state import LifecycleState, Status
 from engine.overlay.networks import put_overlay
 from engine.settings import Settings
+from skep.api.types.containers import HostConfig, RestartPolicy
 from tests.fakes.cluster import SHOP, FakeAttachments
 from tests.fakes.node import Daemon, Machine, settled
 from tests.unit.engine.containers.lifecycle import exit_container, run_container

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import NoSuchContainer, NotModified
-from api.types.containers import HostConfig
 from engine.containers.start import start
+from skep.api.errors import NoSuchContainer, NotModified
+from skep.api.types.containers import HostConfig
 from tests.fakes.node import Daemon
 from tests.unit.engine.containers.lifecycle import create_container, run_container
 

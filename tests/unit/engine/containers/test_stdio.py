@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
-from api.frames import Stream
 from engine.containers.stdio import StreamConfig, StreamEndReason, copy_streams, read_output
+from skep.api.frames import Stream
 from tests.fakes.client import FakeClient
 from tests.fakes.monitor_stream import FakeMonitorStream
 from tests.frame_decoder import FrameDecoder

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import NotModified
-from api.types.containers import HostConfig, RestartPolicy
 from engine.containers.stop import stop
 from engine.core.containers.container_state import Status
+from skep.api.errors import NotModified
+from skep.api.types.containers import HostConfig, RestartPolicy
 from tests.fakes.node import Daemon, settled
 from tests.unit.engine.containers.lifecycle import create_container, exit_container, run_container
 

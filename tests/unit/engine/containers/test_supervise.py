@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 
-from api.types.containers import HostConfig, RestartPolicy
 from engine.containers.remove import remove
 from engine.containers.wait import wait
 from engine.core.containers.container_state import Status
+from skep.api.types.containers import HostConfig, RestartPolicy
 from tests.fakes.node import Daemon, settled
 from tests.unit.engine.containers.lifecycle import (
     VOLUMES,

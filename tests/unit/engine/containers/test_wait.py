@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 
-from api.types.containers import HostConfig
 from engine.containers.start import start
 from engine.containers.wait import wait
+from skep.api.types.containers import HostConfig
 from tests.fakes.node import Daemon
 from tests.unit.engine.containers.lifecycle import create_container, exit_container, run_container
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from api.types.events import EventActor, EventMessage
 from engine.core.event_filters import compile_filters
+from skep.api.types.events import EventActor, EventMessage
 
 
 def event(kind: str, action: str, actor: str, **attributes: str) -> EventMessage:

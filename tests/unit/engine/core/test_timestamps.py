@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.errors import InvalidArgument
 from engine.core.timestamps import format_utc, parse_timestamp, parse_until
+from skep.api.errors import InvalidArgument
 
 
 @pytest.mark.parametrize(

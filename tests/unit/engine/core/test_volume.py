@@ -6,7 +6,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.errors import InvalidArgument
 from engine.core.volume import (
     MS_BIND,
     check_name,
@@ -16,6 +15,7 @@ from engine.core.volume import (
     redact_passwords,
     with_server_address,
 )
+from skep.api.errors import InvalidArgument
 
 
 @pytest.mark.parametrize("name", ["data", "a1", "A_b-c.d", "0" * 64, "x" * 255, "a.."])

@@ -5,8 +5,8 @@ import subprocess
 
 import pytest
 
-from api.errors import Conflict
 from engine.docker_files import host_mount
+from skep.api.errors import Conflict
 
 
 @pytest.fixture(autouse=True)

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from api.access.unrestricted import UNRESTRICTED
 from engine.events.bus import EventBus
+from skep.api.access.unrestricted import UNRESTRICTED
 from tests.fakes.clock import FakeClock
 
 

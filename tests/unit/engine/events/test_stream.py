@@ -8,10 +8,10 @@ from typing import Any
 import msgspec
 import pytest
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import InvalidArgument
 from engine.events.bus import EventBus
 from engine.events.stream import EventQuery, EventStream
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import InvalidArgument
 from tests.fakes.clock import FakeClock
 
 

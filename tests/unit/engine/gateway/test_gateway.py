@@ -12,18 +12,6 @@ from structlog.testing import capture_logs
 
 from agent.adapters.engine_overlay import EngineOverlay
 from agent.overlay.sync import OverlaySync
-from api.errors import Internal, Unsupported
-from api.types.cluster_networks import (
-    ClusterIPAMConfig,
-    ClusterNetwork,
-    IPAMOptions,
-    NetworkSpec,
-    PortConfig,
-)
-from api.types.gateway import HostRule, HttpRoute, Split, gateway_id
-from api.types.networks import EndpointIPAMConfig, EndpointSettings
-from api.types.objects import Driver
-from api.types.overlay import Member, NetworkUpdate, OverlayService, OverlayUpdate, TargetsChange
 from engine.core.networks.bindings import PortInUse
 from engine.gateway.gateway import Gateway
 from engine.gateway.sandbox import get_gwbridge_addresses, get_overlay_endpoints, has_sandbox
@@ -32,7 +20,25 @@ from engine.networks.sandbox import GATEWAY_SANDBOX, HOST_NETNS, SandboxRequest
 from engine.networks.shut_down import shut_down
 from engine.overlay.driver import OverlayDriver
 from engine.overlay.gateway import adopt_gateway
-from process.lazy_imports import InstallationChanged
+from skep.api.errors import Internal, Unsupported
+from skep.api.types.cluster_networks import (
+    ClusterIPAMConfig,
+    ClusterNetwork,
+    IPAMOptions,
+    NetworkSpec,
+    PortConfig,
+)
+from skep.api.types.gateway import HostRule, HttpRoute, Split, gateway_id
+from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings
+from skep.api.types.objects import Driver
+from skep.api.types.overlay import (
+    Member,
+    NetworkUpdate,
+    OverlayService,
+    OverlayUpdate,
+    TargetsChange,
+)
+from skep.process.lazy_imports import InstallationChanged
 from tests.fakes.clock import FakeClock
 from tests.fakes.gateway import FakeProxy, FakeTables
 from tests.fakes.node import Daemon, Machine

@@ -6,9 +6,9 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from api.errors import AmbiguousPrefix, InvalidArgument, NoSuchImage
 from engine.images.record import ImageRecord
 from engine.images.store import ImageStore
+from skep.api.errors import AmbiguousPrefix, InvalidArgument, NoSuchImage
 from tests.fakes.records import FakeRecords
 
 FIRST = ImageRecord(id=f"sha256:{'ab' * 32}")

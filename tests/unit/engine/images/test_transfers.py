@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from api.errors import Internal
 from engine.images.transfers import ReportBytes, Transfers
 from engine.settings import LiveSettings, Settings
+from skep.api.errors import Internal
 
 
 @dataclass

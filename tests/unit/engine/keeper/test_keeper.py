@@ -7,10 +7,10 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from api.errors import Internal
 from engine.keeper.host_watch import HostWatch
 from engine.keeper.keeper import Keeper, Part
 from engine.ports.network import Repairs
+from skep.api.errors import Internal
 from tests.fakes.clock import FakeClock
 
 

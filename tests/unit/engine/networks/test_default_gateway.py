@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from api.types.networks import EndpointSettings
 from engine.networks.default_gateway import (
     choose_gateways,
     select_port_mapping_endpoint,
@@ -10,6 +9,7 @@ from engine.networks.default_gateway import (
 )
 from engine.networks.dns_names import build_dns_entries, build_dns_names, build_dns_view
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
+from skep.api.types.networks import EndpointSettings
 
 
 def pair(

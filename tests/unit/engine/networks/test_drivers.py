@@ -6,8 +6,6 @@ from collections.abc import AsyncIterator, Sequence
 
 import pytest
 
-from api.errors import Internal
-from api.types.networks import EndpointSettings, NetworkCreateRequest
 from engine.core.networks.network_options import NetworkOptions, NoSuchNetworkDriver
 from engine.networks.addresses import claim_addresses, with_mac
 from engine.networks.close_sandbox import close_sandbox
@@ -24,6 +22,8 @@ from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.networks.remove import remove
 from engine.networks.sandbox import SandboxRequest
 from engine.ports.network import LinkSpec
+from skep.api.errors import Internal
+from skep.api.types.networks import EndpointSettings, NetworkCreateRequest
 from tests.fakes.node import Daemon, Machine
 
 

@@ -6,13 +6,6 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from api.types.networks import (
-    IPAM,
-    EndpointIPAMConfig,
-    EndpointSettings,
-    IPAMConfig,
-    NetworkCreateRequest,
-)
 from engine.networks.connect import connect
 from engine.networks.create import create
 from engine.networks.open_sandbox import open_sandbox
@@ -22,6 +15,13 @@ from engine.networks.sandbox import SandboxRequest
 from engine.networks.subnets import PoolOverlaps
 from engine.overlay.env import OverlayEnv
 from engine.overlay.networks import put_overlay
+from skep.api.types.networks import (
+    IPAM,
+    EndpointIPAMConfig,
+    EndpointSettings,
+    IPAMConfig,
+    NetworkCreateRequest,
+)
 from tests.fakes.node import Daemon, Machine
 from tests.fakes.overlay import overlay_network
 

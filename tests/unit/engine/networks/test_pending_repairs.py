@@ -8,7 +8,6 @@ from dataclasses import replace
 
 import pytest
 
-from api.types.networks import EndpointSettings, PortBinding
 from engine.core.networks.bindings import PortInUse
 from engine.networks.close_sandbox import close_sandbox
 from engine.networks.env import NetworksEnv
@@ -16,6 +15,7 @@ from engine.networks.open_sandbox import open_sandbox
 from engine.networks.restore import restore
 from engine.networks.sandbox import SandboxRequest
 from engine.ports.network import Repairs
+from skep.api.types.networks import EndpointSettings, PortBinding
 from tests.fakes.node import Daemon, Machine
 
 PORT = "tcp", "127.0.0.1", 8080

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from api.types.networks import EndpointSettings
 from engine.networks.addresses import claim_addresses
 from engine.networks.predefined import GatewayOutsideSubnet
 from engine.settings import Settings
+from skep.api.types.networks import EndpointSettings
 from tests.fakes.node import Daemon, Machine
 
 

@@ -8,10 +8,6 @@ from collections.abc import AsyncIterator
 import pytest
 from msgspec.structs import replace
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import Internal
-from api.types.containers import ContainerCreateRequest, HostConfig
-from api.types.networks import EndpointSettings
 from engine.containers.create import create
 from engine.containers.start import start
 from engine.networks.connect import connect, ensure_network_known
@@ -19,6 +15,10 @@ from engine.networks.open_sandbox import open_sandbox
 from engine.networks.sandbox import SandboxRequest
 from engine.overlay.addresses import StaticMacUnsupported
 from engine.overlay.networks import put_overlay
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import Internal
+from skep.api.types.containers import ContainerCreateRequest, HostConfig
+from skep.api.types.networks import EndpointSettings
 from tests.fakes.cluster import SHOP, FakeAttachments
 from tests.fakes.node import Daemon, Machine, settled
 

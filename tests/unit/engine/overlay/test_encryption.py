@@ -9,8 +9,6 @@ from typing import cast
 import pytest
 from msgspec.structs import replace
 
-from api.types.networks import EndpointIPAMConfig, EndpointSettings
-from api.types.overlay import Member, OverlayKey
 from engine.core.overlay.overlay import EncryptionUnavailable
 from engine.networks.close_sandbox import close_sandbox
 from engine.networks.open_sandbox import open_sandbox
@@ -18,6 +16,8 @@ from engine.networks.sandbox import SandboxRequest
 from engine.overlay.encryption import is_rekeying_due, set_keys
 from engine.overlay.env import OverlayEnv
 from engine.overlay.networks import put_overlay, set_members
+from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings
+from skep.api.types.overlay import Member, OverlayKey
 from tests.fakes.cluster import SHOP
 from tests.fakes.node import Daemon, Machine
 from tests.fakes.overlay import FakeEncryption

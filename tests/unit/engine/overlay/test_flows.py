@@ -7,14 +7,14 @@ from typing import cast
 
 import pytest
 
-from api.types.networks import EndpointIPAMConfig, EndpointSettings
-from api.types.overlay import Member, OverlayService
 from engine.networks.open_sandbox import open_sandbox
 from engine.networks.sandbox import SandboxRequest
 from engine.overlay.env import OverlayEnv
 from engine.overlay.flows import age_flows, delete_unanswered_flows, retire_published_targets
 from engine.overlay.networks import put_overlay, set_members, set_services
 from engine.ports.flows import FlowKind
+from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings
+from skep.api.types.overlay import Member, OverlayService
 from tests.fakes.cluster import SHOP
 from tests.fakes.node import Daemon, Machine
 from tests.fakes.overlay import FakeFlows

@@ -6,13 +6,13 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from api.types.cluster_networks import PortConfig
-from api.types.overlay import Member, OverlayService
 from engine.networks.dns_names import GWBRIDGE
 from engine.networks.sandbox import INGRESS_SANDBOX
 from engine.overlay.env import OverlayEnv
 from engine.overlay.ingress import compute_published_targets, open_ingress, set_published_services
 from engine.overlay.networks import put_overlay, set_members
+from skep.api.types.cluster_networks import PortConfig
+from skep.api.types.overlay import Member, OverlayService
 from tests.fakes.node import Daemon, Machine
 from tests.fakes.overlay import overlay_network
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from api.types.overlay import Member, OverlayService
 from engine.overlay.networks import put_overlay, set_members, set_services
+from skep.api.types.overlay import Member, OverlayService
 from tests.fakes.node_api import NodeApi
 from tests.fakes.overlay import overlay_network
 

@@ -6,12 +6,12 @@ import asyncio
 
 from msgspec.structs import replace
 
-from api.types.networks import EndpointIPAMConfig, EndpointSettings
 from engine.containers.endpoints import key_by_network_name
 from engine.networks.close_sandbox import close_sandbox
 from engine.networks.open_sandbox import open_sandbox
 from engine.networks.sandbox import SandboxRequest
 from engine.overlay.networks import put_overlay, remove_overlay
+from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings
 from tests.fakes.cluster import SHOP
 from tests.fakes.node import Daemon, Machine
 

@@ -6,15 +6,6 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from api.types.cluster_networks import (
-    ClusterIPAMConfig,
-    ClusterNetwork,
-    IPAMOptions,
-    NetworkSpec,
-    PortConfig,
-)
-from api.types.objects import Driver
-from api.types.overlay import Member, NetworkUpdate, OverlayService, TargetsChange
 from engine.networks.sandbox import INGRESS_SANDBOX
 from engine.overlay.env import OverlayEnv
 from engine.overlay.namespace import get_network_state
@@ -22,6 +13,15 @@ from engine.overlay.networks import put_overlay
 from engine.overlay.record import InvalidOverlayNetwork, build_overlay_record
 from engine.overlay.state import NetworkState
 from engine.overlay.update import apply_update
+from skep.api.types.cluster_networks import (
+    ClusterIPAMConfig,
+    ClusterNetwork,
+    IPAMOptions,
+    NetworkSpec,
+    PortConfig,
+)
+from skep.api.types.objects import Driver
+from skep.api.types.overlay import Member, NetworkUpdate, OverlayService, TargetsChange
 from tests.fakes.node import Daemon, Machine
 
 VNIS = "com.docker.network.driver.overlay.vxlanid_list"

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from api.types.overlay import OverlayService, TargetsChange
 from engine.overlay.networks import set_services, set_targets
 from engine.overlay.zero_weight import GRACE_PERIOD_TICKS, reset_zero_weight_connections
+from skep.api.types.overlay import OverlayService, TargetsChange
 from tests.unit.engine.overlay.test_flows import BOX, env
 
 __all__ = ["env"]

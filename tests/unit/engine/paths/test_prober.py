@@ -9,7 +9,7 @@ import pytest
 
 from engine.paths import prober
 from engine.paths.sockets import TunnelSockets
-from process.tasks import cancel
+from skep.process.tasks import cancel
 from tests.fakes.clock import FakeClock
 from tests.fakes.node import Daemon, Machine, settled
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.types.cluster_networks import PortConfig
-from api.types.overlay import NetworkUpdate, OverlayService, TargetsChange, canary_side_id
 from engine.overlay.flows import age_flows, delete_unanswered_flows
 from engine.overlay.zero_weight import GRACE_PERIOD_TICKS, reset_zero_weight_connections
 from engine.paths.core.routes import PathKey
 from engine.paths.withdraw import TargetWithdrawal
 from engine.ports.flows import FlowKind
+from skep.api.types.cluster_networks import PortConfig
+from skep.api.types.overlay import NetworkUpdate, OverlayService, TargetsChange, canary_side_id
 from tests.fakes.gateway import FakeTables
 from tests.unit.engine.gateway.test_gateway import WEB, Node, member, network
 

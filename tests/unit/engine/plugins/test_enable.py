@@ -5,14 +5,14 @@ import errno
 
 import pytest
 
-from api.errors import Conflict, Internal
-from api.filters import parse_filters
 from engine.plugins.configure import configure
 from engine.plugins.enable import disable, enable
 from engine.plugins.inspect import list_plugins
 from engine.plugins.remove import remove
 from engine.ports.plugins import PluginNotFound
-from process.tasks import cancel
+from skep.api.errors import Conflict, Internal
+from skep.api.filters import parse_filters
+from skep.process.tasks import cancel
 from tests.fakes.plugin_host import start_plugin_host
 
 

@@ -5,8 +5,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from api.errors import Unavailable
 from engine.rootless.host_sockets import HostSockets, serve_request
+from skep.api.errors import Unavailable
 
 
 @pytest.fixture

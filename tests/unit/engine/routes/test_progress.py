@@ -7,8 +7,8 @@ import json
 
 import pytest
 
-from api.errors import SkepError
 from engine.routes.progress import ProgressFeed, stream_progress
+from skep.api.errors import SkepError
 from tests.fakes.clock import FakeClock
 
 

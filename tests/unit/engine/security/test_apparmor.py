@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from api.errors import Internal, InvalidArgument
-from api.types.containers import HostConfig
 from engine.core.runtime.mount_record import MountRecord
 from engine.security.apparmor import AppArmor
+from skep.api.errors import Internal, InvalidArgument
+from skep.api.types.containers import HostConfig
 from tests.fakes.clock import FakeClock
 
 LOAD = "echo 'skep-default (enforce)' >>profiles"

@@ -5,12 +5,12 @@ from dataclasses import replace
 
 import pytest
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import InvalidArgument
-from api.types.containers import ContainerCreateRequest, HostConfig
 from engine.containers.create import create
 from engine.security.core.labels import parse_contexts
 from engine.security.selinux import SELinux
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import ContainerCreateRequest, HostConfig
 from tests.fakes.node_api import NodeApi
 
 

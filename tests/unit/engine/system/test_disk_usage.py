@@ -5,13 +5,13 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from api.errors import InvalidArgument
-from api.types.volumes import Volume, VolumeUsage
 from engine.events.bus import EventBus
 from engine.settings import LiveSettings, Settings
 from engine.system.disk_usage import disk_usage, legacy_disk_usage
 from engine.system.env import DiskUsage, ObjectCounts, SystemEnv, Version
 from engine.system.totals import sum_volumes
+from skep.api.errors import InvalidArgument
+from skep.api.types.volumes import Volume, VolumeUsage
 from tests.fakes.clock import FakeClock
 from tests.fakes.host import FakeHost
 

@@ -7,9 +7,9 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from api.access.unrestricted import UNRESTRICTED
 from engine.settings import AddressPool, Settings
 from engine.system.info import info
+from skep.api.access.unrestricted import UNRESTRICTED
 from tests.fakes.host import FakeHost, host_info_without
 from tests.unit.engine.system.environments import environment
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from api.types.images import ImageSummary
 from engine.system.totals import sum_images
+from skep.api.types.images import ImageSummary
 
 
 async def test_shared_layers_are_reclaimable_only_with_the_last_image() -> None:

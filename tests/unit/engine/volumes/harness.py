@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from api.access.unrestricted import UNRESTRICTED
 from engine.events.bus import EventBus
 from engine.volumes.env import VolumesEnv
 from engine.volumes.store import VolumeStore
+from skep.api.access.unrestricted import UNRESTRICTED
 from tests.fakes.clock import FakeClock
 from tests.fakes.pinned_paths import FakePinnedPaths
 from tests.fakes.records import FakeRecords

@@ -6,10 +6,10 @@ import asyncio
 
 import pytest
 
-from api.errors import NoSuchVolume
 from engine.volumes.acquire import acquire
 from engine.volumes.create import create
 from engine.volumes.remove import remove
+from skep.api.errors import NoSuchVolume
 from tests.unit.engine.volumes.harness import VolumesHarness
 
 

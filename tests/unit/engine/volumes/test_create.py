@@ -6,11 +6,11 @@ import asyncio
 
 import pytest
 
-from api.errors import Conflict, Internal, InvalidArgument, NotFound
 from engine.core.volume import ANONYMOUS_LABEL
 from engine.volumes.create import create
 from engine.volumes.env import mountpoint
 from engine.volumes.inspect import inspect
+from skep.api.errors import Conflict, Internal, InvalidArgument, NotFound
 from tests.unit.engine.volumes.harness import TMPFS, VolumesHarness
 
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import InvalidArgument
-from api.filters import Filters
 from engine.volumes.acquire import acquire
 from engine.volumes.create import create
 from engine.volumes.list import list_volumes
+from skep.api.errors import InvalidArgument
+from skep.api.filters import Filters
 from tests.unit.engine.volumes.harness import VolumesHarness
 
 

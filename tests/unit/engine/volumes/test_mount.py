@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import Internal
 from engine.volumes.create import create
 from engine.volumes.env import mountpoint
 from engine.volumes.mount import mount
 from engine.volumes.unmount import unmount
+from skep.api.errors import Internal
 from tests.unit.engine.volumes.harness import TMPFS, VolumesHarness
 
 

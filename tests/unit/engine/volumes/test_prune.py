@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from api.filters import Filters
 from engine.volumes.acquire import acquire
 from engine.volumes.create import create
 from engine.volumes.prune import prune
+from skep.api.filters import Filters
 from tests.unit.engine.volumes.harness import VolumesHarness
 
 

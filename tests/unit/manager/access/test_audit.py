@@ -5,16 +5,16 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from api.audit.core.query import AuditQuery
-from api.audit.core.record import format_time
-from api.engineless import NO_ENGINE
-from api.errors import NotFound
-from api.types.audit import AuditPage, AuditRecord
-from api.types.nodes import EngineDescription, NodeDescription
 from manager.access.audit import AuditSearchEnv, search_cluster
 from manager.core.objects.node import ManagerMember, Node
 from manager.ports.leadership import ApiRequest, ApiResponse
 from manager.ports.outcomes import Unreachable
+from skep.api.audit.core.query import AuditQuery
+from skep.api.audit.core.record import format_time
+from skep.api.engineless import NO_ENGINE
+from skep.api.errors import NotFound
+from skep.api.types.audit import AuditPage, AuditRecord
+from skep.api.types.nodes import EngineDescription, NodeDescription
 
 QUERY = AuditQuery(limit=10, filters={"stack": frozenset({"shop"})})
 

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from api.types.access import AccessPolicy, AccessScope, Entitlement, Grant
-from api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.access import AccessPolicy, AccessScope, Entitlement, Grant
+from skep.api.types.stacks import NAMESPACE_LABEL
 from tests.fakes.scoped_app import ScopedApp
 from tests.fakes.small_cluster import small_cluster
 

@@ -7,14 +7,14 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from api.access.documents import AccessUpdate
-from api.types.access import AccessPolicy, AccessScope, User
-from api.types.providers import Provider
 from manager.access.feed import AccessFeed
 from manager.access.rpc import split_access_update
 from manager.core.objects.access import ACCESS_SETTINGS_ID, AccessSettings, StoredUser
 from manager.loops.agent_sessions import NoSession
-from process.tasks import cancel
+from skep.api.access.documents import AccessUpdate
+from skep.api.types.access import AccessPolicy, AccessScope, User
+from skep.api.types.providers import Provider
+from skep.process.tasks import cancel
 from tests.unit.manager.loops.test_agent_sessions import ARRIVAL, session_harness
 
 POLICY = AccessPolicy(Scopes=[AccessScope(Name="gpu", Nodes=["node.labels.gpu==yes"])])

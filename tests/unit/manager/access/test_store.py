@@ -11,16 +11,16 @@ import pytest
 import pytest_asyncio
 from msgspec.structs import replace
 
-from api.access.operation import Operation, Reach
-from api.access.table import OPERATIONS
-from api.types.access import AccessPolicy, AccessRole, AccessScope, Grant, RoleRule
-from api.types.stacks import NAMESPACE_LABEL
 from manager.cluster import paging
 from manager.core.objects.claim import Claim, claim_id
 from manager.core.objects.owners import get_owner
 from manager.core.objects.rollout import Rollout, Step
 from manager.core.objects.task import Task
 from manager.core.store.transaction import Transaction
+from skep.api.access.operation import Operation, Reach
+from skep.api.access.table import OPERATIONS
+from skep.api.types.access import AccessPolicy, AccessRole, AccessScope, Grant, RoleRule
+from skep.api.types.stacks import NAMESPACE_LABEL
 from tests.fakes.scoped_app import ScopedApp
 from tests.fakes.small_cluster import small_cluster
 

@@ -6,10 +6,10 @@ import asyncio
 
 import pytest
 
-from api.oidc import ProviderUnavailable
-from api.types.providers import Provider
 from manager.adapters.id_token_verifier import create_verifier
-from process.clock import SystemClock
+from skep.api.oidc import ProviderUnavailable
+from skep.api.types.providers import Provider
+from skep.process.clock import SystemClock
 
 
 async def test_keys_are_fetched_through_the_proxy_whose_password_stays_hidden(

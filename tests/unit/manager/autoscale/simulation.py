@@ -9,11 +9,6 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from api.types.autoscale import AutoscalerStatus
-from api.types.gateway import GatewayReport, ServiceRequests
-from api.types.resources import Limit, ResourceObject, ResourceRequirements
-from api.types.services import ReplicatedService, ServiceMode, ServiceSpec
-from api.types.usage import Usage, UsageReport, UsageSample
 from manager.autoscale.core.targets import get_limit
 from manager.autoscale.status import inspect_autoscaler
 from manager.cluster.services.create import create_service
@@ -21,6 +16,11 @@ from manager.cluster.services.update import update_service
 from manager.core.dispatcher.network_members import is_target
 from manager.core.objects.service import Service
 from manager.core.rollout.traffic import compute_target_weights
+from skep.api.types.autoscale import AutoscalerStatus
+from skep.api.types.gateway import GatewayReport, ServiceRequests
+from skep.api.types.resources import Limit, ResourceObject, ResourceRequirements
+from skep.api.types.services import ReplicatedService, ServiceMode, ServiceSpec
+from skep.api.types.usage import Usage, UsageReport, UsageSample
 from tests.stateful.cluster import NODES, Cluster
 from tests.stateful.gateway import routes_of
 from tests.unit.manager.core.orchestrator.world import spec

@@ -3,9 +3,6 @@
 import pytest
 from msgspec.structs import replace
 
-from api.types.secrets import SecretSpec
-from api.types.services import UpdateConfig
-from api.types.tasks import TaskState
 from manager.autoscale.core.events import to_scaling_event
 from manager.autoscale.status import NotAutoscaled, list_autoscalers
 from manager.cluster.secrets import SECRET
@@ -16,6 +13,9 @@ from manager.cluster.services.rollout import control_rollout
 from manager.core.rollout.machine import RolloutCommand
 from manager.core.store.tables import SERVICES
 from manager.core.store.watch import WatchFilter
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.services import UpdateConfig
+from skep.api.types.tasks import TaskState
 from tests.stateful.cluster import NODES
 from tests.unit.manager.autoscale.simulation import (
     MIB,

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import Conflict, InvalidArgument, NotFound
-from api.types.stacks import DeployState, StackDefaults
 from manager.claims.adopt import adopt
 from manager.claims.operations import ClaimInUse
 from manager.cluster.services.remove import remove_service
+from skep.api.errors import Conflict, InvalidArgument, NotFound
+from skep.api.types.stacks import DeployState, StackDefaults
 from tests.stateful.cluster import NODES
 from tests.unit.manager.claims.world import app, volume
 from tests.unit.manager.stacks.harness import stack

@@ -7,13 +7,6 @@ import re
 import pytest
 from msgspec.structs import replace
 
-from api.cluster_errors import InvalidSpec
-from api.types.containers import BindOptions, Mount, VolumeDriverConfig, VolumeOptions
-from api.types.nodes import NodeState
-from api.types.services import UpdateConfig
-from api.types.stacks import DeployState, StackDefaults
-from api.types.tasks import Placement
-from api.unnamed_volumes import name_unnamed_volume
 from manager.claims.core.task_mounts import with_kept_mounts
 from manager.claims.operations import ClaimInUse, list_claims, move_claim
 from manager.cluster.nodes.remove import remove_node
@@ -22,6 +15,13 @@ from manager.cluster.services.remove import remove_service
 from manager.cluster.services.update import update_service
 from manager.core.dispatcher.node_status import mark_paused
 from manager.core.dispatcher.statuses import apply_report
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.containers import BindOptions, Mount, VolumeDriverConfig, VolumeOptions
+from skep.api.types.nodes import NodeState
+from skep.api.types.services import UpdateConfig
+from skep.api.types.stacks import DeployState, StackDefaults
+from skep.api.types.tasks import Placement
+from skep.api.unnamed_volumes import name_unnamed_volume
 from tests.stateful.cluster import NODES
 from tests.stateful.invariants import live_tasks
 from tests.stateful.specs import with_container

@@ -5,8 +5,6 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.types.claims import CLAIMED_VOLUMES_LABEL
-from api.types.tasks import TaskState
 from manager.claims.operations import (
     ClaimInUse,
     NoSuchClaim,
@@ -17,6 +15,8 @@ from manager.claims.operations import (
 from manager.cluster.nodes.remove import remove_node
 from manager.cluster.services.create import create_service
 from manager.core.dispatcher.member_names import list_dns_names
+from skep.api.types.claims import CLAIMED_VOLUMES_LABEL
+from skep.api.types.tasks import TaskState
 from tests.stateful.cluster import NODES
 from tests.stateful.invariants import live_tasks
 from tests.stateful.machine import ClusterMachine

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.types.containers import Mount, VolumeOptions
-from api.types.node_volumes import InventoryReport, ReportedVolume
-from api.types.tasks import Placement, TaskState
 from manager.claims.operations import list_claims, release_claim
 from manager.inventory.reports import store_report
+from skep.api.types.containers import Mount, VolumeOptions
+from skep.api.types.node_volumes import InventoryReport, ReportedVolume
+from skep.api.types.tasks import Placement, TaskState
 from tests.stateful.claims import check_volumes_stay_on_one_node
 from tests.stateful.invariants import live_tasks
 from tests.stateful.specs import with_container

@@ -8,11 +8,11 @@ from types import SimpleNamespace
 
 import msgspec
 
-from api.types.secrets import SecretSpec
 from manager.cluster.events import stream_events
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object
 from manager.store.replicated_store import ReplicatedStore
+from skep.api.types.secrets import SecretSpec
 from tests.fakes.clock import FakeClock
 from tests.fakes.proposer import FakeProposer
 from tests.fakes.small_cluster import NOW_NS, small_cluster

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.types.nodes import NodeStatus
 from manager.cluster.health_metrics import build_ca_gauges, build_quorum_gauges
 from manager.core.member import RaftMember
 from manager.core.objects.node import NodeCertificate
+from skep.api.types.nodes import NodeStatus
 from tests.fakes.small_cluster import NOW_NS, small_cluster
 from tests.fakes.web_certificates import make_certificate
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.types.tasks import RestartPolicy, TaskState
 from manager.cluster.metrics import build_service_gauges
+from skep.api.types.tasks import RestartPolicy, TaskState
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import replicas, spec
 

@@ -8,14 +8,14 @@ from typing import Any
 import msgspec
 import pytest
 
-from api.http import lists
-from api.paging import parse_page_request
 from manager.cluster import paging
 from manager.cluster.services import list as service_list
 from manager.cluster.tasks.filters import TaskFilters
 from manager.core.objects.task import Task
 from manager.ports.leadership import ApiRequest
 from manager.routes.local_call import serve_local
+from skep.api.http import lists
+from skep.api.paging import parse_page_request
 from tests.fakes.small_cluster import small_cluster
 from tests.unit.manager.routes.harness import DATA, WEB, ApiHarness
 

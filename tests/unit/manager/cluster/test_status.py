@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.errors import Unavailable
 from manager.adapters.backup_file import AesGcmBackupCodec
 from manager.adapters.prometheus import PrometheusMetrics
 from manager.cluster.manager_env import ManagerEnv
 from manager.cluster.status import ClusterStatus, get_cluster_status
 from manager.ports.manager_status import RaftMemberStatus
+from skep.api.errors import Unavailable
 from tests.fakes.clock import FakeClock
 from tests.fakes.leadership import FakeLeadership
 from tests.fakes.small_cluster import SmallCluster, small_cluster

@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from api.errors import Overloaded
-from api.swarm_errors import NoLeader
 from manager.consensus.barriers import ReadBarriers
 from manager.core.raft.errors import ProposalDropped
 from manager.core.raft.ready import ReadState
+from skep.api.errors import Overloaded
+from skep.api.swarm_errors import NoLeader
 
 
 class ReadIndexStub:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import Conflict
 from manager.consensus.bootstrap import (
     bootstrap_cluster,
     bootstrap_from_snapshot,
@@ -12,6 +11,7 @@ from manager.consensus.bootstrap import (
 )
 from manager.consensus.member_table import decode_members
 from manager.core.raft.messages import EntryKind, HardState, decode_conf_change
+from skep.api.errors import Conflict
 from tests.fakes.raft_exchange import member_address, raft_network
 from tests.fakes.raft_log import FakeLog
 

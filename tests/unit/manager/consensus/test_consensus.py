@@ -7,12 +7,12 @@ import asyncio
 import msgspec
 import pytest
 
-from api.swarm_errors import NoLeader
 from manager.consensus.settings import ConsensusSettings
 from manager.core.raft.errors import ProposalTooLarge
 from manager.core.raft.messages import Message, MessageKind
 from manager.ports.outcomes import NotDone, NotLeader, OutcomeUnknown
 from manager.ports.raft_storage import LogFailed
+from skep.api.swarm_errors import NoLeader
 from tests.consensus.registers import Command
 from tests.fakes.raft_exchange import RaftNetwork, raft_network
 

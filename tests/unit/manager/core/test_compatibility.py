@@ -7,12 +7,6 @@ from functools import partial
 import pytest
 from msgspec.structs import replace
 
-from api.cluster_errors import InvalidSpec
-from api.compatibility import CompatibilityLevel
-from api.labels import MistypedLabel
-from api.types.cluster_networks import NetworkSpec
-from api.types.services import ServiceSpec
-from api.types.tasks import TaskState
 from manager.cluster.services.create import create_service
 from manager.cluster.services.rollout import control_rollout
 from manager.cluster.swarm.compatibility import set_level
@@ -31,6 +25,12 @@ from manager.gateway.core.drain import compute_drain_policy
 from manager.gateway.core.labels import HttpSettings, http_settings, parse_http_labels
 from manager.gateway.core.routes import build_route
 from manager.loops.service_views import build_service_view
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.compatibility import CompatibilityLevel
+from skep.api.labels import MistypedLabel
+from skep.api.types.cluster_networks import NetworkSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskState
 from tests.fakes.service_cluster import service_cluster
 from tests.unit.manager.core.store.builders import state_after
 from tests.unit.manager.loops.test_rollouts import images, rollout, rollout_spec, start_rollout

@@ -5,9 +5,6 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.cluster_errors import InvalidSpec
-from api.types.services import ServiceSpec
-from api.types.tasks import TaskState
 from manager.core.dependencies import (
     Condition,
     Dependency,
@@ -15,6 +12,9 @@ from manager.core.dependencies import (
     parse_dependencies,
     uses_new_syntax,
 )
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskState
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import job, replicas, spec
 

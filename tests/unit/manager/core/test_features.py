@@ -9,12 +9,12 @@ import pytest
 from msgspec.structs import replace
 
 import manager
-from api.formats import CLUSTER_SCHEMA
-from api.types.secrets import SecretSpec
-from api.types.services import ServiceSpec
-from api.types.tasks import TaskSpec
 from manager.core.features import FEATURES, Feature, WriteRequest, find_missing_feature
 from manager.wiring import LAZY_ROUTES, ROUTES
+from skep.api.formats import CLUSTER_SCHEMA
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskSpec
 
 CANARY = ServiceSpec(Name="web", Labels={"skep.rollout.strategy": "canary"})
 ROTATING = SecretSpec(Name="key", Labels={"skep.rotate": "auto"}, Data=b"old")

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from api.cluster_errors import InvalidSpec
-from api.types.services import ServiceSpec
 from manager.core.ingress_labels import (
     HEALTH_PORT_LABEL,
     POLICY_LABEL,
@@ -14,6 +12,8 @@ from manager.core.ingress_labels import (
     health_ports,
     is_local_only,
 )
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.services import ServiceSpec
 
 
 def spec(**labels: str) -> ServiceSpec:

@@ -4,10 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from api.cluster_errors import InvalidSpec
-from api.types.cluster_networks import NetworkSpec
-from api.types.objects import Driver
-from api.types.swarm import SwarmSpec
 from manager.core.network_keys import (
     NEVER_NS,
     ROTATION_LABEL,
@@ -19,6 +15,10 @@ from manager.core.network_keys import (
 )
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.network import Network
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.cluster_networks import NetworkSpec
+from skep.api.types.objects import Driver
+from skep.api.types.swarm import SwarmSpec
 
 HOUR_NS = 3600 * 10**9
 

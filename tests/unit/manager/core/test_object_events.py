@@ -7,17 +7,17 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from api.types.container_spec import ContainerSpec
-from api.types.nodes import NodeDescription, NodeRole, NodeSpec, NodeStatus
-from api.types.secrets import SecretSpec
-from api.types.services import ReplicatedService, ServiceMode, ServiceSpec, UpdateStatus
-from api.types.tasks import TaskSpec
 from manager.core.object_events import ObjectEvent, to_object_event
 from manager.core.objects.node import Node
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
 from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.nodes import NodeDescription, NodeRole, NodeSpec, NodeStatus
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.services import ReplicatedService, ServiceMode, ServiceSpec, UpdateStatus
+from skep.api.types.tasks import TaskSpec
 
 NODE = Node(
     id="n",

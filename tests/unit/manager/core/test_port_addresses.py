@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.publish_address import LABEL
-from api.types.cluster_networks import Endpoint, EndpointSpec, PortConfig
-from api.types.overlay import NetworkUpdate, OverlayService, OverlayUpdate
-from api.types.services import ServiceSpec
 from manager.core.objects.service import Service
 from manager.core.port_addresses import map_port_subnets
 from protos.overlay import from_wire, to_wire
+from skep.api.publish_address import LABEL
+from skep.api.types.cluster_networks import Endpoint, EndpointSpec, PortConfig
+from skep.api.types.overlay import NetworkUpdate, OverlayService, OverlayUpdate
+from skep.api.types.services import ServiceSpec
 
 FIXED = PortConfig(Protocol="tcp", PublishedPort=8080, TargetPort=80)
 DYNAMIC = PortConfig(Protocol="tcp", TargetPort=90)

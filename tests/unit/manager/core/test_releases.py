@@ -7,14 +7,14 @@ from collections.abc import Iterator
 import pytest
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM
-from api.types.secrets import SecretSpec
-from api.types.services import UpdateConfig
-from api.types.tasks import RestartPolicy, TaskState
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object
 from manager.cluster.services.update import roll_back_service
 from manager.secrets.rotate import rotate_secret_or_config
+from skep.api.access.principal import SYSTEM
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.services import UpdateConfig
+from skep.api.types.tasks import RestartPolicy, TaskState
 from tests.stateful.invariants import image_of
 from tests.stateful.specs import content_values, with_container
 from tests.unit.manager.core.orchestrator.world import job, replicas

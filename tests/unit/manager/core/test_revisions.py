@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.types.container_spec import ContainerSpec
-from api.types.services import ReplicatedService, ServiceMode
-from api.types.tasks import TaskSpec
 from manager.core.revisions import MAX_REVISIONS, delete_revisions, record_revision, revisions_of
 from manager.core.store.query import View
 from manager.core.store.state import StoreState
 from manager.core.store.transaction import Transaction
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.services import ReplicatedService, ServiceMode
+from skep.api.types.tasks import TaskSpec
 from tests.unit.manager.core.store.builders import service, state_after, task
 
 WEB = service("s1", "web")

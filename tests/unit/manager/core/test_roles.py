@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.types.nodes import NodeRole
 from manager.core.member import RaftMember
 from manager.core.objects.node import IssuanceState, Node, NodeCertificate
 from manager.core.roles import (
@@ -15,6 +14,7 @@ from manager.core.roles import (
     plan,
     reconcile_role,
 )
+from skep.api.types.nodes import NodeRole
 from tests.fakes.membership import member
 from tests.fakes.small_cluster import manager_node, worker_node
 

@@ -9,8 +9,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from api.cluster_errors import InvalidSpec
-from api.types.services import ServiceSpec
 from manager.core.objects.rollout import Rollout, RolloutState, Step
 from manager.core.objects.task import Task
 from manager.core.rollout.checks import substitute_task_names
@@ -24,6 +22,8 @@ from manager.core.rollout.machine import (
 )
 from manager.core.rollout.policy import FULL_SET, parse_rollout_policy, validate_labels
 from manager.core.rollout.weights import compute_side_weights
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.services import ServiceSpec
 
 S = RolloutState
 SECOND = 10**9

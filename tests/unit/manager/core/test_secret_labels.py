@@ -5,15 +5,15 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM
-from api.cluster_errors import InvalidSpec, UsedByServices
-from api.types.secrets import SecretSpec
-from api.types.services import ServiceSpec
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object, remove_object
 from manager.cluster.services.create import create_service
 from manager.cluster.services.remove import remove_service
 from manager.secrets.rotate import rotate_secret_or_config
+from skep.api.access.principal import SYSTEM
+from skep.api.cluster_errors import InvalidSpec, UsedByServices
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.services import ServiceSpec
 from tests.fakes.small_cluster import SmallCluster, small_cluster
 from tests.unit.manager.loops.test_rollouts import rollout_spec
 

@@ -9,8 +9,6 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 from msgspec.structs import replace
 
-from api.errors import SkepError
-from api.types.tasks import TaskState
 from manager.core.store.apply import apply
 from manager.core.store.codec import FieldReader
 from manager.core.store.command import decode_command
@@ -19,6 +17,8 @@ from manager.core.store.query import View
 from manager.core.store.snapshot import decode_snapshot, encode_snapshot
 from manager.core.store.state import empty_state
 from manager.core.store.transaction import Transaction
+from skep.api.errors import SkepError
+from skep.api.types.tasks import TaskState
 from tests.examples import scaled
 from tests.unit.manager.core.store.builders import NOW_NS, service, task
 

@@ -4,8 +4,14 @@ from __future__ import annotations
 
 import msgspec
 
-from api.types.swarm import CAConfig, EncryptionConfig, OrchestrationConfig, RaftConfig, SwarmSpec
 from manager.core.swarm_spec import DEFAULTS, merge_spec
+from skep.api.types.swarm import (
+    CAConfig,
+    EncryptionConfig,
+    OrchestrationConfig,
+    RaftConfig,
+    SwarmSpec,
+)
 
 
 def test_empty_spec_gives_dockers_defaults() -> None:

@@ -6,13 +6,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.types.tasks import TaskState, TaskStatus
 from manager.core.objects.task import Task
 from manager.core.task_state import (
     TRANSITIONS,
     apply_status,
     is_terminal,
 )
+from skep.api.types.tasks import TaskState, TaskStatus
 
 S = TaskState
 STATES = st.sampled_from(sorted(TaskState))

@@ -7,9 +7,6 @@ from collections.abc import Callable
 import pytest
 from msgspec.structs import replace
 
-from api.filters import Filters
-from api.paging import WHOLE_LIST
-from api.types.tasks import TaskState, TaskStatus
 from manager.cluster.metrics import build_service_gauges
 from manager.cluster.services.list import list_services
 from manager.core.dispatcher.node_status import mark_down
@@ -20,6 +17,9 @@ from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.core.task_summaries import TaskSummaries
 from manager.overview.core.overview import Observations, build_overview
+from skep.api.filters import Filters
+from skep.api.paging import WHOLE_LIST
+from skep.api.types.tasks import TaskState, TaskStatus
 from tests.fakes.small_cluster import NOW_NS, SmallCluster, small_cluster, worker_node
 from tests.unit.manager.core.orchestrator.world import replicas, spec
 

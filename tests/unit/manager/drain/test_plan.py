@@ -5,14 +5,14 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM
-from api.types.cluster_networks import EndpointSpec, PortConfig
-from api.types.nodes import DrainRequest
-from api.types.stacks import StackDeployRequest, StackSpec
 from manager.access.core.view import ScopedView
 from manager.drain.operations import drain_node, inspect_drain
 from manager.drain.plan import build_plan
 from manager.stacks.deploy import deploy_stack
+from skep.api.access.principal import SYSTEM
+from skep.api.types.cluster_networks import EndpointSpec, PortConfig
+from skep.api.types.nodes import DrainRequest
+from skep.api.types.stacks import StackDeployRequest, StackSpec
 from tests.stateful.cluster import Cluster
 from tests.unit.manager.core.orchestrator.world import GLOBAL, job, replicas, spec
 from tests.unit.manager.inventory.world import create, get_nodes, with_placement, with_volume

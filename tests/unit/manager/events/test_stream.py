@@ -11,12 +11,6 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import InvalidArgument, Unavailable
-from api.types.cluster_events import BOOKMARK, ClusterEvent
-from api.types.stacks import NAMESPACE_LABEL
-from api.types.tasks import ContainerStatus, TaskState, TaskStatus
 from engine.events.batches import stream_batches
 from engine.events.bus import EventBus
 from manager.core.objects.task import Task
@@ -29,8 +23,14 @@ from manager.events.env import EventsEnv
 from manager.events.log_source import read_log
 from manager.store.replicated_store import ReplicatedStore
 from manager.tunnel.broker import NodeCannotDial
-from process.clock import SystemClock
 from protos.skep.v1.tunnel_pb2 import ResponseHead
+from skep.api.access.principal import SYSTEM
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import InvalidArgument, Unavailable
+from skep.api.types.cluster_events import BOOKMARK, ClusterEvent
+from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.tasks import ContainerStatus, TaskState, TaskStatus
+from skep.process.clock import SystemClock
 from tests.fakes.small_cluster import small_cluster, worker_node
 
 CLOCK = SystemClock()

@@ -9,18 +9,18 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM
-from api.access.rights import Rights
-from api.access.unrestricted import UNRESTRICTED, Unrestricted
-from api.types.access import AccessPolicy, AccessScope, Grant
-from api.types.cluster_events import BOOKMARK, ClusterEvent
-from api.types.nodes import DrainRequest
 from manager.core.rollout.machine import RolloutCommand
 from manager.drain.operations import drain_node
 from manager.events.core.filters import EventFilter
 from manager.events.core.query import StreamQuery
 from manager.events.env import EventsEnv
 from manager.events.stream import ClusterEventStream, find_start
+from skep.api.access.principal import SYSTEM
+from skep.api.access.rights import Rights
+from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
+from skep.api.types.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.cluster_events import BOOKMARK, ClusterEvent
+from skep.api.types.nodes import DrainRequest
 from tests.fakes.access import build_rights
 from tests.unit.manager.autoscale.simulation import QUERY, stack_spec
 from tests.unit.manager.stacks.harness import BROKEN, CANARY, Shop, service, stack

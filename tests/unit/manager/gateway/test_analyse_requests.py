@@ -9,10 +9,10 @@ from contextlib import asynccontextmanager
 import pytest
 from msgspec.structs import replace
 
-from api.types.services import ServiceSpec
 from manager.cluster.services.rollout import control_rollout, retry_rollout
 from manager.core.objects.rollout import RolloutState
 from manager.core.rollout.machine import RolloutCommand
+from skep.api.types.services import ServiceSpec
 from tests.fakes.access import user
 from tests.fakes.gateway_traffic import BROKEN, GOOD, FakeGateway, Version
 from tests.fakes.service_cluster import ServiceCluster, service_cluster

@@ -6,7 +6,6 @@ import dataclasses
 
 import pytest
 
-from api.types.rollouts import RolloutResult, RolloutStatus
 from manager.cluster.rollout_metrics import build_rollout_gauges
 from manager.cluster.services.remove import remove_service
 from manager.cluster.services.rollout import (
@@ -19,6 +18,7 @@ from manager.cluster.services.update import roll_back_service
 from manager.core.objects.rollout import RolloutState
 from manager.core.rollout.history import MAX_RESULTS
 from manager.core.rollout.machine import RolloutCommand
+from skep.api.types.rollouts import RolloutResult, RolloutStatus
 from tests.fakes.access import user
 from tests.fakes.gateway_traffic import BROKEN, FakeGateway
 from tests.fakes.service_cluster import ServiceCluster, service_cluster

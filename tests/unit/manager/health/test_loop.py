@@ -5,16 +5,16 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from api.types.cluster_networks import EndpointSpec, PortConfig
-from api.types.node_health import BrokenPath, HealthReport, PathFault
-from api.types.nodes import DrainRequest
-from api.types.services import UpdateState
-from api.types.tasks import Placement, TaskState
 from manager.cluster.networks.create import add_network, new_ingress_network
 from manager.core.orchestrator.stranded_update import STRANDED_REASON
 from manager.drain.loop import DrainLoop
 from manager.drain.operations import drain_node, inspect_drain
-from process.tasks import cancel
+from skep.api.types.cluster_networks import EndpointSpec, PortConfig
+from skep.api.types.node_health import BrokenPath, HealthReport, PathFault
+from skep.api.types.nodes import DrainRequest
+from skep.api.types.services import UpdateState
+from skep.api.types.tasks import Placement, TaskState
+from skep.process.tasks import cancel
 from tests.fakes.service_cluster import service_cluster
 from tests.unit.manager.core.orchestrator.world import GLOBAL, replicas, spec
 

@@ -10,22 +10,22 @@ from joserfc import jwt
 from joserfc.jwk import KeySet
 from msgspec.structs import replace
 
-from api.errors import InvalidArgument
-from api.types.container_spec import ContainerSpec
-from api.types.objects import Driver
-from api.types.secrets import SecretReference, SecretSpec
-from api.types.stacks import NAMESPACE_LABEL
-from api.types.tasks import TaskSpec, TaskState, TaskStatus
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.identity import rpc
 from manager.identity.core.audiences import TokenRefused
 from manager.identity.core.documents import build_key_set
-from pki.certificates import CertificateRole, Identity
 from protos.skep.v1.identity_pb2 import IssueTokenRequest, IssueTokenResponse
+from skep.api.errors import InvalidArgument
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.objects import Driver
+from skep.api.types.secrets import SecretReference, SecretSpec
+from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.tasks import TaskSpec, TaskState, TaskStatus
+from skep.pki.certificates import CertificateRole, Identity
+from skep.vault.core.settings import VaultSettings
 from tests.fakes.small_cluster import NOW_NS, SmallCluster, small_cluster
-from vault.core.settings import VaultSettings
 
 TASK = Task(
     id="t1",

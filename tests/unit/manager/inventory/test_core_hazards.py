@@ -5,16 +5,21 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM
-from api.types.cluster_networks import EndpointSpec, PortConfig
-from api.types.containers import VolumeDriverConfig, VolumeOptions
-from api.types.services import UpdateConfig
-from api.types.stacks import NAMESPACE_LABEL, StackDeployRequest, StackRollbackRequest, StackSpec
 from manager.claims.adopt import adopt
 from manager.inventory.services import describe_volumes
 from manager.overview.core.overview import Observations, build_overview
 from manager.stacks.deploy import deploy_stack, plan_stack
 from manager.stacks.rollback import roll_back_stack
+from skep.api.access.principal import SYSTEM
+from skep.api.types.cluster_networks import EndpointSpec, PortConfig
+from skep.api.types.containers import VolumeDriverConfig, VolumeOptions
+from skep.api.types.services import UpdateConfig
+from skep.api.types.stacks import (
+    NAMESPACE_LABEL,
+    StackDeployRequest,
+    StackRollbackRequest,
+    StackSpec,
+)
 from tests.stateful.specs import with_container
 from tests.unit.manager.core.orchestrator.world import GLOBAL
 from tests.unit.manager.inventory.world import (

@@ -7,9 +7,9 @@ from collections import Counter
 import pytest
 from msgspec.structs import replace
 
-from api.types.cluster_networks import EndpointSpec, PortConfig
-from api.types.containers import VolumeOptions
-from api.types.tasks import PlacementPreference, SpreadOver
+from skep.api.types.cluster_networks import EndpointSpec, PortConfig
+from skep.api.types.containers import VolumeOptions
+from skep.api.types.tasks import PlacementPreference, SpreadOver
 from tests.stateful.cluster import NODES
 from tests.stateful.specs import with_container
 from tests.unit.manager.core.orchestrator.world import replicas, spec

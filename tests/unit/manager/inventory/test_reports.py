@@ -10,12 +10,6 @@ from msgspec.structs import replace
 
 from agent.adapters.engine_volumes import list_named_volumes
 from agent.swarm.volume_reporter import VolumeReporter
-from api.errors import InvalidArgument, Unsupported
-from api.types.container_spec import ContainerSpec
-from api.types.containers import Mount
-from api.types.node_volumes import InventoryReport, ReportedVolume, classify_storage
-from api.types.nodes import EngineDescription, NodeDescription
-from api.types.tasks import ContainerStatus, TaskSpec, TaskState, TaskStatus
 from engine.core.volume import ANONYMOUS_LABEL
 from engine.volumes.record import VolumeRecord
 from engine.volumes.store import VolumeStore
@@ -26,7 +20,13 @@ from manager.core.store.query import View
 from manager.inventory.core.changes import MAX_NODE_VOLUMES, build_reply
 from manager.inventory.core.locations import has_volume, locate_volume
 from manager.inventory.reports import store_report
-from process.tasks import cancel
+from skep.api.errors import InvalidArgument, Unsupported
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.containers import Mount
+from skep.api.types.node_volumes import InventoryReport, ReportedVolume, classify_storage
+from skep.api.types.nodes import EngineDescription, NodeDescription
+from skep.api.types.tasks import ContainerStatus, TaskSpec, TaskState, TaskStatus
+from skep.process.tasks import cancel
 from tests.fakes.clock import FakeClock
 from tests.fakes.records import FakeRecords
 from tests.fakes.small_cluster import small_cluster

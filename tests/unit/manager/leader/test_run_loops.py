@@ -10,7 +10,7 @@ from structlog.testing import capture_logs
 
 from manager.leader.run_loops import TermLoops, run_leader_loops
 from manager.ports.outcomes import NotDone
-from process.lazy_imports import InstallationChanged
+from skep.process.lazy_imports import InstallationChanged
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import until
 

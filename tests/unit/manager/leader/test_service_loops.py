@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.types.cluster_networks import EndpointSpec, NetworkAttachmentConfig, PortConfig
-from api.types.nodes import NodeSpec
-from api.types.services import ReplicatedService, ServiceMode, ServiceSpec, UpdateConfig
-from api.types.tasks import Placement, RestartPolicy, TaskState
 from manager.cluster.networks.create import add_network, new_ingress_network
 from manager.cluster.services.remove import remove_service
 from manager.cluster.swarm.update import RotationFlags, update_swarm
 from manager.core.allocator.allocation import IngressMissing
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task, TaskNetwork
+from skep.api.types.cluster_networks import EndpointSpec, NetworkAttachmentConfig, PortConfig
+from skep.api.types.nodes import NodeSpec
+from skep.api.types.services import ReplicatedService, ServiceMode, ServiceSpec, UpdateConfig
+from skep.api.types.tasks import Placement, RestartPolicy, TaskState
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import GLOBAL, job, replicas, spec
 

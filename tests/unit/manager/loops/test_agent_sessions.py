@@ -9,11 +9,6 @@ from contextlib import asynccontextmanager, suppress
 import pytest
 from msgspec.structs import replace
 
-from api.cluster_errors import NoSuchNode
-from api.errors import Overloaded
-from api.types.node_health import BrokenPath, HealthReport, PathFault
-from api.types.nodes import EngineDescription, NodeDescription, NodeRole
-from api.wire_version import version_plugins
 from manager.core.dispatcher.node_status import Registration, is_lost
 from manager.core.dispatcher.session_info import SessionInfo
 from manager.core.objects.node import IssuanceState, ManagerMember, Node
@@ -23,7 +18,12 @@ from manager.overload.admission import AdmissionQueue, QueueLimits
 from manager.overload.core.findings import check_evictions
 from manager.overview.core.cluster import check_nodes
 from manager.ports.outcomes import NotLeader
-from process.tasks import cancel
+from skep.api.cluster_errors import NoSuchNode
+from skep.api.errors import Overloaded
+from skep.api.types.node_health import BrokenPath, HealthReport, PathFault
+from skep.api.types.nodes import EngineDescription, NodeDescription, NodeRole
+from skep.api.wire_version import version_plugins
+from skep.process.tasks import cancel
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import SmallCluster, small_cluster, until
 

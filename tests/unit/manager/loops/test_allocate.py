@@ -8,15 +8,6 @@ from contextlib import asynccontextmanager
 import pytest
 from msgspec.structs import replace
 
-from api.types.cluster_networks import (
-    ClusterIPAMConfig,
-    EndpointSpec,
-    IPAMOptions,
-    NetworkAttachmentConfig,
-    NetworkSpec,
-    PortConfig,
-)
-from api.types.tasks import TaskState
 from manager.cluster.attachments import AttachmentRequest, attach, prune_attachments
 from manager.cluster.networks.create import add_network, new_ingress_network
 from manager.cluster.networks.remove import remove_network
@@ -26,6 +17,15 @@ from manager.core.objects.network import Network
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.overview.core.networks import check_addresses
+from skep.api.types.cluster_networks import (
+    ClusterIPAMConfig,
+    EndpointSpec,
+    IPAMOptions,
+    NetworkAttachmentConfig,
+    NetworkSpec,
+    PortConfig,
+)
+from skep.api.types.tasks import TaskState
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.fakes.small_cluster import worker_node
 from tests.unit.manager.core.orchestrator.world import replicas, spec

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from api.access.principal import SYSTEM
-from api.cluster_errors import InvalidSpec
 from manager.cluster.secrets import SECRET
 from manager.core.objects.rollout import RolloutState
 from manager.core.rollout.machine import RolloutCommand
 from manager.core.rollout.policy import parse_rollout_policy
 from manager.secrets.rotate import rotate_secret_or_config
+from skep.api.access.principal import SYSTEM
+from skep.api.cluster_errors import InvalidSpec
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.test_secret_labels import add_secret
 from tests.unit.manager.loops.test_rollouts import rollout, rollout_spec, start_rollout

@@ -8,8 +8,8 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from api.types.connections import ConnectionCount as Count
 from manager.core.objects.rollout import RolloutState as R
+from skep.api.types.connections import ConnectionCount as Count
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.loops.test_rollouts import images, rollout, start_rollout
 

@@ -10,13 +10,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from api.cluster_errors import InvalidSpec
-from api.types.services import ServiceSpec
-from api.types.tasks import TaskState
 from manager.cluster.services.inspect import inspect_service
 from manager.cluster.services.update import update_service
 from manager.core.cron_schedule import CronSchedule, compute_due_ns, parse_schedule, uses_new_syntax
 from manager.core.objects.service import JobRun
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskState
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import job, replicas, spec
 

@@ -6,14 +6,14 @@ import asyncio
 
 from msgspec.structs import replace
 
-from api.types.host_networks import HostNetworks
-from api.types.networks import IPAM, IPAMConfig, NetworkCreateRequest
 from manager.cluster.networks.create import create_network
 from manager.core.store.tables import NODES
 from manager.core.store.watch import WatchFilter
 from manager.loops.host_networks import HostNetworkRecords
 from manager.overview.core.networks import check_subnets
-from process.tasks import cancel
+from skep.api.types.host_networks import HostNetworks
+from skep.api.types.networks import IPAM, IPAMConfig, NetworkCreateRequest
+from skep.process.tasks import cancel
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import SmallCluster, small_cluster, until, worker_node
 from tests.unit.manager.loops.test_agent_sessions import ARRIVAL, session_harness

@@ -6,12 +6,12 @@ import pytest
 from msgspec.structs import replace
 from structlog.testing import capture_logs
 
-from api.cluster_errors import InvalidSpec
-from api.labels import MistypedLabel
-from api.types.services import ServiceSpec
-from api.types.tasks import Placement, PlacementPreference, SpreadOver
 from manager.cluster.services.update import update_service
 from manager.core.objects.service import JobRun, Service
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels import MistypedLabel
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import Placement, PlacementPreference, SpreadOver
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import job, replicas, spec
 

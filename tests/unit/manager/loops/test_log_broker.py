@@ -8,9 +8,6 @@ from contextlib import asynccontextmanager, suppress
 
 import pytest
 
-from api.errors import SkepError, Unavailable
-from api.types.logs import LogOptions, LogPosition
-from api.types.tasks import TaskState, TaskStatus
 from manager.core.logs.merge import BUFFER_BYTES
 from manager.core.logs.selection import LogSelector
 from manager.core.objects.task import Task
@@ -20,6 +17,9 @@ from manager.loops.log_broker import LogBroker, NobodyReads, PublishedLogs
 from manager.ports.outcomes import NotLeader
 from manager.tunnel.broker import NodeBroker
 from manager.tunnel.core.orders import SubscriptionMessage
+from skep.api.errors import SkepError, Unavailable
+from skep.api.types.logs import LogOptions, LogPosition
+from skep.api.types.tasks import TaskState, TaskStatus
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import SmallCluster, small_cluster, until
 from tests.unit.manager.loops.test_agent_sessions import ARRIVAL

@@ -8,12 +8,12 @@ from contextlib import asynccontextmanager
 from functools import partial
 from secrets import token_bytes
 
-from api.types.cluster_networks import NetworkSpec
-from api.types.objects import Driver
 from manager.cluster.networks.create import add_network
 from manager.core.network_keys import get_keyring
 from manager.core.objects.network import Network
 from manager.loops.network_keys import NetworkKeyLoop
+from skep.api.types.cluster_networks import NetworkSpec
+from skep.api.types.objects import Driver
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 
 HOUR_S = 3600.0

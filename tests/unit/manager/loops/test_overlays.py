@@ -12,23 +12,6 @@ from secrets import token_bytes
 import pytest
 from msgspec.structs import replace
 
-from api.addresses import AddressOutside
-from api.cluster_errors import FailedPrecondition
-from api.errors import SkepError
-from api.types.access import AccessPolicy, AccessScope
-from api.types.cluster_networks import (
-    EndpointSpec,
-    NetworkAttachmentConfig,
-    NetworkSpec,
-    PortConfig,
-)
-from api.types.container_spec import ContainerSpec
-from api.types.networks import SubnetStatus
-from api.types.node_health import BrokenPath, PathFault
-from api.types.objects import Driver
-from api.types.overlay import Member, NetworkUpdate, OverlayKey, OverlayService, probe_partner_id
-from api.types.services import ServiceSpec
-from api.types.tasks import UNHEALTHY, Placement, TaskState, TaskStatus
 from manager.cluster.attachments import AttachmentRequest, NotAttachable, attach, prune_attachments
 from manager.cluster.networks.create import add_network, new_ingress_network
 from manager.cluster.networks.inspect import inspect_network
@@ -50,8 +33,31 @@ from manager.core.objects.task import Task
 from manager.core.store.query import Rows
 from manager.loops.network_keys import NetworkKeyLoop
 from manager.loops.overlays import OverlayLoop
-from process.bursts import BurstCoalescer
-from process.tasks import cancel
+from skep.api.addresses import AddressOutside
+from skep.api.cluster_errors import FailedPrecondition
+from skep.api.errors import SkepError
+from skep.api.types.access import AccessPolicy, AccessScope
+from skep.api.types.cluster_networks import (
+    EndpointSpec,
+    NetworkAttachmentConfig,
+    NetworkSpec,
+    PortConfig,
+)
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.networks import SubnetStatus
+from skep.api.types.node_health import BrokenPath, PathFault
+from skep.api.types.objects import Driver
+from skep.api.types.overlay import (
+    Member,
+    NetworkUpdate,
+    OverlayKey,
+    OverlayService,
+    probe_partner_id,
+)
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import UNHEALTHY, Placement, TaskState, TaskStatus
+from skep.process.bursts import BurstCoalescer
+from skep.process.tasks import cancel
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import GLOBAL, replicas, spec
 

@@ -13,17 +13,23 @@ import pytest
 from msgspec.structs import replace
 
 from agent.core.overlay_updates import merge_updates
-from api.types.cluster_networks import EndpointSpec, PortConfig
-from api.types.nodes import NodeState
-from api.types.overlay import Member, NetworkUpdate, OverlayService, OverlayUpdate, TargetsChange
-from api.types.tasks import UNHEALTHY
 from manager.cluster.networks.create import add_network, new_ingress_network
 from manager.core.dispatcher import overlay_networks
 from manager.core.dispatcher.overlay_feed import CurrentValues, Feed
 from manager.loops.overlays import OverlayLoop
 from manager.rpc import overlay_messages
-from process.tasks import cancel
 from protos.overlay import from_wire
+from skep.api.types.cluster_networks import EndpointSpec, PortConfig
+from skep.api.types.nodes import NodeState
+from skep.api.types.overlay import (
+    Member,
+    NetworkUpdate,
+    OverlayService,
+    OverlayUpdate,
+    TargetsChange,
+)
+from skep.api.types.tasks import UNHEALTHY
+from skep.process.tasks import cancel
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.fakes.small_cluster import worker_node
 from tests.unit.manager.core.orchestrator.world import replicas, spec

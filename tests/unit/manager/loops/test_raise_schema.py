@@ -7,11 +7,11 @@ from contextlib import suppress
 
 import pytest
 
-from api.errors import Unavailable
 from manager.core.store import command
 from manager.loops.raise_schema import SchemaLoop
 from manager.ports.manager_status import RaftMemberStatus
 from manager.store.replicated_store import ReplicatedStore
+from skep.api.errors import Unavailable
 from tests.fakes.clock import FakeClock
 from tests.fakes.membership import FakeMembership, member
 from tests.fakes.proposer import FakeProposer

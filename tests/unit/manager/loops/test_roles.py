@@ -7,10 +7,10 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from api.errors import Conflict
-from api.types.nodes import NodeRole
 from manager.core.objects.node import Node
 from manager.loops.roles import RoleLoop
+from skep.api.errors import Conflict
+from skep.api.types.nodes import NodeRole
 from tests.fakes.membership import member
 from tests.fakes.small_cluster import SmallCluster, small_cluster, until
 

@@ -7,12 +7,12 @@ from collections import Counter
 import pytest
 from msgspec.structs import replace
 
-from api.types.services import ServiceSpec
-from api.types.tasks import RestartPolicy, TaskState
 from manager.cluster.services.rollout import NothingToRetry, control_rollout, retry_rollout
 from manager.cluster.services.update import roll_back_service
 from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.rollout.machine import RolloutCommand
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import RestartPolicy, TaskState
 from tests.fakes.access import user
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import replicas, spec

@@ -8,9 +8,6 @@ from collections.abc import Callable
 import pytest
 from msgspec.structs import replace
 
-from api.errors import Conflict
-from api.types.services import UpdateConfig
-from api.types.tasks import Placement, RestartPolicy, TaskState
 from manager.cluster.services.remove import remove_service
 from manager.cluster.services.revisions import roll_back_to_revision
 from manager.cluster.services.rollout import control_rollout
@@ -18,6 +15,9 @@ from manager.cluster.services.update import roll_back_service
 from manager.core.objects.node import Node
 from manager.core.objects.rollout import RolloutState
 from manager.core.rollout.machine import RolloutCommand
+from skep.api.errors import Conflict
+from skep.api.types.services import UpdateConfig
+from skep.api.types.tasks import Placement, RestartPolicy, TaskState
 from tests.fakes.access import user
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import replicas, spec

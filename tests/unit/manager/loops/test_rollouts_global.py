@@ -5,14 +5,6 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM
-from api.cluster_errors import InvalidSpec
-from api.filters import Filters
-from api.paging import WHOLE_LIST
-from api.types.cluster_networks import EndpointSpec, PortConfig
-from api.types.nodes import NodeState
-from api.types.services import ServiceSpec, UpdateConfig
-from api.types.tasks import Placement, RestartPolicy, TaskState
 from manager.cluster.secrets import SECRET
 from manager.cluster.services.rollout import inspect_rollout, retry_rollout
 from manager.cluster.services.update import update_service
@@ -22,6 +14,14 @@ from manager.core.rollout import reasons
 from manager.core.rollout.machine import RolloutCommand
 from manager.core.rollout.traffic import compute_target_weights
 from manager.secrets.rotate import rotate_secret_or_config
+from skep.api.access.principal import SYSTEM
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.filters import Filters
+from skep.api.paging import WHOLE_LIST
+from skep.api.types.cluster_networks import EndpointSpec, PortConfig
+from skep.api.types.nodes import NodeState
+from skep.api.types.services import ServiceSpec, UpdateConfig
+from skep.api.types.tasks import Placement, RestartPolicy, TaskState
 from tests.fakes.service_cluster import ServiceCluster, SimulatedAgent, service_cluster
 from tests.fakes.small_cluster import worker_node
 from tests.stateful.specs import toggle_reference

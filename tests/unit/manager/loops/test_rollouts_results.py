@@ -5,13 +5,6 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM
-from api.cluster_errors import InvalidSpec
-from api.filters import Filters
-from api.paging import WHOLE_LIST
-from api.types.cluster_networks import EndpointSpec, PortConfig
-from api.types.services import ServiceSpec
-from api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, TaskState, TaskStatus
 from manager.cluster.services.revisions import roll_back_to_revision
 from manager.cluster.services.rollout import inspect_rollout, retry_rollout
 from manager.cluster.services.update import roll_back_service, update_service
@@ -21,7 +14,14 @@ from manager.core.objects.task import Task
 from manager.core.rollout.machine import RolloutCommand
 from manager.core.rollout.reasons import NO_REPLICAS
 from manager.core.store.transaction import Transaction
-from process.times import to_api_time
+from skep.api.access.principal import SYSTEM
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.filters import Filters
+from skep.api.paging import WHOLE_LIST
+from skep.api.types.cluster_networks import EndpointSpec, PortConfig
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, TaskState, TaskStatus
+from skep.process.times import to_api_time
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.loops.test_rollouts import (
     ANALYSED,

@@ -7,8 +7,6 @@ from collections.abc import Callable
 import pytest
 from msgspec.structs import replace
 
-from api.types.overlay import OverlayService, TargetsChange
-from api.types.tasks import TaskState
 from manager.cluster.services.rollout import control_rollout
 from manager.core.dispatcher.overlay_feed import CurrentValues, Feed
 from manager.core.objects.rollout import RolloutState
@@ -18,6 +16,8 @@ from manager.core.orchestrator.view import ServiceView
 from manager.core.rollout import changes
 from manager.core.rollout.machine import RolloutCommand
 from manager.loops import orchestrate
+from skep.api.types.overlay import OverlayService, TargetsChange
+from skep.api.types.tasks import TaskState
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.loops.test_rollouts import images, rollout, rollout_spec
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.types.services import ReplicatedJob, ServiceMode
-from api.types.tasks import TaskState
 from manager.core.objects.rollout import RolloutState
 from manager.core.objects.task import Task
 from manager.core.rollout.machine import RolloutCommand
 from manager.core.rollout.reasons import GATE
 from manager.core.rollout.smoke import SmokeTestIncomplete
+from skep.api.types.services import ReplicatedJob, ServiceMode
+from skep.api.types.tasks import TaskState
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import spec
 from tests.unit.manager.loops.test_rollouts import images, rollout, start_rollout

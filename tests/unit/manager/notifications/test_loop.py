@@ -6,9 +6,6 @@ import pytest
 from msgspec import to_builtins
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM
-from api.cluster_errors import InvalidSpec, UsedByServices
-from api.errors import InvalidArgument, Unavailable
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import remove_object
 from manager.cluster.services.rollout import inspect_rollout, retry_rollout
@@ -17,6 +14,9 @@ from manager.core.objects.rollout import RolloutState
 from manager.core.rollout.machine import RolloutCommand
 from manager.notifications.core.queue import MAX_QUEUED
 from manager.notifications.sender import MAX_ATTEMPTS
+from skep.api.access.principal import SYSTEM
+from skep.api.cluster_errors import InvalidSpec, UsedByServices
+from skep.api.errors import InvalidArgument, Unavailable
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.test_secret_labels import add_secret
 from tests.unit.manager.gateway.test_record_results import advance_to_gate

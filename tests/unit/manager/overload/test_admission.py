@@ -7,9 +7,9 @@ from functools import partial
 
 import pytest
 
-from api.errors import Overloaded
 from manager.overload.admission import AdmissionQueue, QueueLimits
-from process.time_slice import TimeSlice
+from skep.api.errors import Overloaded
+from skep.process.time_slice import TimeSlice
 from tests.fakes.clock import FakeClock
 from tests.unit.agent.waiting import until
 

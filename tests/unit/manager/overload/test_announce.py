@@ -9,7 +9,7 @@ from manager.core.store.tables import NODES
 from manager.core.store.watch import WatchFilter
 from manager.overload.announce import announce_overload
 from manager.overload.monitor import LoadMonitor
-from process.tasks import cancel
+from skep.process.tasks import cancel
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import small_cluster
 

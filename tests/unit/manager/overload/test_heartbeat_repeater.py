@@ -10,7 +10,7 @@ import pytest
 
 from manager.core.raft.messages import Message, MessageKind
 from manager.overload.heartbeat_repeater import MAX_STALL_S, HeartbeatRepeater
-from process.tasks import cancel
+from skep.process.tasks import cancel
 from tests.fakes.clock import FakeClock
 from tests.unit.agent.waiting import until
 

@@ -9,14 +9,14 @@ from types import SimpleNamespace
 import pytest
 from starlette.types import Message, Receive, Scope, Send
 
-from api.access.control import ALLOW_ALL
-from api.http.hijack import CONNECTION_EXTENSION
 from manager.overload.middleware import RequestLimit, RequestPacer
 from manager.overload.monitor import LoadMonitor
 from manager.ports.leadership import ApiRequest
 from manager.routes.app import ManagerHttpApi
 from manager.routes.local_call import serve_forwarded, serve_local
-from process.tasks import cancel
+from skep.api.access.control import ALLOW_ALL
+from skep.api.http.hijack import CONNECTION_EXTENSION
+from skep.process.tasks import cancel
 from tests.fakes.clock import FakeClock
 from tests.fakes.leadership import FakeLeader, FakeLeadership
 from tests.fakes.manager_app import ManagerApp

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from api.types.rollouts import RolloutSeries
 from manager.cluster.services.remove import remove_service
 from manager.cluster.services.rollout import control_rollout, get_rollout_series, retry_rollout
 from manager.core.rollout.machine import RolloutCommand
 from manager.rollout_series import loop
+from skep.api.types.rollouts import RolloutSeries
 from tests.fakes.access import user
 from tests.fakes.gateway_traffic import BROKEN, FakeGateway
 from tests.fakes.service_cluster import ServiceCluster, service_cluster

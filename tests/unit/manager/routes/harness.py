@@ -7,8 +7,8 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from api.types.tasks import TaskState, TaskStatus
 from manager.core.objects.task import Task
+from skep.api.types.tasks import TaskState, TaskStatus
 from tests.fakes.manager_app import ManagerApp
 from tests.fakes.small_cluster import SmallCluster
 

@@ -11,14 +11,14 @@ from fastapi import APIRouter, Request
 from starlette.responses import Response
 from starlette.types import Message, Scope
 
-from api.access.control import ALLOW_ALL
-from api.access.operation import Operation, Server
-from api.http.bodies import JsonResponse
 from manager.ports.leadership import ApiRequest, ApiResponse
 from manager.ports.outcomes import NotDone, NotLeader, OutcomeUnknown
 from manager.routes import leader_proxy
 from manager.routes.app import ManagerHttpApi
 from manager.routes.local_call import serve_forwarded, serve_local
+from skep.api.access.control import ALLOW_ALL
+from skep.api.access.operation import Operation, Server
+from skep.api.http.bodies import JsonResponse
 from tests.api.served import serve
 from tests.fakes.leadership import FakeLeader, FakeLeadership
 from tests.fakes.small_cluster import SmallCluster

@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 from fastapi import APIRouter, Request
 
-from api.access.control import ALLOW_ALL
-from api.http.bodies import EmptyResponse, JsonResponse
 from manager.ports.leadership import ApiRequest
 from manager.ports.outcomes import NotLeader
 from manager.routes.app import ManagerHttpApi
 from manager.routes.local_call import serve_forwarded
+from skep.api.access.control import ALLOW_ALL
+from skep.api.http.bodies import EmptyResponse, JsonResponse
 from tests.fakes.leadership import FakeLeader, FakeLeadership
 from tests.fakes.small_cluster import SmallCluster
 

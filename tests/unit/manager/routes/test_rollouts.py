@@ -9,13 +9,13 @@ from typing import Any
 import msgspec
 import pytest
 
-from api.access.control import ALLOW_ALL
 from manager.cluster.env import ClusterEnv
 from manager.ports.leadership import ApiRequest, ApiResponse
 from manager.ports.outcomes import NotLeader
 from manager.routes import rollouts
 from manager.routes.app import ManagerHttpApi
 from manager.routes.local_call import serve_forwarded, serve_local
+from skep.api.access.control import ALLOW_ALL
 from tests.fakes.leadership import FakeLeader, FakeLeadership, Serve
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.gateway.test_record_results import advance_to_gate

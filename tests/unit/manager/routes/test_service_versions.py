@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 from msgspec import convert, to_builtins
 
-from api.errors import InvalidArgument
-from api.types.services import ServiceSpec
-from api.versions import CURRENT, MINIMUM
 from manager.routes.service_versions import restrict_spec_to_version
+from skep.api.errors import InvalidArgument
+from skep.api.types.services import ServiceSpec
+from skep.api.versions import CURRENT, MINIMUM
 
 CONTAINER = {
     "Image": "web",

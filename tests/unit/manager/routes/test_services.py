@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from api.types.tasks import TaskState, TaskStatus
+from skep.api.types.tasks import TaskState, TaskStatus
 from tests.unit.manager.routes.harness import DATA, WEB, ApiHarness
 
 

@@ -10,12 +10,6 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from api.access.control import AccessControl
-from api.access.principal import Principal, PrincipalKind
-from api.http.enforcer import PolicyEnforcer
-from api.types.access import AccessPolicy, AccessRole, AccessScope, Grant, RoleRule
-from api.types.stacks import NAMESPACE_LABEL
-from api.types.tasks import TaskState, TaskStatus
 from manager.access.source import StoreAccessSource
 from manager.core.dispatcher.node_status import mark_down
 from manager.core.objects.access import ACCESS_SETTINGS_ID, AccessSettings
@@ -23,7 +17,13 @@ from manager.ports.leadership import ApiRequest
 from manager.routes import summaries
 from manager.routes.app import ManagerHttpApi
 from manager.routes.local_call import serve_local
-from process.clock import SystemClock
+from skep.api.access.control import AccessControl
+from skep.api.access.principal import Principal, PrincipalKind
+from skep.api.http.enforcer import PolicyEnforcer
+from skep.api.types.access import AccessPolicy, AccessRole, AccessScope, Grant, RoleRule
+from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.tasks import TaskState, TaskStatus
+from skep.process.clock import SystemClock
 from tests.fakes.leadership import FakeLeader, FakeLeadership
 from tests.fakes.manager_app import ManagerApp
 from tests.fakes.service_cluster import service_cluster

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.types.tasks import TaskSpec, TaskState
+from skep.api.types.tasks import TaskSpec, TaskState
 from tests.unit.manager.routes.harness import WEB, ApiHarness
 
 

@@ -3,10 +3,10 @@
 import pytest
 import pytest_asyncio
 
-from api.types.access import AccessPolicy, AccessScope, Grant
-from api.types.objects import Annotations
-from api.types.stacks import NAMESPACE_LABEL
 from manager.core.objects.volume import Volume
+from skep.api.types.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.objects import Annotations
+from skep.api.types.stacks import NAMESPACE_LABEL
 from tests.fakes.scoped_app import ScopedApp
 from tests.fakes.small_cluster import small_cluster
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from agent.adapters.assignments_wire import assignments_from_wire
-from api.types.assignments import AssignedSecret, AssignedTask
-from api.wire_version import VERSION
 from manager.core.dispatcher.assign import AssignmentChange
 from manager.rpc.assignments_wire import change_to_wire
+from skep.api.types.assignments import AssignedSecret, AssignedTask
+from skep.api.wire_version import VERSION
 
 ITEMS = [AssignedSecret(ID="s", Data=b"x"), AssignedTask(ID="a"), AssignedTask(ID="b", Slot=2)]
 

@@ -10,10 +10,6 @@ from typing import Any
 import msgspec
 import pytest
 
-from api.errors import InvalidArgument, Unsupported
-from api.swarm_errors import NoLeader
-from api.types.connections import ConnectionCount as Count
-from api.types.nodes import NodeDescription
 from manager.core.dispatcher.session_info import WeightedPeer, build_cluster_info
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import ManagerMember, Node
@@ -21,7 +17,6 @@ from manager.loops.agent_sessions import AgentSessions, NoSession
 from manager.ports.outcomes import NotLeader
 from manager.rpc import auth
 from manager.rpc.dispatcher import DispatcherService
-from pki.certificates import CertificateRole, Identity
 from protos.skep.v1.dispatcher_pb2 import (
     ApiValue,
     ConnectionCount,
@@ -34,9 +29,14 @@ from protos.skep.v1.dispatcher_pb2 import (
     UsageReport,
     UsageSample,
 )
+from skep.api.errors import InvalidArgument, Unsupported
+from skep.api.swarm_errors import NoLeader
+from skep.api.types.connections import ConnectionCount as Count
+from skep.api.types.nodes import NodeDescription
+from skep.pki.certificates import CertificateRole, Identity
+from skep.transport.server import FeedResponse
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import SmallCluster, small_cluster
-from transport.server import FeedResponse
 
 DESCRIPTION = ApiValue(version=1, msgpack=msgspec.msgpack.encode(NodeDescription(Hostname="box")))
 

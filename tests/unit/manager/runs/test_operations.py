@@ -5,14 +5,6 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.errors import Conflict, InvalidArgument
-from api.filters import Filters
-from api.types.access import Quota
-from api.types.claims import CLAIMED_VOLUMES_LABEL
-from api.types.nodes import DrainRequest
-from api.types.runs import LEASE_S, JobRunState, OneOffRequest
-from api.types.stacks import NAMESPACE_LABEL
-from api.types.tasks import TaskState
 from manager.cluster.networks.remove import remove_network
 from manager.cluster.services.remove import remove_service
 from manager.cluster.tasks.list import list_tasks
@@ -23,6 +15,14 @@ from manager.drain.operations import drain_node
 from manager.drain.plan import build_plan
 from manager.runs import operations
 from manager.runs.core.one_off import check_node
+from skep.api.errors import Conflict, InvalidArgument
+from skep.api.filters import Filters
+from skep.api.types.access import Quota
+from skep.api.types.claims import CLAIMED_VOLUMES_LABEL
+from skep.api.types.nodes import DrainRequest
+from skep.api.types.runs import LEASE_S, JobRunState, OneOffRequest
+from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.tasks import TaskState
 from tests.stateful.invariants import live_tasks
 from tests.unit.manager.access.admission.harness import (
     IN_SHOP,

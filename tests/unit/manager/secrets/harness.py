@@ -6,12 +6,6 @@ from collections import Counter
 
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM
-from api.types.assignments import AssignedTask
-from api.types.contents import RotateResponse
-from api.types.secrets import FileTarget, SecretReference, SecretSpec
-from api.types.services import ServiceSpec
-from api.types.tasks import TaskState
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object
 from manager.cluster.services.update import roll_back_service
@@ -20,6 +14,12 @@ from manager.core.objects.secret import Secret
 from manager.secrets.queries import list_history
 from manager.secrets.rollback import roll_back_secret_or_config
 from manager.secrets.rotate import rotate_secret_or_config
+from skep.api.access.principal import SYSTEM
+from skep.api.types.assignments import AssignedTask
+from skep.api.types.contents import RotateResponse
+from skep.api.types.secrets import FileTarget, SecretReference, SecretSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskState
 from tests.fakes.access import user
 from tests.fakes.service_cluster import ServiceCluster
 from tests.unit.manager.core.orchestrator.world import replicas, spec

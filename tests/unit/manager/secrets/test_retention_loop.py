@@ -5,9 +5,6 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM
-from api.types.objects import Driver
-from api.types.secrets import SecretSpec
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object
 from manager.cluster.services.remove import remove_service
@@ -17,6 +14,9 @@ from manager.secrets.core.keep_label import KEEP_LABEL
 from manager.secrets.core.retention import split_surplus
 from manager.secrets.retention_loop import RELEASE_DELAY_S
 from manager.secrets.rotate import rotate_secret_or_config
+from skep.api.access.principal import SYSTEM
+from skep.api.types.objects import Driver
+from skep.api.types.secrets import SecretSpec
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.secrets.harness import (
     numbers,

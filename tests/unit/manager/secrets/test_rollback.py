@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from api.access.principal import SYSTEM
-from api.errors import Conflict, NotFound
-from api.types.secrets import SecretSpec
-from api.types.services import UpdateConfig
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object
 from manager.secrets.rotate import rotate_secret_or_config
+from skep.api.access.principal import SYSTEM
+from skep.api.errors import Conflict, NotFound
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.services import UpdateConfig
 from tests.fakes.service_cluster import service_cluster
 from tests.unit.manager.core.orchestrator.world import replicas
 from tests.unit.manager.secrets.harness import (

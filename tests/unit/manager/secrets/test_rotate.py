@@ -7,25 +7,6 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM
-from api.cluster_errors import (
-    InvalidSpec,
-    NetworkUsed,
-    PublishedPortTaken,
-    ReferencesMissing,
-    StaleVersion,
-    UsedByServices,
-)
-from api.types.cluster_networks import (
-    EndpointSpec,
-    NetworkAttachmentConfig,
-    NetworkSpec,
-    PortConfig,
-)
-from api.types.objects import Driver
-from api.types.secrets import SecretSpec
-from api.types.services import UpdateConfig
-from api.types.tasks import TaskState
 from manager.cluster.networks.create import add_network, new_ingress_network
 from manager.cluster.networks.remove import remove_network
 from manager.cluster.secrets import SECRET
@@ -41,6 +22,25 @@ from manager.core.rollout.traffic import compute_target_weights
 from manager.core.store.transaction import Transaction
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.secrets.update import update_secret_or_config
+from skep.api.access.principal import SYSTEM
+from skep.api.cluster_errors import (
+    InvalidSpec,
+    NetworkUsed,
+    PublishedPortTaken,
+    ReferencesMissing,
+    StaleVersion,
+    UsedByServices,
+)
+from skep.api.types.cluster_networks import (
+    EndpointSpec,
+    NetworkAttachmentConfig,
+    NetworkSpec,
+    PortConfig,
+)
+from skep.api.types.objects import Driver
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.services import UpdateConfig
+from skep.api.types.tasks import TaskState
 from tests.fakes.access import user
 from tests.fakes.service_cluster import service_cluster
 from tests.unit.manager.core.orchestrator.world import job, replicas, spec

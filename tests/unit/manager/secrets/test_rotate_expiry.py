@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from api.access.principal import SYSTEM
-from api.cluster_errors import InvalidSpec
-from api.types.contents import RotateResponse
-from api.types.secrets import SecretSpec
 from manager.cluster.secrets import SECRET
 from manager.secrets.queries import list_history
 from manager.secrets.rollback import roll_back_secret_or_config
 from manager.secrets.rotate import rotate_secret_or_config
-from process.times import from_api_time
+from skep.api.access.principal import SYSTEM
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.contents import RotateResponse
+from skep.api.types.secrets import SecretSpec
+from skep.process.times import from_api_time
 from tests.stateful.generated import deploy
 from tests.unit.manager.stacks.harness import Shop
 

@@ -5,11 +5,6 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM
-from api.cluster_errors import InvalidSpec, StaleVersion
-from api.types.objects import Driver
-from api.types.secrets import SecretSpec
-from api.types.stacks import DeployState, StackSpec
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object
 from manager.cluster.services.create import create_service
@@ -17,6 +12,11 @@ from manager.core.objects.secret import Secret
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.secrets.update import update_secret_or_config
 from manager.stacks.deploy import StackRefused
+from skep.api.access.principal import SYSTEM
+from skep.api.cluster_errors import InvalidSpec, StaleVersion
+from skep.api.types.objects import Driver
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.stacks import DeployState, StackSpec
 from tests.fakes.service_cluster import service_cluster
 from tests.stateful.generated import build_spec, deploy, with_secret
 from tests.unit.manager.core.orchestrator.world import replicas, spec

@@ -6,12 +6,19 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM
-from api.types.cluster_networks import EndpointSpec, NetworkAttachmentConfig, PortConfig
-from api.types.networks import NetworkCreateRequest
-from api.types.secrets import FileTarget, SecretReference, SecretSpec
-from api.types.services import ServiceMode, ServiceSpec
-from api.types.stacks import (
+from manager.cluster.services.rollout import control_rollout
+from manager.cluster.services.update import update_service
+from manager.core.objects.service import Service
+from manager.core.rollout.machine import RolloutCommand
+from manager.stacks.deploy import deploy_stack, plan_stack
+from manager.stacks.rollback import roll_back_stack
+from manager.stacks.status import inspect_stack
+from skep.api.access.principal import SYSTEM
+from skep.api.types.cluster_networks import EndpointSpec, NetworkAttachmentConfig, PortConfig
+from skep.api.types.networks import NetworkCreateRequest
+from skep.api.types.secrets import FileTarget, SecretReference, SecretSpec
+from skep.api.types.services import ServiceMode, ServiceSpec
+from skep.api.types.stacks import (
     NAMESPACE_LABEL,
     DeployState,
     StackDeployRequest,
@@ -21,13 +28,6 @@ from api.types.stacks import (
     StackRollbackRequest,
     StackSpec,
 )
-from manager.cluster.services.rollout import control_rollout
-from manager.cluster.services.update import update_service
-from manager.core.objects.service import Service
-from manager.core.rollout.machine import RolloutCommand
-from manager.stacks.deploy import deploy_stack, plan_stack
-from manager.stacks.rollback import roll_back_stack
-from manager.stacks.status import inspect_stack
 from tests.stateful.cluster import Cluster
 from tests.stateful.invariants import image_of, live_tasks
 from tests.stateful.specs import with_container

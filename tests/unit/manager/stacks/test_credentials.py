@@ -8,14 +8,6 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM
-from api.errors import InvalidArgument, NotFound
-from api.types.configs import ConfigSpec
-from api.types.containers import Mount
-from api.types.secrets import SecretSpec
-from api.types.services import UpdateConfig
-from api.types.stacks import DeployState as S
-from api.types.stacks import StackDefaults, StackRollbackPlan, StackRollbackRequest, StackSpec
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object, remove_object
 from manager.cluster.services.revisions import roll_back_to_revision
@@ -26,6 +18,14 @@ from manager.secrets.retention_loop import RELEASE_DELAY_S
 from manager.secrets.rollback import roll_back_secret_or_config
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.stacks.rollback import plan_rollback, roll_back_stack
+from skep.api.access.principal import SYSTEM
+from skep.api.errors import InvalidArgument, NotFound
+from skep.api.types.configs import ConfigSpec
+from skep.api.types.containers import Mount
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.services import UpdateConfig
+from skep.api.types.stacks import DeployState as S
+from skep.api.types.stacks import StackDefaults, StackRollbackPlan, StackRollbackRequest, StackSpec
 from tests.stateful.invariants import image_of, live_tasks
 from tests.stateful.specs import content_values, with_container
 from tests.unit.manager.core.orchestrator.world import replicas

@@ -5,23 +5,23 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.compose_labels import EARLY_NAMES, MAY_EXIT
-from api.types.cluster_networks import PortConfig
-from api.types.containers import Mount
-from api.types.projects import StackProject
-from api.types.services import ServiceSpec, UpdateConfig
-from api.types.stacks import (
+from manager.core.dependencies import Condition, meets_condition
+from manager.overview.core.overview import Observations, build_overview
+from manager.stacks.core.history import get_settings
+from manager.stacks.rollback import plan_rollback
+from skep.api.compose_labels import EARLY_NAMES, MAY_EXIT
+from skep.api.types.cluster_networks import PortConfig
+from skep.api.types.containers import Mount
+from skep.api.types.projects import StackProject
+from skep.api.types.services import ServiceSpec, UpdateConfig
+from skep.api.types.stacks import (
     DeployState,
     StackDefaults,
     StackRollbackRequest,
     StackSettings,
     StackSpec,
 )
-from api.types.tasks import RestartPolicy, TaskState
-from manager.core.dependencies import Condition, meets_condition
-from manager.overview.core.overview import Observations, build_overview
-from manager.stacks.core.history import get_settings
-from manager.stacks.rollback import plan_rollback
+from skep.api.types.tasks import RestartPolicy, TaskState
 from tests.stateful.invariants import live_tasks
 from tests.stateful.specs import with_container
 from tests.unit.manager.core.orchestrator.world import replicas

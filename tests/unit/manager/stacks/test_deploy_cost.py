@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from api.types.cluster_networks import PortConfig
 from manager.cluster.services import references
 from manager.core.specs_in_use import specs_in_use
 from manager.gateway.core import admission
+from skep.api.types.cluster_networks import PortConfig
 from tests.unit.manager.core.orchestrator.world import replicas
 from tests.unit.manager.stacks.harness import Shop, service, stack
 

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from api.access.principal import SYSTEM
-from api.types.secrets import SecretSpec
-from api.types.stacks import DeployState, StackSpec
-from api.types.tasks import TaskState
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.stacks.deploy import DeployInProgress, JobInProgress
 from manager.stacks.status import list_history
+from skep.api.access.principal import SYSTEM
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.stacks import DeployState, StackSpec
+from skep.api.types.tasks import TaskState
 from tests.stateful.invariants import image_of, live_tasks
 from tests.stateful.specs import content_values
 from tests.unit.manager.core.orchestrator.world import GLOBAL, job, replicas

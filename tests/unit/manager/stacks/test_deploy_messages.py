@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from api.access.principal import SYSTEM
-from api.errors import InvalidArgument
-from api.types.stacks import MAX_MESSAGE_LENGTH, StackDefaults, StackRollbackRequest
 from manager.stacks.rollback import roll_back_stack
 from manager.stacks.status import list_history
+from skep.api.access.principal import SYSTEM
+from skep.api.errors import InvalidArgument
+from skep.api.types.stacks import MAX_MESSAGE_LENGTH, StackDefaults, StackRollbackRequest
 from tests.unit.manager.stacks.harness import BROKEN, Shop, service, stack
 
 

@@ -6,18 +6,18 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from api.errors import Conflict, InvalidArgument
-from api.types.cluster_networks import PortConfig
-from api.types.configs import ConfigSpec
-from api.types.objects import Driver
-from api.types.secrets import SecretSpec
-from api.types.services import UpdateConfig
-from api.types.stacks import DeployState, FieldChange, TaskForecast
-from api.types.tasks import Placement, RestartPolicy
 from manager.cluster.services.create import create_service
 from manager.stacks.core.history import find_latest
 from manager.stacks.core.progress import assess_deploy
 from manager.stacks.deploy import DeployInProgress, StackRefused
+from skep.api.errors import Conflict, InvalidArgument
+from skep.api.types.cluster_networks import PortConfig
+from skep.api.types.configs import ConfigSpec
+from skep.api.types.objects import Driver
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.services import UpdateConfig
+from skep.api.types.stacks import DeployState, FieldChange, TaskForecast
+from skep.api.types.tasks import Placement, RestartPolicy
 from tests.stateful.specs import with_container
 from tests.unit.manager.core.orchestrator.world import GLOBAL, GLOBAL_JOB, job, replicas
 from tests.unit.manager.stacks.harness import CANARY, Shop, service, stack

@@ -9,10 +9,10 @@ import msgspec
 import pytest
 from starlette.requests import Request
 
-from api.types.stacks import DeployState, StackDeployRequest
 from manager.core.features import FeatureUnavailable
 from manager.routes.feature_gate import FeatureGate
 from manager.stacks.status import inspect_stack
+from skep.api.types.stacks import DeployState, StackDeployRequest
 from tests.fakes import small_cluster
 from tests.unit.manager.stacks.harness import BROKEN, Shop, service, stack
 

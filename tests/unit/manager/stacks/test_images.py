@@ -2,14 +2,14 @@
 
 import pytest
 
-from api.access.principal import SYSTEM
-from api.errors import Conflict
-from api.types.stacks import DeployState
 from manager.cluster.services.update import update_service
 from manager.stacks.deploy import StackRefused
 from manager.trust.admission import ImageChanged
 from manager.trust.core.checks import get_image, with_image
 from manager.trust.policy import apply_policy
+from skep.api.access.principal import SYSTEM
+from skep.api.errors import Conflict
+from skep.api.types.stacks import DeployState
 from tests.trust_policies import policy
 from tests.unit.manager.stacks.harness import service, stack
 

@@ -5,13 +5,6 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM
-from api.cluster_errors import UsedByServices
-from api.errors import NotFound
-from api.types.secrets import SecretSpec
-from api.types.services import UpdateConfig
-from api.types.stacks import DeployState, ServiceState
-from api.types.tasks import Placement, RestartPolicy
 from manager.cluster.nodes.update import update_node
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object, remove_object
@@ -25,6 +18,13 @@ from manager.secrets.rotate import rotate_secret_or_config
 from manager.stacks.core.events import to_stack_event
 from manager.stacks.deploy import StackRefused
 from manager.stacks.status import inspect_stack, list_history, list_stacks
+from skep.api.access.principal import SYSTEM
+from skep.api.cluster_errors import UsedByServices
+from skep.api.errors import NotFound
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.services import UpdateConfig
+from skep.api.types.stacks import DeployState, ServiceState
+from skep.api.types.tasks import Placement, RestartPolicy
 from tests.stateful.cluster import NODES
 from tests.stateful.invariants import live_tasks
 from tests.stateful.specs import content_values, with_container

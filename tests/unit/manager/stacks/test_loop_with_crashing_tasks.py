@@ -7,12 +7,12 @@ import re
 import pytest
 from msgspec.structs import replace
 
-from api.types.overview import Finding
-from api.types.stacks import DeployState
-from api.types.tasks import TaskState
 from manager.core.objects.task import Task
 from manager.overview.core.overview import Observations, build_overview
 from manager.summaries.core.task_index import TaskIndex
+from skep.api.types.overview import Finding
+from skep.api.types.stacks import DeployState
+from skep.api.types.tasks import TaskState
 from tests.stateful.invariants import live_tasks
 from tests.unit.manager.core.orchestrator.world import GLOBAL, job, replicas
 from tests.unit.manager.stacks.harness import CANARY, Shop, service, stack

@@ -8,16 +8,16 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM
-from api.types.secrets import SecretSpec
-from api.types.stacks import DeployPhase, DeployState, ServiceState, StackDefaults, StackSpec
-from api.types.tasks import Placement, RestartPolicy, TaskState
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object, remove_object
 from manager.cluster.services.create import create_service
 from manager.cluster.services.remove import remove_service
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.stacks.status import inspect_stack, list_stacks
+from skep.api.access.principal import SYSTEM
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.stacks import DeployPhase, DeployState, ServiceState, StackDefaults, StackSpec
+from skep.api.types.tasks import Placement, RestartPolicy, TaskState
 from tests.stateful.cluster import NODES
 from tests.stateful.invariants import image_of, live_tasks
 from tests.stateful.specs import content_values, with_container

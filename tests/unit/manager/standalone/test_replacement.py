@@ -2,9 +2,9 @@
 
 import msgspec
 
-from api.types.nodes import ManagerStatus, Node, Reachability
 from manager.ports.leadership import ApiResponse
 from manager.standalone.replacement import StaleNodeRemover
+from skep.api.types.nodes import ManagerStatus, Node, Reachability
 from tests.fakes.clock import FakeClock
 
 ADDRESS = "manager-0:2377"

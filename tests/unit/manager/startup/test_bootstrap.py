@@ -6,12 +6,12 @@ from datetime import UTC, datetime
 
 import pytest
 
-from api.types.swarm import CAConfig, ExternalCA, SwarmInitRequest, SwarmSpec
 from manager.adapters.external_issuer import ExternalIssuerFailed
 from manager.adapters.issuer import LocalIssuer
 from manager.cluster.swarm.init import new_cluster
 from manager.startup.bootstrap import issue_first_credentials
-from pki.certificates import CertificateRole, Identity, load_certificate
+from skep.api.types.swarm import CAConfig, ExternalCA, SwarmInitRequest, SwarmSpec
+from skep.pki.certificates import CertificateRole, Identity, load_certificate
 
 ISSUER = LocalIssuer(lambda: datetime(2030, 1, 1, tzinfo=UTC))
 IDENTITY = Identity("node1", CertificateRole.MANAGER, "cluster1")

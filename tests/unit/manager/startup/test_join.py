@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
-from api.errors import Unavailable
 from manager.consensus.member_table import MemberAddress
 from manager.core.member import RaftMember
 from manager.startup.join import join_cluster
+from skep.api.errors import Unavailable
 from tests.fakes.clock import FakeClock
 from tests.fakes.membership import member
 from tests.fakes.small_cluster import until

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from api.errors import InvalidArgument
 from manager.startup.options import InitConfig, parse_init_config, parse_options
+from skep.api.errors import InvalidArgument
 
 _COMMON = ("--state-dir", "/s", "--socket", "/m.sock", "--listen", "0.0.0.0:2377")
 

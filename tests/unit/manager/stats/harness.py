@@ -8,10 +8,10 @@ from types import SimpleNamespace
 from typing import Any
 from urllib.parse import urlencode
 
-from api.types.stacks import NAMESPACE_LABEL
-from api.types.usage import Usage, UsageReport, UsageSample
 from manager.stats.core.store import StatsStore
 from manager.stats.loop import StatsLoop
+from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.usage import Usage, UsageReport, UsageSample
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import SmallCluster
 from tests.unit.manager.routes.harness import ApiHarness

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from api.engineless import NO_ENGINE
-from api.types.nodes import EngineDescription, NodeState, NodeStatus
-from api.types.tasks import TaskState, TaskStatus
+from skep.api.engineless import NO_ENGINE
+from skep.api.types.nodes import EngineDescription, NodeState, NodeStatus
+from skep.api.types.tasks import TaskState, TaskStatus
 from tests.unit.manager.stats.harness import StatsHarness, sample
 
 

@@ -8,10 +8,10 @@ import pytest
 from msgspec.structs import replace
 from prometheus_client.parser import text_string_to_metric_families
 
-from api.access.principal import SYSTEM
 from manager.ports.leadership import ApiRequest, ApiResponse
 from manager.routes import stats
 from manager.routes.local_call import serve_forwarded
+from skep.api.access.principal import SYSTEM
 from tests.unit.manager.stats.harness import StatsHarness, sample
 
 

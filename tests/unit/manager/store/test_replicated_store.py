@@ -11,8 +11,6 @@ import pytest
 import pytest_asyncio
 from msgspec.structs import replace
 
-from api.cluster_errors import ServiceExists, StaleVersion
-from api.errors import Overloaded
 from manager.core.objects.service import Service
 from manager.core.store.command import Action
 from manager.core.store.entry import Change, EntryLimits
@@ -22,6 +20,8 @@ from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
 from manager.ports.outcomes import NotDone, NotLeader, OutcomeUnknown
 from manager.store.replicated_store import ReplicatedStore
+from skep.api.cluster_errors import ServiceExists, StaleVersion
+from skep.api.errors import Overloaded
 from tests.fakes.proposer import FakeProposer
 from tests.unit.manager.core.store.builders import NOW_NS, encode_entry, service
 

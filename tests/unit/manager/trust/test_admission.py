@@ -7,11 +7,6 @@ import sys
 import pytest
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM
-from api.access.unrestricted import UNRESTRICTED
-from api.types.nodes import EngineDescription, NodeDescription
-from api.types.services import ServiceSpec
-from api.types.tasks import ContainerSpec, TaskSpec
 from manager.cluster.services.create import create_service
 from manager.cluster.services.revisions import roll_back_to_revision
 from manager.cluster.services.rollout import retry_rollout
@@ -25,7 +20,12 @@ from manager.trust import admission
 from manager.trust.core.checks import get_image
 from manager.trust.core.findings import check_trust
 from manager.trust.policy import apply_policy, explain_verdict, remove_policy
-from signatures.core.rules import UntrustedImage
+from skep.api.access.principal import SYSTEM
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.types.nodes import EngineDescription, NodeDescription
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import ContainerSpec, TaskSpec
+from skep.signatures.core.rules import UntrustedImage
 from tests.fakes.service_cluster import service_cluster
 from tests.fakes.small_cluster import small_cluster
 from tests.trust_policies import policy
@@ -292,6 +292,6 @@ async def test_policy_changes_and_failed_checks_are_events(web):
 
 @pytest.mark.parametrize("process", ["manager.wiring", "agent.daemon, agent.node_wiring"])
 def test_process_without_a_policy_imports_neither_verifier_nor_registry_client(process):
-    unused = {"signatures.verifier", "signatures.core.signers", "registry.client"}
+    unused = {"skep.signatures.verifier", "skep.signatures.core.signers", "skep.registry.client"}
     code = f"import sys, {process}; sys.exit(bool({unused} & sys.modules.keys()))"
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0

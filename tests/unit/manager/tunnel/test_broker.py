@@ -6,10 +6,10 @@ import asyncio
 
 import pytest
 
-from api.errors import Unavailable
 from manager.loops.agent_sessions import AgentSessions
 from manager.tunnel.broker import _MAX_QUEUED_ORDERS, NodeBroker
 from manager.tunnel.core.orders import DialMessage
+from skep.api.errors import Unavailable
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import small_cluster, until
 from tests.unit.manager.loops.test_agent_sessions import ARRIVAL

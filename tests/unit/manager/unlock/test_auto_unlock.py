@@ -6,12 +6,12 @@ import asyncio
 
 import pytest
 
-from api.auto_unlock import UnlockCommands
 from manager.adapters.keys import Keys
 from manager.unlock.auto_unlock import AutoUnlock
 from manager.unlock.command import CommandCipher
-from pki.tokens import format_unlock_key, parse_unlock_key
-from process.tasks import cancel
+from skep.api.auto_unlock import UnlockCommands
+from skep.pki.tokens import format_unlock_key, parse_unlock_key
+from skep.process.tasks import cancel
 from tests.fakes.clock import FakeClock
 
 OLD_KEY, NEW_KEY = b"o" * 32, b"n" * 32

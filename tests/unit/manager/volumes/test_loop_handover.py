@@ -2,14 +2,14 @@
 
 import pytest
 
-from api.types.container_spec import ContainerSpec
-from api.types.containers import Mount
-from api.types.nodes import DrainRequest
-from api.types.services import ServiceSpec
-from api.types.tasks import TaskSpec
 from manager.cluster.services.create import create_service
 from manager.drain.operations import drain_node, inspect_drain
 from manager.volumes.operations import find_volume, to_api
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.containers import Mount
+from skep.api.types.nodes import DrainRequest
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskSpec
 
 
 def test_drain_ends_only_when_the_node_has_unmounted_its_volume(cluster):

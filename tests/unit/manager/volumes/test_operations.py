@@ -2,15 +2,15 @@
 
 import pytest
 
-from api.cluster_errors import InvalidSpec, StaleVersion
-from api.errors import Conflict, NoSuchVolume
-from api.types.cluster_volumes import CapacityRange, ClusterVolumeSpec, VolumeSecret
-from api.types.secrets import SecretSpec
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object
 from manager.core.features import WriteRequest, find_missing_feature
 from manager.volumes.core.assignments import list_assigned_volumes
 from manager.volumes.operations import find_volume, to_api, update_volume
+from skep.api.cluster_errors import InvalidSpec, StaleVersion
+from skep.api.errors import Conflict, NoSuchVolume
+from skep.api.types.cluster_volumes import CapacityRange, ClusterVolumeSpec, VolumeSecret
+from skep.api.types.secrets import SecretSpec
 
 
 @pytest.mark.parametrize(

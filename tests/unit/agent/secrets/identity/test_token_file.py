@@ -8,9 +8,9 @@ from msgspec.structs import replace
 
 from agent.ports.dispatcher import IdentityToken
 from agent.ports.task_records import TaskRecord
-from api.errors import Forbidden, SkepError, Unavailable
-from api.identity_labels import AUDIENCE, FILE, LIFETIME
-from api.types.tasks import TaskState, TaskStatus
+from skep.api.errors import Forbidden, SkepError, Unavailable
+from skep.api.identity_labels import AUDIENCE, FILE, LIFETIME
+from skep.api.types.tasks import TaskState, TaskStatus
 from tests.unit.agent.secrets.test_reloader import advance_until, restart_daemon
 from tests.unit.agent.tasks.test_worker import TASK, WorkerHarness
 from tests.unit.agent.waiting import until

@@ -3,17 +3,17 @@
 import pytest
 from msgspec import Struct
 
-from api.access.fields.networks import NETWORK_RULES
-from api.access.fields.process import list_capability_requirements
-from api.access.fields.rules import apply_rules
-from api.access.rights import Requirement
-from api.types.containers import ContainerConfig, ContainerCreateRequest, HostConfig
-from api.types.exec import ExecCreateRequest
-from api.types.networks import EndpointSettings, NetworkCreateRequest
-from api.types.update import ContainerUpdateRequest
-from api.types.volumes import VolumeCreateRequest
 from engine.access.core import fields
 from engine.core.runtime import capabilities
+from skep.api.access.fields.networks import NETWORK_RULES
+from skep.api.access.fields.process import list_capability_requirements
+from skep.api.access.fields.rules import apply_rules
+from skep.api.access.rights import Requirement
+from skep.api.types.containers import ContainerConfig, ContainerCreateRequest, HostConfig
+from skep.api.types.exec import ExecCreateRequest
+from skep.api.types.networks import EndpointSettings, NetworkCreateRequest
+from skep.api.types.update import ContainerUpdateRequest
+from skep.api.types.volumes import VolumeCreateRequest
 
 
 @pytest.mark.parametrize(

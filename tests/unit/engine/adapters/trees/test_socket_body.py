@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.http.chunks import ChunkScanner
 from engine.adapters.trees.socket_body import BodyDecoder, BodyError
+from skep.api.http.chunks import ChunkScanner
 
 
 def decode(decoder: BodyDecoder, *reads: bytes) -> bytes:

@@ -1,11 +1,11 @@
 """The classes of the fields in BuildKit's responses."""
 
-from api.access.redaction import HIDDEN
-from api.access.redactor import PUBLIC_ONLY
-from api.access.visibility import Visibility
 from engine.builder.access.responses import FIELD_CLASSES, has_text, render_message
 from protos.buildkit import content_pb2
 from protos.buildkit import control_pb2 as wire
+from skep.api.access.redaction import HIDDEN
+from skep.api.access.redactor import PUBLIC_ONLY
+from skep.api.access.visibility import Visibility
 
 READ_RESPONSES = (
     wire.BuildHistoryEvent,

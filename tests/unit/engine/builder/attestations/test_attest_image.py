@@ -9,9 +9,6 @@ from typing import Any, cast
 import msgspec
 import pytest
 
-from api.errors import Internal
-from api.references import Reference, parse_normalized
-from api.types.registry import AuthConfig
 from engine.builder.attestations.attest_image import Attester
 from engine.builder.attestations.core.capture import ProvenanceCapture
 from engine.builder.attestations.core.options import AttestationOptions, ProvenanceOptions
@@ -19,8 +16,11 @@ from engine.builder.dockerfile.parse import parse_dockerfile
 from engine.builder.requests import BuildResult, BuiltImage
 from engine.core.images.push_plan import build_manifest, encode_manifest
 from engine.images.upload import PushTarget
-from registry.core.manifest import DOCKER_MANIFEST, OCI_INDEX
-from registry.port import BlobSource
+from skep.api.errors import Internal
+from skep.api.references import Reference, parse_normalized
+from skep.api.types.registry import AuthConfig
+from skep.registry.core.manifest import DOCKER_MANIFEST, OCI_INDEX
+from skep.registry.port import BlobSource
 from tests.fakes.clock import FakeClock
 from tests.unit.engine.builder.plan.plans import MACHINE, make_plan_with_images
 

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from api.errors import InvalidArgument
 from engine.builder.buildkit.file_modes import to_go_mode
 from engine.builder.buildkit.file_sync import DirectorySync, InvalidFileList
 from engine.builder.buildkit.send_directory import DirectorySender
 from protos.buildkit.files_pb2 import Packet, Stat
+from skep.api.errors import InvalidArgument
 
 END = Packet(type=Packet.PACKET_STAT)
 FILE = to_go_mode(stat.S_IFREG | 0o644)

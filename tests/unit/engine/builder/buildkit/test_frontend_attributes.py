@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import Forbidden, InvalidArgument, SkepError, Unsupported
 from engine.builder.buildkit.frontend_attributes import FrontendRequest, parse_frontend_request
 from engine.builder.plan.options import BuildOptions, StepLimits
 from engine.builder.requests import BuildRequest, CacheEntry
-from registry.core.manifest import OciPlatform
+from skep.api.errors import Forbidden, InvalidArgument, SkepError, Unsupported
+from skep.registry.core.manifest import OciPlatform
 
 MACHINE = OciPlatform(os="linux", architecture="amd64")
 ARM = OciPlatform(os="linux", architecture="arm", variant="v7")

@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from api.errors import InvalidArgument, Unsupported
 from engine.builder.buildkit.llb_sources import (
     RemoteSource,
     parse_remote_source,
@@ -15,6 +14,7 @@ from engine.builder.buildkit.llb_sources import (
 )
 from engine.builder.plan.git_url import GitUrl, parse_git_url
 from protos.buildkit.operations_pb2 import Definition, FileActionCopy, Input, Op
+from skep.api.errors import InvalidArgument, Unsupported
 
 HTTP = {"identifier": "https://host/a.tar", "attrs": {"http.filename": "context"}}
 GIT = {"identifier": "git://host/r#main", "attrs": {"git.fullurl": "https://host/r.git"}}

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from api.errors import NotFound
 from engine.builder.buildkit.errors import to_status
 from engine.builder.buildkit.progress import to_status_responses
 from engine.builder.dockerfile.errors import StepFailed
 from engine.builder.dockerfile.instructions import LineRange
 from engine.builder.progress.events import Vertex, VertexLog, VertexStatus, VertexWarning
 from protos.buildkit.errors_pb2 import Source
+from skep.api.errors import NotFound
 
 
 def test_each_event_type_maps_to_its_status_response_field() -> None:

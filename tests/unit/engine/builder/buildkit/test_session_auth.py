@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from api.errors import Forbidden, Unavailable
 from engine.builder.buildkit.session_auth import find_credentials
 from protos.buildkit import session_pb2 as wire
-from registry.port import DelegatedAuth
+from skep.api.errors import Forbidden, Unavailable
+from skep.registry.port import DelegatedAuth
 
 
 @dataclass

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import Internal
 from engine.builder.cache.record import StepRecord
 from engine.builder.cache.store import LayerCache
 from engine.images.store import ImageStore
+from skep.api.errors import Internal
 from tests.fakes.records import FakeRecords
 
 MINUTE_NS = 60 * 10**9

@@ -10,11 +10,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec import UNSET
 
-from api.errors import InvalidArgument
-from api.types.containers import ContainerConfig, HealthConfig
 from engine.builder.dockerfile.changes import apply_changes
 from engine.builder.dockerfile.expand import expand
 from engine.builder.dockerfile.words import split_words
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import ContainerConfig, HealthConfig
 
 BASE_CONFIG = ContainerConfig(
     Env=["PATH=/bin", "A=1", "B=x y"], Entrypoint=["/ep"], Cmd=["c"], WorkingDir="/w"

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.errors import InvalidArgument
 from engine.builder.dockerfile.expand import expand
+from skep.api.errors import InvalidArgument
 
 VARIABLES = {"FOO": "xxyy", "EMPTY": "", "PATH": "/tmp/tmp/a*b.txt", "STAR": "\\*"}
 

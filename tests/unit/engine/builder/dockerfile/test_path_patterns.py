@@ -8,7 +8,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.errors import InvalidArgument
 from engine.builder.dockerfile.path_patterns import PathPatterns
 from engine.builder.dockerfile.wildcards import (
     BadPattern,
@@ -17,6 +16,7 @@ from engine.builder.dockerfile.wildcards import (
     translate_to_regex,
     unescape,
 )
+from skep.api.errors import InvalidArgument
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import InvalidArgument
 from engine.builder.dockerfile.flags import FlagSpec, parse_flags
 from engine.builder.dockerfile.suggest import suggest
 from engine.builder.dockerfile.words import (
@@ -13,6 +12,7 @@ from engine.builder.dockerfile.words import (
     split_flags,
     split_words,
 )
+from skep.api.errors import InvalidArgument
 
 
 def test_quotes_and_escapes_keep_words_together() -> None:

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from api.types.containers import ContainerConfig
 from engine.builder.dockerfile.parse import parse_dockerfile
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.plan import plan_build
 from engine.builder.plan.steps import BaseImage, BuildPlan, BuildTarget, ImageRequest, MissingImages
 from engine.core.images.image_config import History, ImageConfigFile
-from registry.core.manifest import OciPlatform
+from skep.api.types.containers import ContainerConfig
+from skep.registry.core.manifest import OciPlatform
 
 MACHINE = OciPlatform(os="linux", architecture="amd64")
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import InvalidArgument, Unsupported
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.parse import parse_dockerfile
 from engine.builder.plan.builtin_args import check_build_args
@@ -14,6 +13,7 @@ from engine.builder.plan.export_options import (
     get_manifest_annotations,
     parse_bool_attribute,
 )
+from skep.api.errors import InvalidArgument, Unsupported
 from tests.unit.engine.builder.plan.plans import (
     MACHINE,
     history,

@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.errors import InvalidArgument
 from engine.builder.plan.mount_flags import MountFlag, parse_mounts
 from engine.builder.plan.steps import Mount
+from skep.api.errors import InvalidArgument
 
 
 @pytest.mark.parametrize(

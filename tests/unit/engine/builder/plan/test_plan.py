@@ -7,7 +7,7 @@ import pytest
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.instructions import LineRange
 from engine.builder.plan.steps import CopyFiles, MakeDirectory, RunCommand, UseImage
-from registry.core.manifest import OciPlatform
+from skep.registry.core.manifest import OciPlatform
 from tests.unit.engine.builder.plan.plans import (
     history,
     image_config,

@@ -6,7 +6,6 @@ from typing import Any
 
 import pytest
 
-from api.types.containers import HealthConfig
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.parse import parse_dockerfile
 from engine.builder.linter.warnings import Linter
@@ -23,6 +22,7 @@ from engine.builder.plan.steps import (
     RemoteFile,
     RunCommand,
 )
+from skep.api.types.containers import HealthConfig
 from tests.unit.engine.builder.plan.plans import (
     MACHINE,
     history,

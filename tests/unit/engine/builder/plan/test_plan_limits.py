@@ -10,13 +10,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.errors import InvalidArgument
 from bench.fuzz.targets.builds import (
     DOCKERFILE_WORDS,
     IGNORE_WORDS,
     match_ignore_file,
     plan_dockerfile,
 )
+from skep.api.errors import InvalidArgument
 
 BOUND_BYTES = 100_000_000
 LARGE = b"FROM a AS s\nENV A=0123456789abcdef\n" + b"ENV A=$A$A\n" * 16

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from api.types.containers import ContainerConfig, HealthConfig
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.plan.steps import RunCommand
+from skep.api.types.containers import ContainerConfig, HealthConfig
 from tests.unit.engine.builder.plan.plans import history, image_config, make_plan, plan_target
 
 FULL: dict[str, Any] = {

@@ -6,11 +6,11 @@ import asyncio
 
 import pytest
 
-from api.errors import InvalidArgument
 from engine.builder.cache.record import StepRecord
 from engine.builder.dockerfile.errors import StepFailed
 from engine.builder.executor.runc import OutputHandler
 from engine.builder.solver.running_steps import RunningSteps
+from skep.api.errors import InvalidArgument
 
 
 class FakeStep:

@@ -12,7 +12,6 @@ from typing import Any
 
 import pytest
 
-from api.access.unrestricted import UNRESTRICTED
 from engine.builder.fileops.file_tree import FileTree
 from engine.builder.mounts import FilePermissions
 from engine.builder.plan.git_url import GitUrl
@@ -21,6 +20,7 @@ from engine.builder.progress.events import Vertex, VertexStatus
 from engine.builder.progress.journal import ProgressJournal
 from engine.builder.sources.fetch import SourceFetcher
 from engine.builder.sources.remote_context import RemoteContext
+from skep.api.access.unrestricted import UNRESTRICTED
 from tests.fakes.build_client import FakeBuildClient
 from tests.fakes.build_sources import FakeSourceProvider
 from tests.fakes.clock import FakeClock

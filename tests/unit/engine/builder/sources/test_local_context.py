@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from api.errors import NotFound
 from engine.builder.client import LocalFilesRequest
 from engine.builder.fileops.file_tree import FileTree
 from engine.builder.progress.events import Vertex, VertexStatus
 from engine.builder.progress.journal import ProgressJournal
 from engine.builder.sources.local_context import LocalContexts
+from skep.api.errors import NotFound
 from tests.fakes.build_client import FakeBuildClient
 
 

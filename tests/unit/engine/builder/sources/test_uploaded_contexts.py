@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from api.errors import InvalidArgument, NotFound
 from engine.builder.client import LocalFilesRequest, RegistryCredentials
 from engine.builder.sources.uploaded_contexts import UploadedClient, UploadedContexts
+from skep.api.errors import InvalidArgument, NotFound
 
 
 @pytest.fixture

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import InvalidArgument
 from engine.core.containers.container_filters import (
     FilterAttributes,
     ResolvedFilters,
@@ -13,6 +12,7 @@ from engine.core.containers.container_filters import (
     matches,
 )
 from engine.core.containers.container_state import Status
+from skep.api.errors import InvalidArgument
 
 WEB = FilterAttributes(
     id="abc123", name="web-1", status=Status.EXITED, exit_code=3, health="none",

@@ -8,13 +8,13 @@ import stat
 
 import pytest
 
-from api.errors import InvalidArgument
 from engine.core.containers.container_path import (
     absolute_path,
     base_name,
     encode_stat_header,
     to_go_file_mode,
 )
+from skep.api.errors import InvalidArgument
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,6 @@ import itertools
 
 import pytest
 
-from api.errors import Conflict, NotModified
 from engine.core.containers.container_state import (
     TRANSITIONS,
     LifecycleEvent,
@@ -17,6 +16,7 @@ from engine.core.containers.container_state import (
     next_status,
     transition_error,
 )
+from skep.api.errors import Conflict, NotModified
 
 CELLS = list(itertools.product(Status, LifecycleEvent))
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import InvalidArgument
-from api.types.containers import ContainerConfig, HostConfig, LogConfig
 from engine.core.containers.create_checks import check
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import ContainerConfig, HostConfig, LogConfig
 
 HOST_CONFIG = HostConfig(LogConfig=LogConfig("json-file"))
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 from msgspec import UNSET, convert, json
 
-from api.errors import InvalidArgument
-from api.types.containers import (
+from engine.core.containers.create_versions import upgrade_request
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import (
     BindOptions,
     ContainerCreateRequest,
     HostConfig,
@@ -14,9 +15,8 @@ from api.types.containers import (
     TmpfsOptions,
     VolumeOptions,
 )
-from api.types.networks import PortBinding
-from api.versions import CURRENT, Version
-from engine.core.containers.create_versions import upgrade_request
+from skep.api.types.networks import PortBinding
+from skep.api.versions import CURRENT, Version
 
 
 def _translate_host(host: HostConfig, version: Version) -> tuple[HostConfig, list[str]]:

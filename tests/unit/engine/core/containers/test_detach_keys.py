@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.errors import InvalidArgument
 from engine.core.containers.detach_keys import DetachFilter, parse_detach_keys
+from skep.api.errors import InvalidArgument
 
 
 @pytest.mark.parametrize(

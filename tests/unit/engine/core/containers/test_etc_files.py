@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import InvalidArgument
 from engine.core.containers.etc_files import (
     build_hosts_file,
     build_resolv_conf,
     parse_extra_host,
     uses_only_systemd_stub,
 )
+from skep.api.errors import InvalidArgument
 
 
 def test_hosts_file_lists_the_container_last() -> None:

@@ -6,8 +6,8 @@ import itertools
 
 import pytest
 
-from api.errors import Conflict
 from engine.core.containers.exec_state import ExecEvent, ExecPhase, ExecState, advance
+from skep.api.errors import Conflict
 
 LEGAL = {
     (ExecPhase.CREATED, ExecEvent.START): ExecPhase.STARTING,

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from api.types.containers import ContainerConfig, HealthConfig
 from engine.core.containers.health import (
     HealthState,
     HealthStatus,
@@ -18,6 +17,7 @@ from engine.core.containers.health import (
     timeout_message,
     truncate_output,
 )
+from skep.api.types.containers import ContainerConfig, HealthConfig
 
 SECOND = 1_000_000_000
 PROBE = Probe(command=["x"], retries=2)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from api.types.containers import HostConfig
 from engine.core.containers.links import (
     build_link_environment,
     parse_link,
@@ -13,6 +12,7 @@ from engine.core.containers.links import (
     with_renamed_target,
     without_link,
 )
+from skep.api.types.containers import HostConfig
 
 
 @pytest.mark.parametrize(

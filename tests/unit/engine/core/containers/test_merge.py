@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from api.types.containers import ContainerConfig
 from engine.core.containers.merge import NoCommand, command_line, merge
+from skep.api.types.containers import ContainerConfig
 
 IMAGE = ContainerConfig(
     Entrypoint=["/entry"], Cmd=["serve"], Env=["PATH=/bin", "A=image"], User="www",

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.errors import Internal, InvalidArgument, SkepError
 from engine.core.containers.process_table import check_ps_arguments, select_processes
+from skep.api.errors import Internal, InvalidArgument, SkepError
 
 LISTING = """UID   PID  PPID CMD
 root    1     0 /sbin/init  --x

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import InvalidArgument
-from api.types.containers import RestartPolicy
 from engine.core.containers.restart import (
     back_off_s,
     check,
@@ -13,6 +11,8 @@ from engine.core.containers.restart import (
     should_restart,
     should_restart_at_boot,
 )
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import RestartPolicy
 
 
 @pytest.mark.parametrize(

@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.errors import Forbidden
 from engine.core.containers.process_table import ProcessTable
 from engine.core.containers.secret_env import check_process_table, mask_values
+from skep.api.errors import Forbidden
 
 
 @pytest.mark.parametrize(

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from api.types.stats import BlkioStatEntry, CpuUsage, NetworkStats, PidsStats, ThrottlingData
 from engine.core.containers.stats import Sample, parse_net_dev, parse_sample
+from skep.api.types.stats import BlkioStatEntry, CpuUsage, NetworkStats, PidsStats, ThrottlingData
 
 DATA = Path(__file__).parents[4] / "data"
 HOST_MEMORY_BYTES = 1 << 30

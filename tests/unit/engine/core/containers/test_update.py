@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import Conflict, InvalidArgument
-from api.types.containers import HostConfig, RestartPolicy, ThrottleDevice
-from api.types.update import ContainerUpdateRequest
-from api.versions import Version
 from engine.core.containers.update import apply_update, without_ignored_fields
+from skep.api.errors import Conflict, InvalidArgument
+from skep.api.types.containers import HostConfig, RestartPolicy, ThrottleDevice
+from skep.api.types.update import ContainerUpdateRequest
+from skep.api.versions import Version
 
 
 def test_zero_and_empty_fields_are_unchanged() -> None:

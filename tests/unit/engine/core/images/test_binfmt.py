@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from engine.core.images.binfmt import detect_platform, emulated_platforms, parse_handlers
-from registry.core.manifest import OciPlatform
+from skep.registry.core.manifest import OciPlatform
 
 # As Debian's qemu-user-static registers it, without and with the flag F.
 ARM64 = """enabled

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from api.errors import InvalidArgument
-from api.types.containers import ContainerConfig
 from engine.core.images.image_config import encode_config, parse_image_config
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import ContainerConfig
 
 DIGEST = f"sha256:{'a' * 64}"
 

@@ -7,8 +7,6 @@ import contextlib
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.errors import InvalidArgument
-from api.references import parse_normalized
 from engine.core.images.image_filters import (
     ImageFilterFields,
     matches_labels,
@@ -16,6 +14,8 @@ from engine.core.images.image_filters import (
     parse_until_filter,
 )
 from engine.core.timestamps import parse_until
+from skep.api.errors import InvalidArgument
+from skep.api.references import parse_normalized
 
 
 def test_reference_filter_matches_shell_globs() -> None:

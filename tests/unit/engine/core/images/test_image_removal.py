@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import Conflict
-from api.references import parse_normalized
 from engine.core.images.image_removal import ContainerUse, is_single_reference, plan_removal
+from skep.api.errors import Conflict
+from skep.api.references import parse_normalized
 
 DIGEST = f"sha256:{'a' * 64}"
 

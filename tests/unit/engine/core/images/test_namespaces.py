@@ -4,8 +4,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.errors import InvalidArgument
-from api.references import parse_normalized
 from engine.core.images.namespaces import (
     CLUSTER_NAMESPACE,
     add_namespace,
@@ -13,6 +11,8 @@ from engine.core.images.namespaces import (
     is_of_one_scope,
     split_namespace,
 )
+from skep.api.errors import InvalidArgument
+from skep.api.references import parse_normalized
 
 SCOPE_NAMES = st.frozensets(st.text("aB_.-", min_size=1, max_size=4), min_size=1, max_size=3)
 NAMES = st.sampled_from(

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import InvalidArgument
 from engine.core.images.platform import (
     best_match,
     format_platform,
     matches_platform,
     parse_platform,
 )
-from registry.core.manifest import Descriptor, OciPlatform
+from skep.api.errors import InvalidArgument
+from skep.registry.core.manifest import Descriptor, OciPlatform
 
 AMD64 = OciPlatform(os="linux", architecture="amd64")
 

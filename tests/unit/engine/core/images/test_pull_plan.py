@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import InvalidArgument
 from engine.core.images.chain import chain_ids
 from engine.core.images.pull_plan import (
     NoMatchingManifest,
@@ -14,7 +13,8 @@ from engine.core.images.pull_plan import (
     choose_manifest,
     plan_layers,
 )
-from registry.core.manifest import (
+from skep.api.errors import InvalidArgument
+from skep.registry.core.manifest import (
     DOCKER_LIST,
     DOCKER_MANIFEST,
     OCI_INDEX,
@@ -24,7 +24,7 @@ from registry.core.manifest import (
     Manifest,
     OciPlatform,
 )
-from registry.core.media_types import SCHEMA_1_MEDIA_TYPES, is_layer
+from skep.registry.core.media_types import SCHEMA_1_MEDIA_TYPES, is_layer
 
 CONFIG = "application/vnd.oci.image.config.v1+json"
 LAYER = "application/vnd.oci.image.layer.v1.tar+gzip"

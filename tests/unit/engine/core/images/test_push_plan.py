@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from api.references import parse_normalized
 from engine.core.images.push_plan import (
     build_manifest,
     detect_compression,
@@ -10,8 +9,9 @@ from engine.core.images.push_plan import (
     find_repository_references,
     list_mount_sources,
 )
-from registry.core.manifest import DOCKER_MANIFEST, OCI_MANIFEST, Manifest, parse_manifest
-from registry.core.media_types import is_config, is_layer
+from skep.api.references import parse_normalized
+from skep.registry.core.manifest import DOCKER_MANIFEST, OCI_MANIFEST, Manifest, parse_manifest
+from skep.registry.core.media_types import is_config, is_layer
 
 A, B = f"sha256:{'a' * 64}", f"sha256:{'b' * 64}"
 

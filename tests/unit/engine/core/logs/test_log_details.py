@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import InvalidArgument
 from engine.core.logs.log_details import format_log_details
+from skep.api.errors import InvalidArgument
 
 LABELS = {"app": "web", "tier": "a b", "other": "x"}
 

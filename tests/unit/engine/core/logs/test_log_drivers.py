@@ -10,13 +10,13 @@ from collections.abc import Mapping
 import pytest
 from msgspec import json, msgpack
 
-from api.errors import InvalidArgument
-from api.types.containers import LogConfig
 from engine.core.logs.line_reader import LogLine
 from engine.core.logs.log_drivers import REMOTE_DRIVERS
 from engine.core.logs.log_options import check_log_config
 from engine.core.logs.log_server import LogServer, TlsOptions
 from engine.core.logs.log_source import LogSource
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import LogConfig
 
 STAMP = b"2026-01-02T15:04:05.123456789+01:00"
 OUT = LogLine(b"stdout", STAMP, b"hi")

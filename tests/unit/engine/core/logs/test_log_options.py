@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import InvalidArgument
-from api.types.containers import LogConfig
 from engine.core.logs.log_options import Rotation, check_log_config, parse_rotation
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import LogConfig
 
 
 @pytest.mark.parametrize(

@@ -10,11 +10,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from api.frames import Stream
-from api.types.logs import LogPosition
 from engine.core.logs.log_renderer import LogQuery, LogRenderer
 from engine.core.logs.partial_lines import MAX_LINE_BYTES
 from engine.core.timestamps import format_utc, parse_timestamp
+from skep.api.frames import Stream
+from skep.api.types.logs import LogPosition
 from tests.frame_decoder import FrameDecoder
 
 STAMP = b"2024-01-01T00:00:00.000000000"

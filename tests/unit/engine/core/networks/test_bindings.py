@@ -6,8 +6,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.errors import InvalidArgument
-from api.types.networks import PortBinding
 from engine.core.networks.bindings import (
     AddressFamilyUnavailable,
     PortRequest,
@@ -17,6 +15,8 @@ from engine.core.networks.bindings import (
     parse_port_requests,
     select_host_addresses,
 )
+from skep.api.errors import InvalidArgument
+from skep.api.types.networks import PortBinding
 
 
 @pytest.mark.parametrize(

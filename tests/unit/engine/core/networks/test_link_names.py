@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import InvalidArgument
 from engine.core.networks.link_names import host_link_name, mac_from_ipv4, parse_mac
+from skep.api.errors import InvalidArgument
 
 
 def test_host_link_name_is_deterministic_and_fits_ifnamsiz() -> None:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import InvalidArgument, SkepError
 from engine.core.networks.network_options import (
     choose_interface_names,
     find_unknown_options,
     parse_options,
 )
+from skep.api.errors import InvalidArgument, SkepError
 
 ID = "a1b2c3d4e5f60718" * 4
 BRIDGE = "com.docker.network.bridge."

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from api.types.connections import ConnectionCount
 from engine.core.overlay.connections import ConnectionTable, Counters
+from skep.api.types.connections import ConnectionCount
 
 ONE, OTHER = "10.0.7.2", "fd07::2"
 

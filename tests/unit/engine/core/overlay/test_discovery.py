@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from api.types.overlay import Member, OverlayService
 from engine.core.networks.dns import DnsEntry
 from engine.core.overlay.discovery import build_service_entries, targets_by_address
+from skep.api.types.overlay import Member, OverlayService
 
 MEMBERS = {
     "t1": Member(id="t1", names=("web.1.t1",), addresses=("10.0.7.2", "fd07::2")),

@@ -5,7 +5,6 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.types.overlay import OverlayKey
 from engine.core.overlay.esp import (
     Associations,
     AssociationsChange,
@@ -14,6 +13,7 @@ from engine.core.overlay.esp import (
     encryption_filter_script,
     select_sending_key,
 )
+from skep.api.types.overlay import OverlayKey
 
 A, B, C = "198.51.100.1", "198.51.100.2", "198.51.100.3"
 KEYS = [OverlayKey(clock, bytes([clock]) * 32) for clock in range(1, 9)]

@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.types.gateway import HttpRoute, Split
-from api.types.overlay import Member, OverlayService
 from engine.core.overlay.reachable import filter_targets
+from skep.api.types.gateway import HttpRoute, Split
+from skep.api.types.overlay import Member, OverlayService
 
 
 def filter_weights(

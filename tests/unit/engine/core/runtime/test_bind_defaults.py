@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import InvalidArgument
 from engine.core.runtime.bind_defaults import (
     check_data_root_propagation,
     with_data_root_propagation,
 )
 from engine.core.runtime.mount_parser import parse_bind
+from skep.api.errors import InvalidArgument
 
 DATA_ROOT = "/var/lib/skep"
 

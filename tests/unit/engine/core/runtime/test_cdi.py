@@ -7,9 +7,9 @@ from typing import Any
 import msgspec
 import pytest
 
-from api.errors import InvalidArgument
-from api.types.containers import DeviceRequest
 from engine.core.runtime.cdi import CdiSpec, apply_edits, collect_edits, is_valid, select_devices
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import DeviceRequest
 
 SPEC = msgspec.json.decode(
     b"""{

@@ -8,15 +8,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.errors import InvalidArgument
-from api.types.containers import (
-    BindOptions,
-    HostConfig,
-    ImageOptions,
-    Mount,
-    TmpfsOptions,
-    VolumeOptions,
-)
 from engine.core.runtime.mount_parser import parse_bind, parse_mount, parse_tmpfs
 from engine.core.runtime.mount_points import (
     DuplicateMount,
@@ -25,6 +16,15 @@ from engine.core.runtime.mount_points import (
     with_hidden_files,
 )
 from engine.core.runtime.mount_record import MountRecord
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import (
+    BindOptions,
+    HostConfig,
+    ImageOptions,
+    Mount,
+    TmpfsOptions,
+    VolumeOptions,
+)
 
 OUTSIDE = VolumeOptions(Subpath="../x")
 ODD = BindOptions(Propagation="odd")

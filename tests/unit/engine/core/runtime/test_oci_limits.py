@@ -8,8 +8,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.errors import InvalidArgument
-from api.types.containers import HostConfig, ThrottleDevice, Ulimit, WeightDevice
 from engine.core.runtime.kernel_features import KernelFeatures
 from engine.core.runtime.oci_limits import (
     build_resources,
@@ -17,6 +15,8 @@ from engine.core.runtime.oci_limits import (
     format_cpuset,
     parse_cpuset,
 )
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import HostConfig, ThrottleDevice, Ulimit, WeightDevice
 
 FEATURES = KernelFeatures(
     cgroup_version=2,

@@ -8,8 +8,6 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from api.errors import InvalidArgument
-from api.types.containers import ContainerConfig, DeviceMapping, HostConfig
 from engine.core.runtime import capabilities
 from engine.core.runtime.environment import check_cwd, merge_env
 from engine.core.runtime.kernel_features import Device, KernelFeatures
@@ -22,6 +20,8 @@ from engine.core.runtime.oci_spec import (
     cgroups_path,
 )
 from engine.core.runtime.users import ProcessUser
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import ContainerConfig, DeviceMapping, HostConfig
 
 FEATURES = KernelFeatures(
     cgroup_version=2,

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import InvalidArgument
 from engine.core.runtime.kernel_features import KernelFeatures
 from engine.core.runtime.oci_spec import cgroups_path
 from engine.core.runtime.slices import choose_cgroup_driver, slice_path
+from skep.api.errors import InvalidArgument
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.errors import InvalidArgument
 from engine.core.runtime.users import (
     IdOutOfRange,
     NoSuchGroup,
@@ -14,6 +13,7 @@ from engine.core.runtime.users import (
     ProcessUser,
     resolve_user,
 )
+from skep.api.errors import InvalidArgument
 
 PASSWD = b"root:x:0:0:root:/root:/bin/sh\nbroken\n1000:x:0:0::/:\napp:x:1001:1002::/app:\n"
 GROUP = b"root:x:0:\nwheel:x:10:root,app\napp:x:1002:\nbad:x:y:app\nextra:x:20:app\n"

@@ -2,10 +2,10 @@
 
 from msgspec.structs import replace
 
-from api.types.cluster_networks import PortConfig
-from api.types.gateway import HostRule, HttpRoute, Split
-from api.types.overlay import Member, OverlayService
 from engine.gateway.core.plan import GatewayEndpoint, build_route_plans
+from skep.api.types.cluster_networks import PortConfig
+from skep.api.types.gateway import HostRule, HttpRoute, Split
+from skep.api.types.overlay import Member, OverlayService
 
 INGRESS = GatewayEndpoint(
     network_id="net",

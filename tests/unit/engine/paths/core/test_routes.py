@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from api.types.gateway import gateway_id
-from api.types.overlay import Member, probe_partner_id
 from engine.paths.core.routes import PathKey, ProbedNetwork, list_paths
+from skep.api.types.gateway import gateway_id
+from skep.api.types.overlay import Member, probe_partner_id
 
 PLAIN, ENCRYPTED = PathKey("at-b", is_encrypted=False), PathKey("at-b", is_encrypted=True)
 

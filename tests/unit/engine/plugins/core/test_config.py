@@ -2,9 +2,15 @@
 
 import pytest
 
-from api.errors import InvalidArgument
-from api.types.plugins import PluginDevice, PluginInterface, PluginLinux, PluginMount, PluginNetwork
 from engine.plugins.core.config import check_config, check_privileges, list_privileges
+from skep.api.errors import InvalidArgument
+from skep.api.types.plugins import (
+    PluginDevice,
+    PluginInterface,
+    PluginLinux,
+    PluginMount,
+    PluginNetwork,
+)
 from tests.fakes.plugin_host import build_record
 
 

@@ -3,9 +3,9 @@
 import pytest
 from msgspec.structs import replace
 
-from api.errors import InvalidArgument
-from api.types.plugins import PluginArgs, PluginEnv, PluginMount
 from engine.plugins.core.options import carry_over_values, parse_assignments, resolve_settings
+from skep.api.errors import InvalidArgument
+from skep.api.types.plugins import PluginArgs, PluginEnv, PluginMount
 from tests.fakes.plugin_host import build_record
 
 RECORD = build_record(

@@ -6,8 +6,6 @@ from contextlib import suppress
 import pytest
 from msgspec.structs import replace
 
-from api.errors import Forbidden, InvalidArgument, NoSuchNetwork, SkepError, Unavailable
-from api.types.networks import IPAM, EndpointSettings, IPAMConfig, NetworkCreateRequest
 from engine.networks.close_sandbox import close_sandbox
 from engine.networks.connect import connect
 from engine.networks.create import NetworkExists, create
@@ -18,6 +16,8 @@ from engine.networks.restore import restore
 from engine.networks.sandbox import SandboxRequest
 from engine.plugins.networks.driver import RemoteDriver
 from engine.ports.plugins import PluginUnavailable
+from skep.api.errors import Forbidden, InvalidArgument, NoSuchNetwork, SkepError, Unavailable
+from skep.api.types.networks import IPAM, EndpointSettings, IPAMConfig, NetworkCreateRequest
 from tests.fakes.node import Daemon, Machine
 from tests.fakes.plugins import FakePlugin, FakePlugins
 from tests.fakes.small_cluster import until

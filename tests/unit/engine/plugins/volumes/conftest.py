@@ -5,9 +5,9 @@ from dataclasses import replace
 
 import pytest
 
-from api.filters import Filters
 from engine.volumes.list import list_volumes
 from engine.volumes.restore import restore, restore_plugin_mounts, shut_down
+from skep.api.filters import Filters
 from tests.fakes.plugins import FakePlugins
 from tests.fakes.volume_plugin import FakeVolumePlugin
 from tests.unit.engine.volumes.harness import VolumesHarness

@@ -2,10 +2,10 @@
 
 import pytest
 
-from api.errors import Unavailable
-from api.filters import Filters
 from engine.volumes.create import create
 from engine.volumes.list import list_volumes
+from skep.api.errors import Unavailable
+from skep.api.filters import Filters
 
 
 async def test_name_without_a_driver_finds_the_plugins_volume(node, plugin):

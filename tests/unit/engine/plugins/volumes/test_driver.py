@@ -2,13 +2,13 @@
 
 import pytest
 
-from api.errors import Conflict, InvalidArgument, NotFound, SkepError, Unavailable
-from api.filters import Filters
 from engine.volumes.create import create
 from engine.volumes.inspect import has_volume, inspect
 from engine.volumes.prune import prune
 from engine.volumes.remove import remove
 from engine.volumes.usage import usage
+from skep.api.errors import Conflict, InvalidArgument, NotFound, SkepError, Unavailable
+from skep.api.filters import Filters
 
 
 async def test_volume_has_the_scope_status_and_path_of_its_plugin(node, plugin):

@@ -5,13 +5,13 @@ import asyncio
 import pytest
 
 from agent.adapters.engine_executor import EngineExecutor
-from api.errors import SkepError
-from api.types.containers import HostConfig
 from engine.overlay.state import OverlayState
 from engine.volumes.create import create
 from engine.volumes.mount import mount
 from engine.volumes.unmount import has_plugin_mounts, unmount
-from process.tasks import cancel
+from skep.api.errors import SkepError
+from skep.api.types.containers import HostConfig
+from skep.process.tasks import cancel
 from tests.fakes.node import Machine, settled
 from tests.unit.engine.containers.lifecycle import run_container
 from tests.unit.engine.containers.test_restore import boot_daemon

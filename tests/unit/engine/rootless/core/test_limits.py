@@ -2,10 +2,10 @@
 
 import pytest
 
-from api.errors import InvalidArgument
-from api.types.containers import DeviceMapping, HostConfig
 from engine.core.runtime.kernel_features import KernelFeatures
 from engine.rootless.core.limits import check_delegated
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import DeviceMapping, HostConfig
 
 ONLY_MEMORY = KernelFeatures(
     cgroup_version=2,

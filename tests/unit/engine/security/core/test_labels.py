@@ -4,8 +4,6 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from api.errors import InvalidArgument
-from api.types.containers import HostConfig
 from engine.security.core.labels import (
     LEVEL_COUNT,
     ContainerLabels,
@@ -14,6 +12,8 @@ from engine.security.core.labels import (
     find_free_level,
     parse_contexts,
 )
+from skep.api.errors import InvalidArgument
+from skep.api.types.containers import HostConfig
 
 DEFAULTS = PolicyContexts("u:r:p:s0", "u:o:f:s0", "u:o:x:s0")
 JOINED = ContainerLabels("u:r:p:s0:c3,c4", "u:o:f:s0:c3,c4")

@@ -2,9 +2,9 @@
 
 import pytest
 
-from api.types.containers import HostConfig
 from engine.core.runtime.mount_record import MountRecord
 from engine.security.core.mount_labels import get_relabel_mode, is_system_path
+from skep.api.types.containers import HostConfig
 
 ROOTS = ["/data/skep"]
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from api.references import parse_normalized
 from engine.trust.core.local_rules import ImageNames, list_sources, select_rule
+from skep.api.references import parse_normalized
 from tests.trust_policies import policy
 
 AT = "@sha256:" + "a" * 64

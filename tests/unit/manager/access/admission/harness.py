@@ -9,15 +9,6 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM
-from api.access.table import find_operation
-from api.errors import PermissionDenied
-from api.types.access import AccessPolicy, AccessScope, Entitlement, Grant
-from api.types.configs import ConfigSpec
-from api.types.networks import NetworkCreateRequest
-from api.types.secrets import SecretSpec
-from api.types.services import ServiceSpec
-from api.types.stacks import NAMESPACE_LABEL, StackDeployRequest, StackDeployResponse, StackSpec
 from manager.access.store import restrict_env
 from manager.cluster.configs import CONFIG
 from manager.cluster.env import ClusterEnv
@@ -31,6 +22,20 @@ from manager.core.objects.service import Service
 from manager.core.store.transaction import Transaction
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.stacks.deploy import deploy_stack
+from skep.api.access.principal import SYSTEM
+from skep.api.access.table import find_operation
+from skep.api.errors import PermissionDenied
+from skep.api.types.access import AccessPolicy, AccessScope, Entitlement, Grant
+from skep.api.types.configs import ConfigSpec
+from skep.api.types.networks import NetworkCreateRequest
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import (
+    NAMESPACE_LABEL,
+    StackDeployRequest,
+    StackDeployResponse,
+    StackSpec,
+)
 from tests.fakes.access import build_rights
 from tests.unit.manager.stacks.harness import Shop
 

@@ -2,20 +2,20 @@
 
 import pytest
 
-from api.access.principal import SYSTEM
-from api.types.access import Quota
-from api.types.networks import NetworkCreateRequest
-from api.types.stacks import (
+from manager.cluster.networks.remove import remove_network
+from manager.core.objects.owners import get_owner
+from manager.stacks.deploy import deploy_stack, plan_stack
+from manager.stacks.rollback import roll_back_stack
+from skep.api.access.principal import SYSTEM
+from skep.api.types.access import Quota
+from skep.api.types.networks import NetworkCreateRequest
+from skep.api.types.stacks import (
     NAMESPACE_LABEL,
     DeployState,
     StackDeployRequest,
     StackRollbackRequest,
     StackSpec,
 )
-from manager.cluster.networks.remove import remove_network
-from manager.core.objects.owners import get_owner
-from manager.stacks.deploy import deploy_stack, plan_stack
-from manager.stacks.rollback import roll_back_stack
 from tests.unit.manager.access.admission.harness import (
     IN_SHOP,
     container,

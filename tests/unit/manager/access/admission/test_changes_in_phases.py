@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from api.access.grants import NO_POLICY, GrantIndex
-from api.access.principal import STACK_SCOPE_PREFIX, SYSTEM
-from api.access.table import find_operation
-from api.types.access import Quota
-from api.types.assignments import AssignedTask, Confinement
-from api.types.stacks import DeployPhase, DeployState, StackDeployRequest, StackSpec
 from manager.access.store import restrict_env
 from manager.core.dispatcher.assign import NodeAssignments
 from manager.core.objects.access import ACCESS_SETTINGS_ID
 from manager.stacks.deploy import deploy_stack
+from skep.api.access.grants import NO_POLICY, GrantIndex
+from skep.api.access.principal import STACK_SCOPE_PREFIX, SYSTEM
+from skep.api.access.table import find_operation
+from skep.api.types.access import Quota
+from skep.api.types.assignments import AssignedTask, Confinement
+from skep.api.types.stacks import DeployPhase, DeployState, StackDeployRequest, StackSpec
 from tests.stateful.cluster import NODES
 from tests.unit.manager.access.admission.harness import (
     LOGIN,

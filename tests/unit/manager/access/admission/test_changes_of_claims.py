@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import NotFound
-from api.types.stacks import DeployState
 from manager.claims.adopt import adopt
 from manager.claims.operations import list_claims, move_claim, release_claim
 from manager.inventory.services import describe_volumes
+from skep.api.errors import NotFound
+from skep.api.types.stacks import DeployState
 from tests.unit.manager.access.admission.harness import IN_SHOP, mount, refused, task
 from tests.unit.manager.inventory.world import change_node, get_nodes, report
 

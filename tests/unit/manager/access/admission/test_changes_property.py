@@ -16,12 +16,6 @@ from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
 from agent.core.task_to_container import TaskContainer, TemplateNodeInfo, build_task_container
-from api.access.principal import SYSTEM
-from api.errors import SkepError
-from api.types.containers import HostConfig
-from api.types.networks import NetworkCreateRequest
-from api.types.stacks import NAMESPACE_LABEL, StackRollbackRequest
-from api.types.tasks import TaskSpec
 from engine.core.runtime.mount_points import plan_mounts
 from engine.core.runtime.mount_record import MountRecord
 from engine.core.runtime.oci_mounts import SpecMount
@@ -37,6 +31,12 @@ from manager.core.objects.task import Task
 from manager.core.rollout.machine import RolloutCommand
 from manager.core.store.query import View
 from manager.stacks.rollback import roll_back_stack
+from skep.api.access.principal import SYSTEM
+from skep.api.errors import SkepError
+from skep.api.types.containers import HostConfig
+from skep.api.types.networks import NetworkCreateRequest
+from skep.api.types.stacks import NAMESPACE_LABEL, StackRollbackRequest
+from skep.api.types.tasks import TaskSpec
 from tests.unit.engine.core.runtime.test_oci_spec import spec_input
 from tests.unit.manager.access.admission.harness import (
     CANARY,

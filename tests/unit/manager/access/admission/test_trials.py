@@ -2,11 +2,11 @@
 
 import pytest
 
-from api.access.principal import SYSTEM
-from api.types.stacks import NAMESPACE_LABEL
 from manager.cluster.services.revisions import roll_back_to_revision
 from manager.stacks.deploy import StackRefused
 from manager.trust.policy import apply_policy, explain_verdict
+from skep.api.access.principal import SYSTEM
+from skep.api.types.stacks import NAMESPACE_LABEL
 from tests.trust_policies import policy
 from tests.unit.manager.access.admission.harness import (
     LOGIN,

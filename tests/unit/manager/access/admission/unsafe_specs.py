@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from api.node_networks import PREDEFINED_NETWORK_IDS
-from api.types.stacks import NAMESPACE_LABEL
+from skep.api.node_networks import PREDEFINED_NETWORK_IDS
+from skep.api.types.stacks import NAMESPACE_LABEL
 from tests.unit.manager.access.admission.harness import (
     container,
     labels,

@@ -2,11 +2,11 @@
 
 import pytest
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import NotFound, PermissionDenied
-from api.types.access import AccessRole, RoleRule
 from manager.access.core.changes import list_changes
 from manager.access.core.delegation import with_grant, without_grant
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import NotFound, PermissionDenied
+from skep.api.types.access import AccessRole, RoleRule
 from tests.fakes.access import build_rights
 from tests.fakes.access_source import build_policy, parse_grant
 

@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from api.access.operation import Reach
-from api.access.principal import Principal, PrincipalKind
-from api.access.table import OPERATIONS
-from api.types.access import AccessPolicy, Grant
+from skep.api.access.operation import Reach
+from skep.api.access.principal import Principal, PrincipalKind
+from skep.api.access.table import OPERATIONS
+from skep.api.types.access import AccessPolicy, Grant
 from tests.fakes.scoped_app import ScopedApp
 from tests.fakes.small_cluster import small_cluster
 

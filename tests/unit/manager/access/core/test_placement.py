@@ -3,11 +3,11 @@
 import pytest
 from msgspec.structs import replace
 
-from api.types.stacks import DeployState
-from api.types.tasks import TaskState
 from manager.access.core.nodes import may_run_on
 from manager.core.rollout.machine import RolloutCommand
 from manager.stacks.deploy import StackRefused
+from skep.api.types.stacks import DeployState
+from skep.api.types.tasks import TaskState
 from tests.unit.manager.access.admission.harness import (
     CANARY,
     SHOP,

@@ -2,9 +2,9 @@
 
 import pytest
 
-from api.errors import InvalidArgument
-from api.types.access import AccessPolicy, AccessRole, AccessScope, Grant, RoleRule
 from manager.access.core.validate import validate_policy
+from skep.api.errors import InvalidArgument
+from skep.api.types.access import AccessPolicy, AccessRole, AccessScope, Grant, RoleRule
 from tests.fakes.access_source import build_policy
 
 

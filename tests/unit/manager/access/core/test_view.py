@@ -9,9 +9,6 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from api.access.unrestricted import UNRESTRICTED
-from api.types.access import User
-from api.types.stacks import NAMESPACE_LABEL
 from manager.access.core.view import ScopedView
 from manager.core.objects.access import StoredUser
 from manager.core.objects.owners import get_owner
@@ -20,6 +17,9 @@ from manager.core.store.query import View
 from manager.core.store.state import StoreState
 from manager.core.store.table_state import TableState
 from manager.core.store.transaction import Transaction
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.types.access import User
+from skep.api.types.stacks import NAMESPACE_LABEL
 from tests.unit.manager.core.store.builders import service, state_after, task
 
 STACKS = st.sampled_from(["", "web", "web2", "web_admin"])

@@ -7,17 +7,6 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from api.access.credentials import compute_credential_id
-from api.errors import Conflict, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
-from api.types.access import AccessPolicy, Grant, User
-from api.types.logins import (
-    GroupChange,
-    SessionRequest,
-    TokenLoginRequest,
-    TokenResponse,
-    TokenSpec,
-    UserSpec,
-)
 from manager.access.core.state import get_access_policy
 from manager.access.logins import operations
 from manager.access.logins.certificates import log_in_with_token
@@ -29,10 +18,21 @@ from manager.access.logins.sessions import start_session_with_token
 from manager.core.objects.access import ACCESS_SETTINGS_ID, AccessSettings
 from manager.core.store.tables import USERS
 from manager.core.store.watch import WatchFilter
-from pki.certificates import is_issued_by, load_certificate, new_csr, to_der
-from pki.keys import new_key
-from process.clock import SystemClock
-from process.tasks import wait_first
+from skep.api.access.credentials import compute_credential_id
+from skep.api.errors import Conflict, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
+from skep.api.types.access import AccessPolicy, Grant, User
+from skep.api.types.logins import (
+    GroupChange,
+    SessionRequest,
+    TokenLoginRequest,
+    TokenResponse,
+    TokenSpec,
+    UserSpec,
+)
+from skep.pki.certificates import is_issued_by, load_certificate, new_csr, to_der
+from skep.pki.keys import new_key
+from skep.process.clock import SystemClock
+from skep.process.tasks import wait_first
 from tests.fakes.small_cluster import NOW_NS, SmallCluster, small_cluster, until
 
 ROOT = Caller("", is_admin=True)

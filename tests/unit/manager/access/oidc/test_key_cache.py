@@ -7,8 +7,6 @@ import json
 
 import pytest
 
-from api.oidc import ProviderUnavailable
-from api.types.providers import Provider
 from manager.access.oidc.core.tokens import UnknownSigningKey
 from manager.access.oidc.key_cache import (
     MAX_KEY_AGE_S,
@@ -16,6 +14,8 @@ from manager.access.oidc.key_cache import (
     REFRESH_AFTER_S,
     KeyCache,
 )
+from skep.api.oidc import ProviderUnavailable
+from skep.api.types.providers import Provider
 from tests.fakes.clock import FakeClock
 from tests.fakes.id_tokens import KEYCLOAK, generate_key, sign_id_token
 

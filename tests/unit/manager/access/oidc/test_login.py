@@ -9,20 +9,20 @@ from hashlib import sha256
 import pytest
 from msgspec.structs import replace
 
-from api.errors import InvalidArgument, NotFound, PermissionDenied, Unauthenticated
-from api.oidc import ProviderUnavailable, derive_nonce, derive_session_nonce
-from api.types.access import AccessPolicy, Grant, User
-from api.types.logins import (
+from manager.access.logins.operations import remove_user
+from manager.access.oidc.login import log_in_with_id_token, start_session_with_id_token
+from manager.access.policy import apply_policy
+from skep.api.errors import InvalidArgument, NotFound, PermissionDenied, Unauthenticated
+from skep.api.oidc import ProviderUnavailable, derive_nonce, derive_session_nonce
+from skep.api.types.access import AccessPolicy, Grant, User
+from skep.api.types.logins import (
     IdTokenLoginRequest,
     IdTokenSessionRequest,
     LoginResponse,
     TokenResponse,
 )
-from api.types.providers import JobRule, Provider
-from client.login.keys import create_key_and_request
-from manager.access.logins.operations import remove_user
-from manager.access.oidc.login import log_in_with_id_token, start_session_with_id_token
-from manager.access.policy import apply_policy
+from skep.api.types.providers import JobRule, Provider
+from skep.client.login.keys import create_key_and_request
 from tests.fakes.id_tokens import KEYCLOAK, build_github_claims
 from tests.fakes.small_cluster import NOW_NS, SmallCluster, small_cluster
 

@@ -7,10 +7,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from api.cluster_errors import InvalidSpec
-from api.labels import LABELS
 from manager.autoscale.core.admission import check_autoscaling
 from manager.autoscale.core.policy import PREFIX, ResourceTarget, get_policy
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels import LABELS
 from tests.unit.manager.autoscale.simulation import MIB, QUERY, ROUTE, stack_spec
 from tests.unit.manager.core.orchestrator.world import GLOBAL, job
 

@@ -4,10 +4,10 @@ import math
 
 import pytest
 
-from api.types.autoscale import Metric
 from manager.autoscale.core.autoscaler import Autoscaler
 from manager.autoscale.core.policy import AutoscalePolicy
 from manager.autoscale.core.reading import Reading, read_query_value
+from skep.api.types.autoscale import Metric
 
 FAILING = Reading(metric=Metric.QUERY, target=1, error="refused")
 

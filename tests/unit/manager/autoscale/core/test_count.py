@@ -3,12 +3,12 @@
 import pytest
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM
-from api.cluster_errors import InvalidSpec, StaleVersion
-from api.types.services import UpdateConfig
 from manager.cluster.services.revisions import roll_back_to_revision
 from manager.cluster.services.update import roll_back_service
 from manager.core.revisions import revisions_of
+from skep.api.access.principal import SYSTEM
+from skep.api.cluster_errors import InvalidSpec, StaleVersion
+from skep.api.types.services import UpdateConfig
 from tests.stateful.specs import with_container
 from tests.unit.manager.autoscale.simulation import QUERY, stack_spec
 from tests.unit.manager.core.orchestrator.world import replicas

@@ -4,8 +4,8 @@ import math
 
 import pytest
 
-from api.types.gateway import ServiceRequests
 from manager.autoscale.core.request_rates import Gateways, RequestMeter
+from skep.api.types.gateway import ServiceRequests
 
 BOTH = Gateways(frozenset({"a", "b"}))
 

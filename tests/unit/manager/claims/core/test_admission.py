@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.cluster_errors import InvalidSpec
-from api.types.containers import Mount
-from api.types.services import UpdateConfig
 from manager.claims.core.labels import is_stateful
 from manager.core.validate.services import check_service_spec
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.containers import Mount
+from skep.api.types.services import UpdateConfig
 from tests.stateful.specs import KINDS, with_container
 from tests.unit.manager.core.orchestrator.world import GLOBAL, replicas
 

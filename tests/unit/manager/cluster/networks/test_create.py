@@ -5,13 +5,6 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.errors import InvalidArgument, SkepError
-from api.task_labels import required_task_version
-from api.types.cluster_networks import NetworkAttachmentConfig
-from api.types.container_spec import ContainerSpec
-from api.types.networks import IPAM, ConfigReference, IPAMConfig, NetworkCreateRequest
-from api.types.services import ServiceSpec
-from api.types.tasks import TaskSpec
 from engine.networks.subnets import InvalidPool, check_pools
 from manager.cluster.networks.create import create_network
 from manager.core.features import FeatureUnavailable
@@ -19,6 +12,13 @@ from manager.core.objects.task import Task
 from manager.core.task_version import with_wire_version
 from manager.gateway.core.admission import check_hosts
 from manager.gateway.core.networks import list_overlays
+from skep.api.errors import InvalidArgument, SkepError
+from skep.api.task_labels import required_task_version
+from skep.api.types.cluster_networks import NetworkAttachmentConfig
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.networks import IPAM, ConfigReference, IPAMConfig, NetworkCreateRequest
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskSpec
 from tests.fakes.small_cluster import small_cluster
 
 NET = NetworkCreateRequest(Name="net", Driver="overlay")

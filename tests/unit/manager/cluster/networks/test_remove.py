@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import pytest
 
-from api.cluster_errors import NetworkUsed
-from api.types.cluster_networks import NetworkAttachmentConfig
-from api.types.container_spec import ContainerSpec
-from api.types.networks import NetworkCreateRequest
-from api.types.services import ServiceSpec
-from api.types.tasks import TaskSpec, TaskState, TaskStatus
 from manager.cluster.networks.create import create_network
 from manager.cluster.networks.remove import remove_network
 from manager.cluster.services.create import create_service
 from manager.cluster.services.remove import remove_service
 from manager.core.objects.task import Task, TaskNetwork
+from skep.api.cluster_errors import NetworkUsed
+from skep.api.types.cluster_networks import NetworkAttachmentConfig
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.networks import NetworkCreateRequest
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskSpec, TaskState, TaskStatus
 from tests.fakes.small_cluster import SmallCluster, small_cluster
 
 NET = NetworkCreateRequest(Name="net", Driver="overlay")

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from api.cluster_errors import AmbiguousRef, NoSuchNode
 from manager.cluster.nodes.inspect import inspect_node
+from skep.api.cluster_errors import AmbiguousRef, NoSuchNode
 from tests.fakes.small_cluster import small_cluster
 
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.errors import InvalidArgument
-from api.filters import Filters
 from manager.cluster.nodes.list import list_nodes
+from skep.api.errors import InvalidArgument
+from skep.api.filters import Filters
 from tests.fakes.small_cluster import small_cluster
 
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.cluster_errors import ManagerNotDemoted, NodeNotDown
 from manager.cluster.nodes.remove import remove_node
 from manager.core.objects.node import Node
+from skep.api.cluster_errors import ManagerNotDemoted, NodeNotDown
 from tests.fakes.small_cluster import small_cluster
 
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.cluster_errors import LastManager, NodeWithoutEngine, QuorumLoss, StaleVersion
-from api.engineless import NO_ENGINE
-from api.errors import InvalidArgument
-from api.types.nodes import EngineDescription, NodeDescription, NodeSpec
 from manager.cluster.nodes.update import update_node
 from manager.core.dispatcher.node_status import Registration, mark_down, mark_ready
+from skep.api.cluster_errors import LastManager, NodeWithoutEngine, QuorumLoss, StaleVersion
+from skep.api.engineless import NO_ENGINE
+from skep.api.errors import InvalidArgument
+from skep.api.types.nodes import EngineDescription, NodeDescription, NodeSpec
 from tests.fakes.small_cluster import SmallCluster, small_cluster
 
 WORKER = NodeSpec(Role="worker", Availability="active")

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from api.cluster_errors import IngressAttachment
-from api.types.cluster_networks import EndpointSpec, NetworkAttachmentConfig, PortConfig
-from api.types.container_spec import ContainerSpec
-from api.types.services import ServiceSpec
-from api.types.tasks import TaskSpec
 from manager.cluster.networks.create import add_network, new_ingress_network
 from manager.cluster.services.create import create_service
+from skep.api.cluster_errors import IngressAttachment
+from skep.api.types.cluster_networks import EndpointSpec, NetworkAttachmentConfig, PortConfig
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskSpec
 from tests.fakes.small_cluster import small_cluster
 
 

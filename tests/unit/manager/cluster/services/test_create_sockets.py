@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from api.cluster_errors import InvalidSpec
-from api.socket_labels import ROLE, SCOPE
-from api.types.container_spec import ContainerSpec
-from api.types.services import ServiceSpec
-from api.types.tasks import TaskSpec
 from manager.cluster.services.create import create_service
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.socket_labels import ROLE, SCOPE
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskSpec
 from tests.fakes.small_cluster import small_cluster
 
 

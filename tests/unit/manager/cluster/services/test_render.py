@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from api.types.services import ServiceStatus
-from api.types.tasks import TaskState
 from manager.cluster.services.render import compute_service_status
+from skep.api.types.services import ServiceStatus
+from skep.api.types.tasks import TaskState
 from tests.fakes.service_cluster import service_cluster
 from tests.unit.manager.core.orchestrator.world import GLOBAL_JOB, spec
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.types.nodes import NodeDescription
 from manager.cluster.swarm.init import find_former_node, list_former_managers
 from manager.core.objects.node import Node
+from skep.api.types.nodes import NodeDescription
 from tests.fakes.small_cluster import manager_node, worker_node
 
 

@@ -7,17 +7,17 @@ from functools import partial
 import pytest
 from msgspec.structs import replace
 
-from api.swarm_errors import (
-    CutOffManagerLeaves,
-    LastManagerLeaves,
-    ManagerLeaves,
-    QuorumLeaves,
-)
 from manager.cluster.swarm import leave as leaving
 from manager.cluster.swarm.leave import leave
 from manager.loops.roles import RoleLoop
 from manager.ports.leadership import ApiRequest, ApiResponse
 from manager.routes.local_call import serve_local
+from skep.api.swarm_errors import (
+    CutOffManagerLeaves,
+    LastManagerLeaves,
+    ManagerLeaves,
+    QuorumLeaves,
+)
 from tests.fakes.manager_app import ManagerApp
 from tests.fakes.small_cluster import SmallCluster, small_cluster
 

@@ -10,10 +10,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from api.addresses import AddressTaken
-from api.types.cluster_networks import ClusterIPAMConfig, IPAMOptions, NetworkSpec
 from manager.core.allocator.addresses import AddressAllocator, AddressesExhausted, NetworkGone
 from manager.core.objects.network import Network
+from skep.api.addresses import AddressTaken
+from skep.api.types.cluster_networks import ClusterIPAMConfig, IPAMOptions, NetworkSpec
 
 
 def network(*subnets: str, gateway: str = "") -> Network:

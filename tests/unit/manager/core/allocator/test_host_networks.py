@@ -5,9 +5,6 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.types.host_networks import HostNetworks
-from api.types.nodes import NodeDescription, NodeState, NodeStatus
-from api.types.objects import Driver
 from manager.core.allocator.host_networks import (
     choose_default_pools,
     find_hidden_networks,
@@ -16,6 +13,9 @@ from manager.core.allocator.host_networks import (
 )
 from manager.core.allocator.networks import allocate_network, list_subnets
 from manager.core.objects.node import Node
+from skep.api.types.host_networks import HostNetworks
+from skep.api.types.nodes import NodeDescription, NodeState, NodeStatus
+from skep.api.types.objects import Driver
 from tests.unit.manager.core.allocator.test_networks import CLUSTER, new_network
 
 

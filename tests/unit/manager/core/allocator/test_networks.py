@@ -7,9 +7,6 @@ from ipaddress import ip_network
 import pytest
 from msgspec.structs import replace
 
-from api.addresses import PoolsExhausted
-from api.types.cluster_networks import ClusterIPAMConfig, IPAMOptions, NetworkSpec
-from api.types.objects import Driver
 from manager.core.allocator import vnis
 from manager.core.allocator.networks import (
     SubnetOverlaps,
@@ -20,6 +17,9 @@ from manager.core.allocator.networks import (
 from manager.core.allocator.vnis import VNI_OPTION, VnisExhausted, VniTaken, allocate_vnis, get_vnis
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.network import Network
+from skep.api.addresses import PoolsExhausted
+from skep.api.types.cluster_networks import ClusterIPAMConfig, IPAMOptions, NetworkSpec
+from skep.api.types.objects import Driver
 
 CLUSTER = Cluster(id="c1", address_pools=["10.0.0.0/8"], subnet_size=24)
 

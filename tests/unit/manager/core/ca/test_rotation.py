@@ -5,9 +5,6 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.cluster_errors import InvalidSpec
-from api.types.nodes import NodeDescription, TLSInfo
-from api.types.swarm import CAConfig, ExternalCA, SwarmSpec
 from manager.core.ca.rotation import (
     CancelRotation,
     ContinueRotation,
@@ -26,6 +23,9 @@ from manager.core.ca.rotation import (
 from manager.core.ca.signer import get_signer, trusted_roots
 from manager.core.objects.cluster import Cluster, NetworkKey, RootCA
 from manager.core.objects.node import IssuanceState, Node, NodeCertificate
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.nodes import NodeDescription, TLSInfo
+from skep.api.types.swarm import CAConfig, ExternalCA, SwarmSpec
 
 STEADY = RootCA(
     certificate="A",

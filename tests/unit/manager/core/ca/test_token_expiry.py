@@ -6,12 +6,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.cluster_errors import InvalidSpec
-from api.swarm_errors import InvalidJoinToken
-from api.types.nodes import NodeRole
 from manager.core.ca.token_expiry import TTL, check_ttl_label, find_next_change_ns, renew_tokens
 from manager.core.ca.tokens import list_join_tokens, verify_join_token
 from manager.core.objects.cluster import RootCA
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.swarm_errors import InvalidJoinToken
+from skep.api.types.nodes import NodeRole
 
 ROOT = RootCA(worker_token="worker", manager_token="manager")
 NUMBERS = count()

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from api.swarm_errors import InvalidJoinToken
-from api.types.nodes import NodeRole
 from manager.core.ca.tokens import verify_join_token
 from manager.core.objects.cluster import RootCA
+from skep.api.swarm_errors import InvalidJoinToken
+from skep.api.types.nodes import NodeRole
 
 ROOT = RootCA(worker_token="SWMTKN-1-d-w", manager_token="SWMTKN-1-d-m")
 

@@ -6,13 +6,6 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
-from api.types.cluster_networks import ClusterNetwork
-from api.types.configs import ConfigReference, ConfigSpec
-from api.types.container_spec import ContainerSpec
-from api.types.secrets import SecretReference, SecretSpec
-from api.types.services import ServiceSpec
-from api.types.tasks import TaskSpec, TaskState, TaskStatus
 from manager.core.dispatcher.assign import NodeAssignments, must_notify_node
 from manager.core.objects.config import Config
 from manager.core.objects.meta import StoredObject
@@ -24,6 +17,13 @@ from manager.core.store.draft import StoreDraft
 from manager.core.store.query import View
 from manager.core.store.state import empty_state
 from manager.core.store.transaction import Transaction
+from skep.api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
+from skep.api.types.cluster_networks import ClusterNetwork
+from skep.api.types.configs import ConfigReference, ConfigSpec
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.secrets import SecretReference, SecretSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskSpec, TaskState, TaskStatus
 
 S = TaskState
 SPEC = TaskSpec(

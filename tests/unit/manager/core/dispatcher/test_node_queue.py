@@ -7,7 +7,6 @@ from math import inf
 import pytest
 from msgspec.structs import replace
 
-from api.types.tasks import TaskState, TaskStatus
 from manager.core.dispatcher.node_queue import (
     BULK_NODES_PER_S,
     BURST_NODE_COUNT,
@@ -16,6 +15,7 @@ from manager.core.dispatcher.node_queue import (
     is_urgent,
 )
 from manager.core.objects.task import Task
+from skep.api.types.tasks import TaskState, TaskStatus
 
 
 def fill_queue(count: int) -> NodeQueue:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from api.types.nodes import NodeState, NodeStatus
 from manager.core.dispatcher.node_status import (
     NO_MESH_PREFIX,
     OVERLOADED_MESSAGE,
@@ -10,6 +9,7 @@ from manager.core.dispatcher.node_status import (
     mark_overloaded,
 )
 from manager.core.objects.node import Node
+from skep.api.types.nodes import NodeState, NodeStatus
 
 READY = Node(id="n", status=NodeStatus(State=NodeState.READY))
 

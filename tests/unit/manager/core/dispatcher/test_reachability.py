@@ -3,10 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
-from api.types.tasks import TaskState, TaskStatus
 from manager.core.dispatcher.reachability import is_within_reach
 from manager.core.objects.task import Task, TaskNetwork
 from manager.core.store.query import Rows
+from skep.api.types.tasks import TaskState, TaskStatus
 from tests.fakes.small_cluster import small_cluster
 
 TASK = Task(

@@ -6,10 +6,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.types.tasks import TaskState, TaskStatus
 from manager.core.dispatcher.statuses import ForeignTask, NotSeen, apply_report, check_report
 from manager.core.objects.task import Task
-from process.times import to_api_time
+from skep.api.types.tasks import TaskState, TaskStatus
+from skep.process.times import to_api_time
 
 S = TaskState
 NOW_NS = 1_700_000_000_000_000_000

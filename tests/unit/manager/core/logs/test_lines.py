@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from api.frames import pack_frame
 from manager.core.logs.lines import LineSplitter, MergedLogParser
+from skep.api.frames import pack_frame
 
 SECOND_NS = 10**9
 

@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.types.logs import LIVE_WATERMARK_NS, LogPosition
 from manager.core.logs import merge as merge_module
 from manager.core.logs.merge import BUFFER_BYTES, WINDOW_S, LogMerge, Source
+from skep.api.types.logs import LIVE_WATERMARK_NS, LogPosition
 
 
 def add_source(merge: LogMerge, watermark_ns: int = 0) -> Source:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from api.types.secrets import SecretSpec
 from manager.core.objects.secret import Secret
+from skep.api.types.secrets import SecretSpec
 
 
 def test_repr_hides_the_data() -> None:

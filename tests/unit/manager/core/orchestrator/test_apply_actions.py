@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.types.cluster_networks import NetworkAttachmentConfig
-from api.types.tasks import TaskState
 from manager.core.orchestrator.actions import CreateTask, SetDesiredState
 from manager.core.orchestrator.apply_actions import apply_action, apply_actions
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
+from skep.api.types.cluster_networks import NetworkAttachmentConfig
+from skep.api.types.tasks import TaskState
 from tests.unit.manager.core.store.builders import service, state_after, task
 
 

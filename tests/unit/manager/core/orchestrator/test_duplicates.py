@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.types.tasks import TaskState
 from manager.core.orchestrator.actions import SetDesiredState
+from skep.api.types.tasks import TaskState
 from tests.unit.manager.core.orchestrator.world import World, replicas, spec
 
 S = TaskState

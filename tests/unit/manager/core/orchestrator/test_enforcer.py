@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from api.types.tasks import Placement
 from manager.core.objects.service import Service
 from manager.core.orchestrator.enforcer import CONSTRAINTS_NOT_MET, enforce_constraints
+from skep.api.types.tasks import Placement
 from tests.unit.manager.core.orchestrator.world import World, replicas, spec
 from tests.unit.manager.core.scheduler.samples import reserve
 

@@ -7,9 +7,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from api.types.services import UpdateConfig
-from api.types.tasks import NODE_RESTARTED, RestartPolicy, TaskState
 from manager.core.orchestrator.defaults import SECOND_NS
+from skep.api.types.services import UpdateConfig
+from skep.api.types.tasks import NODE_RESTARTED, RestartPolicy, TaskState
 from tests.unit.manager.core.orchestrator.world import World, replicas, spec
 
 S = TaskState

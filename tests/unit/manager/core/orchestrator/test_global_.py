@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from api.types.tasks import Placement, TaskState
+from skep.api.types.tasks import Placement, TaskState
 from tests.unit.manager.core.orchestrator.world import GLOBAL, World, end_task, spec
 
 S = TaskState

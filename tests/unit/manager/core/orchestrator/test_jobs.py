@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from api.types.tasks import RestartPolicy, TaskState
+from skep.api.types.tasks import RestartPolicy, TaskState
 from tests.unit.manager.core.orchestrator.world import GLOBAL_JOB, World, job, spec
 
 S = TaskState

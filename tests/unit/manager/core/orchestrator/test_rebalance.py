@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections import Counter
 
-from api.types.services import ReplicatedService, ServiceMode
-from api.types.tasks import Placement, PlacementPreference, SpreadOver, TaskState
 from manager.core.orchestrator.move import MOVE_TIMEOUT_NS
 from manager.core.orchestrator.rebalance import FAILED_NODE_COOLDOWN_NS
 from manager.core.orchestrator.reconcile import reconcile
+from skep.api.types.services import ReplicatedService, ServiceMode
+from skep.api.types.tasks import Placement, PlacementPreference, SpreadOver, TaskState
 from tests.unit.manager.core.orchestrator.world import World, replicas, spec
 from tests.unit.manager.core.scheduler.samples import node
 

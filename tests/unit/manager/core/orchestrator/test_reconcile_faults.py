@@ -13,10 +13,10 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 from msgspec.structs import replace
 
-from api.types.services import ServiceMode, UpdateConfig
-from api.types.tasks import RestartPolicy, TaskState
 from manager.core.orchestrator.actions import RollBack
 from manager.core.orchestrator.reconcile import reconcile
+from skep.api.types.services import ServiceMode, UpdateConfig
+from skep.api.types.tasks import RestartPolicy, TaskState
 from tests.examples import scaled
 from tests.unit.manager.core.orchestrator.world import GLOBAL, World, replicas, spec
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.types.container_spec import ContainerSpec
-from api.types.tasks import Placement, RestartPolicy, TaskState
 from manager.core.orchestrator.defaults import SECOND_NS
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.tasks import Placement, RestartPolicy, TaskState
 from tests.unit.manager.core.orchestrator.world import GLOBAL, World, replicas, spec
 
 S = TaskState

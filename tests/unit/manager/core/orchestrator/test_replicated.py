@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.types.tasks import TaskState, TaskStatus
 from manager.core.orchestrator.actions import CreateTask, SetDesiredState
+from skep.api.types.tasks import TaskState, TaskStatus
 from tests.unit.manager.core.orchestrator.world import World, replicas, spec
 
 S = TaskState

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.types.tasks import RestartPolicy, TaskState
 from manager.core.orchestrator.defaults import SECOND_NS
 from manager.core.orchestrator.restart import STOP_TIMEOUT_NS
+from skep.api.types.tasks import RestartPolicy, TaskState
 from tests.unit.manager.core.orchestrator.world import World, end_task, replicas, spec
 
 S = TaskState

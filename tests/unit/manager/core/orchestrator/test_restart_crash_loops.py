@@ -7,13 +7,13 @@ from collections import Counter
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from api.types.services import ServiceMode
-from api.types.tasks import RestartPolicy, TaskState
 from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import CreateTask
 from manager.core.orchestrator.defaults import SECOND_NS
 from manager.core.orchestrator.draft import get_slot_key
 from manager.core.orchestrator.omitted_slots import SlotKey
+from skep.api.types.services import ServiceMode
+from skep.api.types.tasks import RestartPolicy, TaskState
 from tests.examples import scaled
 from tests.unit.manager.core.orchestrator.world import GLOBAL, World, replicas, spec
 

@@ -5,16 +5,16 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.types.cluster_networks import EndpointSpec, PortConfig
-from api.types.services import UpdateConfig
-from api.types.tasks import (
+from manager.core.orchestrator.defaults import SECOND_NS
+from skep.api.types.cluster_networks import EndpointSpec, PortConfig
+from skep.api.types.services import UpdateConfig
+from skep.api.types.tasks import (
     Placement,
     PlacementPreference,
     RestartPolicy,
     SpreadOver,
     TaskState,
 )
-from manager.core.orchestrator.defaults import SECOND_NS
 from tests.unit.manager.core.orchestrator.world import GLOBAL, World, replicas, spec
 
 S = TaskState

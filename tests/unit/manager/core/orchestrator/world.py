@@ -8,17 +8,6 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from api.types.container_spec import ContainerSpec
-from api.types.services import (
-    GlobalJob,
-    GlobalService,
-    ReplicatedJob,
-    ReplicatedService,
-    ServiceMode,
-    ServiceSpec,
-    UpdateConfig,
-)
-from api.types.tasks import RestartPolicy, TaskSpec, TaskState, TaskStatus
 from manager.core.objects.node import Node
 from manager.core.objects.service import JobRun, Service
 from manager.core.objects.task import Task
@@ -37,7 +26,18 @@ from manager.core.orchestrator.reaper import reap
 from manager.core.orchestrator.reconcile import reconcile
 from manager.core.orchestrator.view import ServiceView, is_schedulable
 from manager.core.task_state import apply_status
-from process.times import to_api_time
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.services import (
+    GlobalJob,
+    GlobalService,
+    ReplicatedJob,
+    ReplicatedService,
+    ServiceMode,
+    ServiceSpec,
+    UpdateConfig,
+)
+from skep.api.types.tasks import RestartPolicy, TaskSpec, TaskState, TaskStatus
+from skep.process.times import to_api_time
 from tests.unit.manager.core.orchestrator.index_check import IndexCheck
 from tests.unit.manager.core.scheduler.samples import node
 

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from api.errors import InvalidArgument
 from manager.core.raft.config import ReadMode
 from manager.core.raft.messages import LOCAL_APPEND, LOCAL_APPLY
+from skep.api.errors import InvalidArgument
 from tests.fakes.raft_members import make_member
 
 

@@ -9,8 +9,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.cluster_errors import InvalidSpec
-from api.ids import new_object_id
 from manager.core.objects.rollout import Check
 from manager.core.objects.task import Task
 from manager.core.rollout.checks import (
@@ -19,6 +17,8 @@ from manager.core.rollout.checks import (
     substitute_task_names,
     validate_check,
 )
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.ids import new_object_id
 
 OPERANDS = [
     r'x{code=~"5\\d\\d"}',

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from api.cluster_errors import InvalidSpec
-from api.types.connections import ConnectionCount as Count
 from manager.core.objects.rollout import Analysis, ConnectionLimit
 from manager.core.rollout.connections import ConnectionReports, ConnectionWindow, RolloutTaskIds
 from manager.core.rollout.machine import Verdict
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.connections import ConnectionCount as Count
 from tests.unit.manager.core.test_rollout import SECOND, policy
 
 PASSED, EARLY = Verdict(), Verdict(is_pending=True)

@@ -8,8 +8,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.cluster_errors import InvalidSpec
-from api.types.services import ServiceSpec
 from manager.core.rollout.policy import (
     PREFIX,
     RolloutPolicy,
@@ -17,6 +15,8 @@ from manager.core.rollout.policy import (
     uses_new_syntax,
     validate_labels,
 )
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.services import ServiceSpec
 
 BASE = {"strategy": "canary", "prometheus": "http://metrics"}
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.types.rollouts import RolloutCheck
-from api.types.tasks import TaskState
 from manager.cluster.services.rollout import UnseenRolloutState, control_rollout, inspect_rollout
 from manager.core.objects.rollout import Rollout
 from manager.core.rollout.machine import RolloutCommand
 from manager.core.rollout.state_id import compute_state_id
+from skep.api.types.rollouts import RolloutCheck
+from skep.api.types.tasks import TaskState
 from tests.fakes.service_cluster import service_cluster
 from tests.unit.manager.loops.test_rollouts import start_rollout
 

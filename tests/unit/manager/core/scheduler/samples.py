@@ -6,8 +6,12 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from api.types.cluster_networks import Endpoint, PortConfig
-from api.types.nodes import (
+from manager.core.objects.node import Node
+from manager.core.objects.task import Task
+from manager.core.scheduler.place import Assignment, Decision, Unschedulable
+from manager.core.scheduler.scheduler import Scheduler
+from skep.api.types.cluster_networks import Endpoint, PortConfig
+from skep.api.types.nodes import (
     EngineDescription,
     NodeDescription,
     NodeRole,
@@ -16,14 +20,14 @@ from api.types.nodes import (
     Platform,
     PluginDescription,
 )
-from api.types.resources import (
+from skep.api.types.resources import (
     DiscreteGenericResource,
     GenericResource,
     NamedGenericResource,
     ResourceObject,
     ResourceRequirements,
 )
-from api.types.tasks import (
+from skep.api.types.tasks import (
     Placement,
     PlacementPreference,
     SpreadOver,
@@ -31,10 +35,6 @@ from api.types.tasks import (
     TaskState,
     TaskStatus,
 )
-from manager.core.objects.node import Node
-from manager.core.objects.task import Task
-from manager.core.scheduler.place import Assignment, Decision, Unschedulable
-from manager.core.scheduler.scheduler import Scheduler
 
 CPU = 10**9
 GIB = 1 << 30

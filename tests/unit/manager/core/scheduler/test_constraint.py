@@ -6,15 +6,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.cluster_errors import InvalidSpec
-from api.types.nodes import (
-    EngineDescription,
-    NodeDescription,
-    NodeRole,
-    NodeSpec,
-    NodeStatus,
-    Platform,
-)
 from manager.core.objects.node import Node
 from manager.core.scheduler.constraint import (
     Constraint,
@@ -22,6 +13,15 @@ from manager.core.scheduler.constraint import (
     get_node_label,
     is_met,
     parse_constraint,
+)
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.nodes import (
+    EngineDescription,
+    NodeDescription,
+    NodeRole,
+    NodeSpec,
+    NodeStatus,
+    Platform,
 )
 
 NODE = Node(

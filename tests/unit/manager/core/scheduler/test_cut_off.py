@@ -3,12 +3,12 @@
 import pytest
 from msgspec.structs import replace
 
-from api.types.container_spec import ContainerSpec
-from api.types.containers import Mount
-from api.types.tasks import TaskSpec
 from manager.core.objects.task import TaskNetwork
 from manager.core.scheduler.cut_off import CutOffNodes
 from manager.core.scheduler.scheduler import Scheduler
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.containers import Mount
+from skep.api.types.tasks import TaskSpec
 from tests.unit.manager.core.scheduler.samples import decide, node, tasks
 
 

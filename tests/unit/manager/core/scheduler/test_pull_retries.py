@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.types.tasks import TaskState, TaskStatus
 from manager.core.scheduler.scheduler import Scheduler
+from skep.api.types.tasks import TaskState, TaskStatus
 from tests.unit.manager.core.scheduler.samples import (
     assigned_nodes,
     decide,

@@ -7,19 +7,19 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from api.types.cluster_networks import PortConfig
-from api.types.container_spec import ContainerSpec
-from api.types.containers import Mount, VolumeDriverConfig, VolumeOptions
-from api.types.nodes import Platform, PluginDescription
-from api.types.objects import Driver
-from api.types.tasks import Placement, TaskSpec, TaskState, TaskStatus
-from api.wire_version import version_plugins
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.core.scheduler.node_info import FAILURE_WINDOW_NS, MAX_FAILURES
 from manager.core.scheduler.place import CONFIRMED_MESSAGE, Assignment, Unschedulable
 from manager.core.scheduler.recheck import DecisionValidator
 from manager.core.scheduler.scheduler import Scheduler, holds_same_resources
+from skep.api.types.cluster_networks import PortConfig
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.containers import Mount, VolumeDriverConfig, VolumeOptions
+from skep.api.types.nodes import Platform, PluginDescription
+from skep.api.types.objects import Driver
+from skep.api.types.tasks import Placement, TaskSpec, TaskState, TaskStatus
+from skep.api.wire_version import version_plugins
 from tests.unit.manager.core.scheduler.samples import (
     GIB,
     assigned_nodes,

@@ -8,12 +8,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
-from api.types.cluster_networks import PortConfig
-from api.types.tasks import Placement, TaskSpec, TaskState
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.core.scheduler.place import Assignment, Unschedulable
 from manager.core.scheduler.scheduler import Scheduler
+from skep.api.types.cluster_networks import PortConfig
+from skep.api.types.tasks import Placement, TaskSpec, TaskState
 from tests.examples import scaled
 from tests.unit.manager.core.scheduler.samples import (
     CPU,

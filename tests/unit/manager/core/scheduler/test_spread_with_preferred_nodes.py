@@ -7,10 +7,10 @@ from collections import Counter
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.types.container_spec import ContainerSpec
-from api.types.containers import Mount
-from api.types.tasks import TaskSpec
 from manager.core.scheduler.scheduler import Scheduler
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.containers import Mount
+from skep.api.types.tasks import TaskSpec
 from tests.unit.manager.core.scheduler.samples import counts, decide, node, spread_over, tasks
 
 CONTAINER = ContainerSpec(Mounts=[Mount(Type="volume", Source="data", Target="/data")])

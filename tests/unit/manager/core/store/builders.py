@@ -2,11 +2,6 @@
 
 from __future__ import annotations
 
-from api.types.container_spec import ContainerSpec
-from api.types.nodes import NodeDescription
-from api.types.secrets import SecretReference
-from api.types.services import ServiceSpec
-from api.types.tasks import TaskSpec
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
@@ -15,6 +10,11 @@ from manager.core.store.codec import FieldReader
 from manager.core.store.command import decode_command
 from manager.core.store.entry import Change, EntryBuilder, EntryLimits
 from manager.core.store.state import StoreState, empty_state
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.nodes import NodeDescription
+from skep.api.types.secrets import SecretReference
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskSpec
 
 NOW_NS = 1_700_000_000_000_000_000
 

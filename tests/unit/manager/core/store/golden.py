@@ -11,25 +11,6 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from api.types.access import (
-    AccessPolicy,
-    AccessScope,
-    Credential,
-    CredentialKind,
-    Entitlement,
-    Grant,
-    User,
-)
-from api.types.cluster_networks import NetworkSpec
-from api.types.configs import ConfigSpec
-from api.types.contents import Cause
-from api.types.nodes import NodeRole, NodeSpec
-from api.types.objects import Annotations, Driver
-from api.types.secrets import SecretSpec
-from api.types.signers import CosignSigner, Signer
-from api.types.swarm import SwarmSpec
-from api.types.tasks import TaskState, TaskStatus
-from api.types.trust import TrustPolicy, TrustRule
 from manager.core.objects.access import AccessSettings, StoredCredential, StoredUser, UsedIdToken
 from manager.core.objects.certificate import (
     ACCOUNT_ID,
@@ -60,6 +41,25 @@ from manager.core.store.migrate import SCHEMA
 from manager.core.store.snapshot import encode_snapshot
 from manager.core.store.state import StoreState
 from manager.core.store.transaction import Transaction
+from skep.api.types.access import (
+    AccessPolicy,
+    AccessScope,
+    Credential,
+    CredentialKind,
+    Entitlement,
+    Grant,
+    User,
+)
+from skep.api.types.cluster_networks import NetworkSpec
+from skep.api.types.configs import ConfigSpec
+from skep.api.types.contents import Cause
+from skep.api.types.nodes import NodeRole, NodeSpec
+from skep.api.types.objects import Annotations, Driver
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.signers import CosignSigner, Signer
+from skep.api.types.swarm import SwarmSpec
+from skep.api.types.tasks import TaskState, TaskStatus
+from skep.api.types.trust import TrustPolicy, TrustRule
 from tests.unit.manager.core.store.builders import node, service, state_after, task
 
 GOLDEN_DIRECTORY = Path(__file__).parents[5] / "tests" / "data" / "store"

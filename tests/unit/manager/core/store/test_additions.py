@@ -6,8 +6,6 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from api.errors import NotFound
-from api.types.nodes import NodeDescription, Platform
 from manager.core.objects.service import Service
 from manager.core.store import additions, command
 from manager.core.store.additions import compute_required_schema
@@ -19,6 +17,8 @@ from manager.core.store.snapshot import decode_snapshot, encode_snapshot
 from manager.core.store.state import empty_state
 from manager.core.store.tables import NODES, SERVICES
 from manager.core.store.transaction import Transaction
+from skep.api.errors import NotFound
+from skep.api.types.nodes import NodeDescription, Platform
 from tests.unit.manager.core.store.builders import (
     NOW_NS,
     apply_entry,

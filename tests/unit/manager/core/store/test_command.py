@@ -6,7 +6,6 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from api.types.tasks import TaskState, TaskStatus
 from manager.core.objects.revision import Revision
 from manager.core.store.apply import apply
 from manager.core.store.codec import FieldReader
@@ -17,6 +16,7 @@ from manager.core.store.migrate import SCHEMA, migrate_fields
 from manager.core.store.query import View
 from manager.core.store.state import empty_state
 from manager.core.store.transaction import Transaction
+from skep.api.types.tasks import TaskState, TaskStatus
 from tests.unit.manager.core.store.builders import (
     NOW_NS,
     apply_entry,

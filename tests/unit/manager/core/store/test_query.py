@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from api.cluster_errors import NoSuchTask
-from api.types.nodes import NodeSpec
 from manager.core.store.query import View
+from skep.api.cluster_errors import NoSuchTask
+from skep.api.types.nodes import NodeSpec
 from tests.unit.manager.core.store.builders import node, service, state_after, task
 
 WEB = service("abc1", "Web")

@@ -7,7 +7,6 @@ from contextlib import suppress
 import pytest
 from msgspec.structs import replace
 
-from api.cluster_errors import NoSuchService, ServiceExists, StaleVersion
 from manager.core.store.codec import FieldReader
 from manager.core.store.command import decode_command
 from manager.core.store.draft import StoreDraft
@@ -16,6 +15,7 @@ from manager.core.store.errors import ChangeTooLarge, UnreadableState
 from manager.core.store.query import View
 from manager.core.store.state import empty_state
 from manager.core.store.transaction import Transaction
+from skep.api.cluster_errors import NoSuchService, ServiceExists, StaleVersion
 from tests.unit.manager.core.store.builders import NOW_NS, apply_entry, service, state_after, task
 
 WEB = service("s1", "web", ("secret1",))

@@ -7,7 +7,6 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from api.types.tasks import TaskState
 from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
 from manager.core.store.entry import Change
@@ -15,6 +14,7 @@ from manager.core.store.errors import LaggedBehind
 from manager.core.store.state import empty_state
 from manager.core.store.tables import SERVICES, TASKS
 from manager.core.store.watch import Mailbox, Watchers, WatchFilter
+from skep.api.types.tasks import TaskState
 from tests.unit.manager.core.store.builders import apply_entry, encode_entry, service, task
 
 WEB = service("s1", "web")

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from api.types.container_spec import ContainerSpec
-from api.types.containers import Mount
-from api.types.nodes import EngineDescription, NodeDescription, PluginDescription
-from api.types.services import ServiceSpec
-from api.types.tasks import TaskSpec
 from manager.core.objects.node import Node
 from manager.core.validate.services import check_service_spec
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.containers import Mount
+from skep.api.types.nodes import EngineDescription, NodeDescription, PluginDescription
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskSpec
 
 
 @pytest.mark.parametrize(

@@ -7,9 +7,9 @@ from typing import Any
 import msgspec
 import pytest
 
-from api.errors import SkepError
-from api.types.cluster_networks import NetworkSpec
 from manager.core.validate.networks import check_network_spec
+from skep.api.errors import SkepError
+from skep.api.types.cluster_networks import NetworkSpec
 
 PREFIX = "rpc error: code = InvalidArgument desc = "
 

@@ -7,9 +7,9 @@ from typing import Any
 import msgspec
 import pytest
 
-from api.errors import SkepError
-from api.types.nodes import NodeSpec
 from manager.core.validate.nodes import check_node_spec
+from skep.api.errors import SkepError
+from skep.api.types.nodes import NodeSpec
 
 
 @pytest.mark.parametrize(

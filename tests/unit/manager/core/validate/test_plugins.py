@@ -3,9 +3,6 @@
 import msgspec
 import pytest
 
-from api.access.redactor import hide_values
-from api.errors import InvalidArgument
-from api.types.services import ServiceSpec
 from manager.access.admission.core.hidden_values import restore_values
 from manager.cluster.services.create import create_service
 from manager.core.features import WriteRequest, find_missing_feature
@@ -13,6 +10,9 @@ from manager.core.image_registry import get_registry
 from manager.core.service_spec import normalize_spec
 from manager.core.validate.services import check_service_spec
 from manager.stacks.core.diff import diff_specs
+from skep.api.access.redactor import hide_values
+from skep.api.errors import InvalidArgument
+from skep.api.types.services import ServiceSpec
 from tests.unit.manager.access.admission.harness import Teams, refused
 
 

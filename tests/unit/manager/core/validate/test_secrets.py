@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import pytest
 
-from api.cluster_errors import InvalidSpec
-from api.errors import SkepError
-from api.types.configs import ConfigSpec
-from api.types.objects import Driver
-from api.types.secrets import SecretSpec
 from manager.core.validate.secrets import (
     CONFIG_LIMIT_BYTES,
     SECRET_LIMIT_BYTES,
     check_config_spec,
     check_secret_spec,
 )
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.errors import SkepError
+from skep.api.types.configs import ConfigSpec
+from skep.api.types.objects import Driver
+from skep.api.types.secrets import SecretSpec
 
 PREFIX = "rpc error: code = InvalidArgument desc = "
 

@@ -13,10 +13,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.errors import SkepError
-from api.types.services import ServiceSpec
 from manager.core.service_spec import normalize_spec
 from manager.core.validate.services import REPLICA_LIMIT, check_service_spec
+from skep.api.errors import SkepError
+from skep.api.types.services import ServiceSpec
 
 REQUESTS = Path(__file__).parents[4] / "data" / "cluster_requests.jsonl"
 BODIES = [json.loads(line) for line in REQUESTS.read_text().splitlines()]

@@ -7,9 +7,9 @@ from typing import Any
 import msgspec
 import pytest
 
-from api.errors import SkepError
-from api.types.swarm import SwarmSpec
 from manager.core.validate.swarm import check_address_pools, check_data_path_port, check_swarm_spec
+from skep.api.errors import SkepError
+from skep.api.types.swarm import SwarmSpec
 
 PREFIX = "rpc error: code = InvalidArgument desc = "
 

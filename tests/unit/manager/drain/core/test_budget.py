@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.cluster_errors import InvalidSpec
 from manager.drain.core.budget import LABEL, get_budget, parse_budget
+from skep.api.cluster_errors import InvalidSpec
 from tests.unit.manager.core.orchestrator.world import GLOBAL, replicas, spec
 
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.cluster_errors import InvalidSpec
-from api.types.cluster_networks import EndpointSpec, PortConfig
-from api.types.containers import Mount
-from api.types.services import ServiceSpec, UpdateConfig
 from manager.drain.core.order import LABEL, check_order_label, explain_stop_first
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.cluster_networks import EndpointSpec, PortConfig
+from skep.api.types.containers import Mount
+from skep.api.types.services import ServiceSpec, UpdateConfig
 from tests.stateful.specs import with_container
 from tests.unit.manager.core.orchestrator.world import GLOBAL, replicas, spec
 

@@ -4,9 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from api.access.principal import SYSTEM
-from api.errors import InvalidArgument
-from api.types.swarm import SwarmSpec
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import remove_object
 from manager.core.features import WriteRequest, find_missing_feature
@@ -18,6 +15,9 @@ from manager.gateway.core.acme_settings import (
     load_acme_settings,
 )
 from manager.secrets.rotate import rotate_secret_or_config
+from skep.api.access.principal import SYSTEM
+from skep.api.errors import InvalidArgument
+from skep.api.types.swarm import SwarmSpec
 from tests.fakes.acme import https_cluster
 from tests.fakes.web_certificates import make_certificate
 

@@ -7,11 +7,11 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
-from api.types.gateway import RequestCount, Side, SideRequestCount
 from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.rollout.machine import Verdict
 from manager.gateway.core.analyzer import RequestAnalyzer
 from manager.gateway.core.split import current_period
+from skep.api.types.gateway import RequestCount, Side, SideRequestCount
 from tests.fakes.gateway_traffic import BROKEN, GOOD, FakeGateway, Version
 
 SLOW = Version(median_ms=400)

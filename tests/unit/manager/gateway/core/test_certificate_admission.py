@@ -7,9 +7,6 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from api.access.principal import SYSTEM
-from api.errors import InvalidArgument
-from api.types.gateway import MAX_PEM_BYTES
 from engine.gateway.core.haproxy.certificates import normalize
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import remove_object
@@ -21,6 +18,9 @@ from manager.gateway.core.labels import MAX_ENTRIES
 from manager.secrets.core.retention import split_surplus
 from manager.secrets.queries import list_usage
 from manager.secrets.rotate import rotate_secret_or_config
+from skep.api.access.principal import SYSTEM
+from skep.api.errors import InvalidArgument
+from skep.api.types.gateway import MAX_PEM_BYTES
 from tests.fakes.acme import https_cluster, https_spec
 from tests.fakes.small_cluster import NOW_NS
 from tests.fakes.web_certificates import WebCertificate, make_certificate

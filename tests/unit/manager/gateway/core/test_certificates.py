@@ -5,10 +5,6 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from agent.adapters.dispatcher_client import reassemble_updates
-from api.access.principal import SYSTEM
-from api.types.gateway import HostCertificate, HttpRoute
-from api.types.overlay import NetworkUpdate, OverlayService, OverlayUpdate
-from api.types.secrets import SecretSpec
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object
 from manager.cluster.services.remove import remove_service
@@ -17,10 +13,14 @@ from manager.core.store.watch import WatchFilter
 from manager.gateway.core.certificates import find_affected_services
 from manager.rpc.overlay_messages import split_update
 from manager.secrets.rotate import rotate_secret_or_config
+from skep.api.access.principal import SYSTEM
+from skep.api.types.gateway import HostCertificate, HttpRoute
+from skep.api.types.overlay import NetworkUpdate, OverlayService, OverlayUpdate
+from skep.api.types.secrets import SecretSpec
+from skep.transport.core.messages import MESSAGE_LIMIT_BYTES
 from tests.fakes.acme import https_spec
 from tests.fakes.web_certificates import make_certificate
 from tests.unit.manager.loops.test_overlays import on_net, overlay_harness
-from transport.core.messages import MESSAGE_LIMIT_BYTES
 
 
 async def test_nodes_get_a_rotated_certificate_for_all_services_of_its_name():

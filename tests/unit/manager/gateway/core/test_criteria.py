@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from api.cluster_errors import InvalidSpec
-from api.types.services import ServiceSpec
 from manager.core.validate.labels import check_service_labels
 from manager.gateway.core.criteria import Criteria, LatencyLimit, read_criteria
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.services import ServiceSpec
 
 
 @pytest.mark.parametrize(

@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.cluster_errors import InvalidSpec
-from api.types.gateway import HostRule, TaskProtocol
 from manager.gateway.core.labels import HttpSettings, http_settings, parse_http_labels
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.gateway import HostRule, TaskProtocol
 
 
 def parse(**labels):

@@ -3,10 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
-from api.cluster_errors import InvalidSpec
-from api.types.gateway import RequestField
 from manager.core.objects.rollout import Analysis, Rollout, RolloutState, Step
 from manager.gateway.core.split import COOKIE, HEADER, STICKY, build_split, parse_split_rules
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.gateway import RequestField
 
 ROLLOUT = Rollout(id="web", canary=2, steps=[Step(0), Step(100)], state=RolloutState.HOLDING)
 BY_HEADER = {HEADER: "X-Canary"}

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from api.types.gateway import GatewayReport
-from api.types.gateway_status import RouteStatus
 from manager.access.core.view import ScopedView
 from manager.cluster.metrics import build_certificate_gauges
 from manager.cluster.services.remove import remove_service
 from manager.core.dispatcher.node_status import mark_down
 from manager.gateway.core.status import build_gateway_status
+from skep.api.types.gateway import GatewayReport
+from skep.api.types.gateway_status import RouteStatus
 from tests.fakes.acme import DAY_S, https_cluster, https_spec
 from tests.fakes.small_cluster import NOW_NS
 from tests.fakes.web_certificates import make_certificate

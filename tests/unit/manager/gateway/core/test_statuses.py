@@ -6,10 +6,10 @@ from random import Random
 
 import pytest
 
-from api.types.gateway import RequestCount, Side, SideRequestCount, StatusClass
 from manager.core.objects.rollout import Rollout, RolloutState
 from manager.gateway.core.analyzer import RequestAnalyzer
 from manager.gateway.core.split import current_period
+from skep.api.types.gateway import RequestCount, Side, SideRequestCount, StatusClass
 
 OK, REDIRECT, DENIED, NOT_FOUND, CLIENT_ERROR, _ = StatusClass
 Mix = dict[StatusClass, float]

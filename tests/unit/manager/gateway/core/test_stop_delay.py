@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from api.cluster_errors import InvalidSpec
-from api.types.services import ServiceSpec
 from manager.core.validate.labels import check_service_labels
 from manager.gateway.core.stop_delay import get_stop_delay_ns
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.services import ServiceSpec
 
 ROUTED = {"traefik.http.routers.web.rule": "Host(`web`)"}
 LBSWARM = {**ROUTED, "traefik.swarm.lbswarm": "true"}

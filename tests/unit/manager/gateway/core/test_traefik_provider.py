@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.types.tasks import READY_PORT_LABEL
 from manager.core.objects.rollout import RolloutState
 from manager.core.rollout.machine import RolloutCommand
+from skep.api.types.tasks import READY_PORT_LABEL
 from tests.fakes.manager_app import ManagerApp
 from tests.unit.manager.loops.test_overlays import on_net, overlay_harness
 from tests.unit.manager.loops.test_rollouts_faults import send_command, wait_for_state

@@ -1,7 +1,13 @@
 """The leader's table of health reports."""
 
-from api.types.node_health import MAX_BROKEN_PATHS, BrokenPath, HealthReport, NodeProblem, PathFault
 from manager.health.core.reports import HealthReports
+from skep.api.types.node_health import (
+    MAX_BROKEN_PATHS,
+    BrokenPath,
+    HealthReport,
+    NodeProblem,
+    PathFault,
+)
 
 
 def report_paths(*node_ids):

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from api.types.services import ServiceSpec
 from manager.core.objects.rollout import Notification, RolloutState
 from manager.core.objects.service import Service
 from manager.notifications.core.labels import Format
 from manager.notifications.core.messages import choose_format, render
+from skep.api.types.services import ServiceSpec
 
 
 def test_reason_cannot_mention_or_link_in_slack() -> None:

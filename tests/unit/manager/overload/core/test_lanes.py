@@ -2,8 +2,8 @@
 
 import pytest
 
-from api.access.table import OPERATIONS, find_operation
 from manager.overload.core.lanes import _LANES, Lane, choose_lane
+from skep.api.access.table import OPERATIONS, find_operation
 
 
 @pytest.mark.parametrize(

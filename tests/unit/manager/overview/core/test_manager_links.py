@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.types.swarm import RaftConfig
 from manager.core.store.transaction import Transaction
 from manager.overview.core.manager_links import ManagerLink, check_manager_links
+from skep.api.types.swarm import RaftConfig
 from tests.fakes.small_cluster import small_cluster
 
 RAISE = "skep cluster update --election-tick 50"

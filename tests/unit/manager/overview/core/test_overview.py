@@ -8,26 +8,6 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from api.types.nodes import EngineDescription, NodeDescription, NodeState, NodeStatus
-from api.types.overview import Overview
-from api.types.services import (
-    ReplicatedJob,
-    ReplicatedService,
-    ServiceMode,
-    ServiceSpec,
-    UpdateStatus,
-)
-from api.types.stacks import DeployState
-from api.types.tasks import (
-    CREDENTIALS_EXPIRED,
-    UNHEALTHY,
-    ContainerStatus,
-    PluginSpec,
-    RestartPolicy,
-    TaskSpec,
-    TaskState,
-    TaskStatus,
-)
 from manager.core.objects.meta import StoredObject
 from manager.core.objects.node import Node, NodeDrain
 from manager.core.objects.rollout import Rollout, RolloutState, Step
@@ -40,7 +20,27 @@ from manager.core.store.tables import TABLES
 from manager.core.store.transaction import Transaction
 from manager.overview.core.cluster import Voter, check_quorum
 from manager.overview.core.overview import MAX_FINDINGS, Observations, build_overview
-from process.times import to_api_time
+from skep.api.types.nodes import EngineDescription, NodeDescription, NodeState, NodeStatus
+from skep.api.types.overview import Overview
+from skep.api.types.services import (
+    ReplicatedJob,
+    ReplicatedService,
+    ServiceMode,
+    ServiceSpec,
+    UpdateStatus,
+)
+from skep.api.types.stacks import DeployState
+from skep.api.types.tasks import (
+    CREDENTIALS_EXPIRED,
+    UNHEALTHY,
+    ContainerStatus,
+    PluginSpec,
+    RestartPolicy,
+    TaskSpec,
+    TaskState,
+    TaskStatus,
+)
+from skep.process.times import to_api_time
 from tests.fakes.small_cluster import NOW_NS, small_cluster, worker_node
 
 HOUR_NS = 3600 * 10**9

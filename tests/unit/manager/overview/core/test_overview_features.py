@@ -8,7 +8,6 @@ import pytest
 from msgspec.structs import replace
 from structlog.testing import capture_logs
 
-from api.types.overview import Finding
 from manager.autoscale.status import list_autoscalers
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.create import create_service
@@ -18,6 +17,7 @@ from manager.core.objects.cluster import RootRotation
 from manager.core.store.transaction import Transaction
 from manager.overview.core.cluster import Voter
 from manager.overview.core.overview import Observations, build_overview
+from skep.api.types.overview import Finding
 from tests.fakes.acme import DAY_S, https_cluster, https_spec
 from tests.fakes.small_cluster import NOW_NS, small_cluster
 from tests.fakes.web_certificates import make_certificate

@@ -3,15 +3,15 @@
 import pytest
 from msgspec.structs import replace
 
-from api.types.cluster_networks import Endpoint, PortConfig
-from api.types.node_health import BrokenPath, HealthReport, NodeProblem, PathFault
-from api.types.nodes import NodeState, NodeStatus
-from api.types.tasks import TaskState, TaskStatus
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task, TaskNetwork
 from manager.overview.core import overview
 from manager.overview.core.cluster import Voter
 from manager.overview.core.overview import Observations, build_overview
+from skep.api.types.cluster_networks import Endpoint, PortConfig
+from skep.api.types.node_health import BrokenPath, HealthReport, NodeProblem, PathFault
+from skep.api.types.nodes import NodeState, NodeStatus
+from skep.api.types.tasks import TaskState, TaskStatus
 from tests.fakes.small_cluster import NOW_NS, small_cluster, worker_node
 
 HANGING = NodeProblem(reason="pull-hangs", message="the pull of other-team/app hangs")

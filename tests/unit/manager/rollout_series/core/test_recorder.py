@@ -7,7 +7,6 @@ from random import Random
 
 import pytest
 
-from api.types.gateway import RequestCount
 from manager.rollout_series.core.intervals import Traffic
 from manager.rollout_series.core.recorder import (
     MAX_POINTS,
@@ -15,6 +14,7 @@ from manager.rollout_series.core.recorder import (
     SeriesRecorder,
     build_connection_source,
 )
+from skep.api.types.gateway import RequestCount
 
 
 def good(count: float) -> Traffic:

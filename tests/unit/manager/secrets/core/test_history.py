@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from api.cluster_errors import NoSuchSecret
-from api.types.contents import Cause
-from api.types.secrets import SecretSpec
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object, remove_object
 from manager.secrets.queries import list_history
 from manager.secrets.rotate import rotate_secret_or_config
+from skep.api.cluster_errors import NoSuchSecret
+from skep.api.types.contents import Cause
+from skep.api.types.secrets import SecretSpec
 from tests.fakes.access import user
 from tests.fakes.service_cluster import service_cluster
 from tests.unit.manager.secrets.harness import (

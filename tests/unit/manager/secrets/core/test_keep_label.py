@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from api.cluster_errors import InvalidSpec
 from manager.secrets.core.keep_label import KEEP_ALL, KEEP_LABEL, parse_keep_count
+from skep.api.cluster_errors import InvalidSpec
 
 
 @pytest.mark.parametrize(("text", "count"), [("1", 1), ('"25"', 25), ("All", KEEP_ALL)])

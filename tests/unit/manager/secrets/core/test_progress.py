@@ -5,15 +5,15 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.types.contents import RotationState, ServiceRotation
-from api.types.secrets import SecretSpec
-from api.types.services import UpdateConfig
-from api.types.tasks import Placement, TaskState
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object
 from manager.cluster.services.rollout import control_rollout
 from manager.core.rollout.machine import RolloutCommand
 from manager.secrets.queries import inspect_rotation
+from skep.api.types.contents import RotationState, ServiceRotation
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.services import UpdateConfig
+from skep.api.types.tasks import Placement, TaskState
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import GLOBAL, replicas
 from tests.unit.manager.secrets.harness import (

@@ -5,17 +5,17 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM
-from api.cluster_errors import InvalidSpec
-from api.secret_variables import PREFIX
-from api.types.container_spec import ContainerSpec
-from api.types.secrets import FileTarget, SecretReference, SecretSpec
-from api.types.services import ServiceSpec
-from api.types.tasks import TaskSpec
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object
 from manager.core.validate.labels import check_service_labels
 from manager.secrets.rotate import rotate_secret_or_config
+from skep.api.access.principal import SYSTEM
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.secret_variables import PREFIX
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.secrets import FileTarget, SecretReference, SecretSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskSpec
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 
 

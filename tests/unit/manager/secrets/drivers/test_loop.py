@@ -11,20 +11,20 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM
-from api.plugins.discovery import PluginDirectories
-from api.types.assignments import AssignedSecret, AssignedTask
-from api.types.cluster_networks import EndpointSpec, PortConfig
-from api.types.objects import Driver
-from api.types.secrets import FileTarget, SecretReference, SecretSpec
-from api.types.services import ServiceSpec
-from api.types.tasks import TaskState
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object
 from manager.cluster.services.remove import remove_service
 from manager.secrets.drivers.core.values import DriverValues
 from manager.secrets.drivers.loop import DriverLoop
 from manager.secrets.rotate import rotate_secret_or_config
+from skep.api.access.principal import SYSTEM
+from skep.api.plugins.discovery import PluginDirectories
+from skep.api.types.assignments import AssignedSecret, AssignedTask
+from skep.api.types.cluster_networks import EndpointSpec, PortConfig
+from skep.api.types.objects import Driver
+from skep.api.types.secrets import FileTarget, SecretReference, SecretSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskState
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.secret_plugin import VALUE_PREFIX, SecretPlugin, run_plugin
 from tests.stateful.specs import with_container

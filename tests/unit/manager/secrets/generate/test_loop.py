@@ -9,9 +9,6 @@ import pytest
 from msgspec.structs import replace
 from structlog.testing import capture_logs
 
-from api.access.principal import SYSTEM
-from api.types.contents import Cause
-from api.types.services import ServiceSpec, UpdateConfig
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import remove_object
 from manager.cluster.services.create import create_service
@@ -20,6 +17,9 @@ from manager.core.rollout.machine import RolloutCommand
 from manager.secrets.generate.core.findings import check_renewals
 from manager.secrets.generate.core.renewals import compute_renewal_ns
 from manager.secrets.rotate import rotate_secret_or_config
+from skep.api.access.principal import SYSTEM
+from skep.api.types.contents import Cause
+from skep.api.types.services import ServiceSpec, UpdateConfig
 from tests.stateful.generated import build_spec, deploy, with_secret
 from tests.stateful.invariants import live_tasks
 from tests.stateful.specs import content_values, with_container

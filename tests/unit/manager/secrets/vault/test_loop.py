@@ -9,9 +9,6 @@ from collections import Counter
 import pytest
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM
-from api.types.services import UpdateConfig
-from api.types.tasks import TaskSpec, TaskState
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import remove_object
 from manager.cluster.services.update import roll_back_service, update_service
@@ -23,13 +20,16 @@ from manager.secrets.queries import list_history
 from manager.secrets.rollback import roll_back_secret_or_config
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.secrets.vault.core.status import check_synced_secrets, check_unstable_secrets
+from skep.api.access.principal import SYSTEM
+from skep.api.types.services import UpdateConfig
+from skep.api.types.tasks import TaskSpec, TaskState
+from skep.vault.core.values import UnusableValue
+from skep.vault.errors import VaultSealed, VaultUnreachable
 from tests.stateful import synced
 from tests.stateful.cluster import Cluster
 from tests.stateful.generated import deploy
 from tests.stateful.specs import content_ids, with_container
 from tests.stateful.synced import INTERVAL_S, PATH, build_spec, get_values, put_pair
-from vault.core.values import UnusableValue
-from vault.errors import VaultSealed, VaultUnreachable
 
 
 def read_values(view: View, template: TaskSpec) -> dict[str, int]:
@@ -298,7 +298,7 @@ def test_secret_that_returns_in_another_case_is_synced(cluster: Cluster) -> None
 
 
 def test_manager_starts_without_the_loop_the_client_and_the_signing_library() -> None:
-    lazy = {"manager.secrets.vault.loop", "vault.client", "joserfc"}
+    lazy = {"manager.secrets.vault.loop", "skep.vault.client", "joserfc"}
     code = f"import sys, manager.wiring; sys.exit(any(name in sys.modules for name in {lazy}))"
 
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0

@@ -5,22 +5,22 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM
-from api.errors import InvalidArgument
-from api.types.objects import Driver
-from api.types.secrets import FileTarget, SecretReference, SecretSpec
-from api.types.stacks import StackDeployRequest, StackDeployResponse, StackSpec
 from manager.cluster.secrets import SECRET
 from manager.secrets.plan import plan_rotation
 from manager.secrets.rollback import roll_back_secret_or_config
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.stacks.deploy import StackRefused, deploy_stack
+from skep.api.access.principal import SYSTEM
+from skep.api.errors import InvalidArgument
+from skep.api.types.objects import Driver
+from skep.api.types.secrets import FileTarget, SecretReference, SecretSpec
+from skep.api.types.stacks import StackDeployRequest, StackDeployResponse, StackSpec
+from skep.vault.errors import VaultSealed
 from tests.stateful import synced
 from tests.stateful.cluster import Cluster
 from tests.stateful.generated import deploy
 from tests.stateful.specs import KINDS, with_container
 from tests.stateful.synced import INTERVAL_S, PATH, build_spec, get_values, put_pair
-from vault.errors import VaultSealed
 
 
 @pytest.mark.parametrize(

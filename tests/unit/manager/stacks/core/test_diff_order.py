@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from api.types.cluster_networks import EndpointSpec, PortConfig
-from api.types.configs import ConfigReference
-from api.types.container_spec import ContainerSpec
-from api.types.secrets import FileTarget
-from api.types.services import ServiceSpec
-from api.types.tasks import TaskSpec
 from manager.stacks.core.diff import keep_equivalent_tasks
+from skep.api.types.cluster_networks import EndpointSpec, PortConfig
+from skep.api.types.configs import ConfigReference
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.secrets import FileTarget
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskSpec
 
 
 def _make_spec(*numbers: int) -> ServiceSpec:

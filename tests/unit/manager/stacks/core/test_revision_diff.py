@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import NotFound
-from api.types.revisions import RevisionDiff
-from api.types.services import ServiceSpec
-from api.types.stacks import FieldChange
 from manager.stacks.core.revision_diff import diff_revisions
+from skep.api.errors import NotFound
+from skep.api.types.revisions import RevisionDiff
+from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import FieldChange
 
 A, B = ServiceSpec(Labels={"tier": "a"}), ServiceSpec(Labels={"tier": "b"})
 REVISIONS = {

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.types.usage import Usage, UsageSample
 from manager.stats.core.series import SeriesTable, TimedSample, Totals
+from skep.api.types.usage import Usage, UsageSample
 
 
 def cpu(cores: float, window_s: float = 5) -> UsageSample:

@@ -6,9 +6,9 @@ import math
 
 import pytest
 
-from api.types.usage import Usage, UsageReport, UsageSample
 from manager.stats.core.series import TimedSample
 from manager.stats.core.store import StatsStore
+from skep.api.types.usage import Usage, UsageReport, UsageSample
 from tests.unit.manager.stats.harness import StatsHarness, sample
 
 

@@ -9,8 +9,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from api.types.services import GlobalService, ReplicatedJob, ServiceMode, ServiceSpec
-from api.types.tasks import TaskState, TaskStatus
 from manager.cluster.services.render import compute_service_status
 from manager.core.dispatcher.node_status import mark_down
 from manager.core.objects.service import JobRun, Service
@@ -19,6 +17,8 @@ from manager.core.store.query import View
 from manager.core.store.state import empty_state
 from manager.overview.core.overview import Observations, build_overview
 from manager.summaries.core.task_index import TaskIndex
+from skep.api.types.services import GlobalService, ReplicatedJob, ServiceMode, ServiceSpec
+from skep.api.types.tasks import TaskState, TaskStatus
 from tests.fakes.small_cluster import NOW_NS, worker_node
 from tests.unit.manager.core.orchestrator.world import replicas
 

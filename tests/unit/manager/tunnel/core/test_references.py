@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import AmbiguousPrefix
-from api.ids import get_exec_container_prefix, new_exec_id
-from api.types.services import ServiceSpec
-from api.types.tasks import ContainerStatus, TaskState, TaskStatus
 from manager.core.objects.service import JobRun, Service
 from manager.core.objects.task import Task
 from manager.core.store.query import View
 from manager.tunnel.core.references import find_task
+from skep.api.errors import AmbiguousPrefix
+from skep.api.ids import get_exec_container_prefix, new_exec_id
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import ContainerStatus, TaskState, TaskStatus
 from tests.fakes.small_cluster import small_cluster
 
 CONTAINER = "c0ffee" + "12" * 29

@@ -3,11 +3,11 @@
 import pytest
 from msgspec.structs import replace
 
-from api.types.cluster_volumes import TopologyRequirement
-from api.types.nodes import Topology
-from api.types.services import GlobalService, ServiceMode, UpdateConfig
-from api.types.tasks import TaskState
 from manager.cluster.nodes.remove import remove_node
+from skep.api.types.cluster_volumes import TopologyRequirement
+from skep.api.types.nodes import Topology
+from skep.api.types.services import GlobalService, ServiceMode, UpdateConfig
+from skep.api.types.tasks import TaskState
 
 
 def get_reason(cluster):

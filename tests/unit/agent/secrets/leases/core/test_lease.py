@@ -26,9 +26,9 @@ from agent.secrets.leases.core.lease import (
     start_term,
 )
 from agent.secrets.leases.core.requests import LeasedSecret, LeaseRequest
-from vault.core.responses import VaultResponse
-from vault.core.settings import VaultSettings
-from vault.core.values import UnusableValue
+from skep.vault.core.responses import VaultResponse
+from skep.vault.core.settings import VaultSettings
+from skep.vault.core.values import UnusableValue
 
 REQUEST = LeaseRequest(path="a/b", secrets=(LeasedSecret("s", "db", "", ""),))
 EPOCH_S = 1_700_000_000

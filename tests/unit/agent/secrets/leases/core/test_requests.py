@@ -7,8 +7,8 @@ from collections.abc import Callable
 import pytest
 
 from agent.secrets.leases.core.requests import list_requests
-from api.cluster_errors import InvalidSpec
-from api.types.assignments import AssignedSecret
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.assignments import AssignedSecret
 
 
 def secret(name: str, **labels: str) -> AssignedSecret:

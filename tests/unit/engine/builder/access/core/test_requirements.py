@@ -6,8 +6,6 @@ from typing import Any
 
 import pytest
 
-from api.types.access import Entitlement
-from api.types.containers import Ulimit
 from engine.builder.access.core.requirements import (
     COMMAND_RULES,
     LIMIT_RULES,
@@ -17,6 +15,8 @@ from engine.builder.access.core.requirements import (
 )
 from engine.builder.plan.options import BuildOptions, StepLimits
 from engine.builder.plan.steps import RunCommand
+from skep.api.types.access import Entitlement
+from skep.api.types.containers import Ulimit
 from tests.unit.engine.builder.plan.plans import image_config, make_plan
 
 URL = "https://host.test/file"

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import InvalidArgument
 from engine.builder.attestations.core.options import (
     DEFAULT_GENERATOR,
     AttestationOptions,
     ProvenanceOptions,
     parse_attestations,
 )
+from skep.api.errors import InvalidArgument
 
 
 def test_buildx_default_is_min_inline_only_provenance() -> None:

@@ -14,7 +14,7 @@ from engine.builder.attestations.core.options import ProvenanceOptions
 from engine.builder.attestations.core.provenance import build_provenance
 from engine.builder.dockerfile.parse import parse_dockerfile
 from engine.builder.plan.steps import BuildTarget
-from registry.core.manifest import Descriptor
+from skep.registry.core.manifest import Descriptor
 from tests.unit.engine.builder.plan.plans import MACHINE, make_plan_with_images
 
 DATA = Path(__file__).parents[5] / "data" / "provenance"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from engine.builder.attestations.core.purl import format_image_purl
-from registry.core.manifest import OciPlatform
+from skep.registry.core.manifest import OciPlatform
 
 ARM = OciPlatform(os="linux", architecture="arm64")
 DIGEST = "sha256:" + "1" * 64

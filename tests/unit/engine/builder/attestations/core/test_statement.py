@@ -6,7 +6,6 @@ import json
 
 import pytest
 
-from api.errors import InvalidArgument
 from engine.builder.attestations.core.manifest import create_attestation_manifest, to_oci_manifest
 from engine.builder.attestations.core.statement import (
     SPDX_PREDICATE_TYPE,
@@ -16,7 +15,8 @@ from engine.builder.attestations.core.statement import (
     to_subject,
 )
 from engine.core.images.push_plan import build_manifest
-from registry.core.digest import digest_of
+from skep.api.errors import InvalidArgument
+from skep.registry.core.digest import digest_of
 
 SBOM = b'{"spdxVersion":"SPDX-2.3","packages":[]}'
 

@@ -14,7 +14,6 @@ from h2.settings import SettingCodes
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.errors import SkepError, Unavailable
 from bench.fuzz.http2_frames import (
     END_HEADERS,
     PADDED,
@@ -30,7 +29,8 @@ from engine.builder.buildkit.http2.client import GrpcClient
 from engine.builder.buildkit.http2.connection import MAX_CALLS, Http2Connection
 from engine.builder.buildkit.http2.messages import pack_message
 from engine.builder.buildkit.http2.server import GrpcServer
-from process.tasks import cancel
+from skep.api.errors import SkepError, Unavailable
+from skep.process.tasks import cancel
 from tests.fakes.carrier import SocketTransport
 
 Frame = tuple[int, int, int, bytes]  # type, flags, stream ID, payload

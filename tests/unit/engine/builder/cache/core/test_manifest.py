@@ -6,7 +6,6 @@ import json
 
 import pytest
 
-from api.errors import InvalidArgument
 from engine.builder.cache.core.manifest import (
     ExportedStep,
     add_inline_cache,
@@ -14,6 +13,7 @@ from engine.builder.cache.core.manifest import (
     get_inline_cache,
     parse_cache_config,
 )
+from skep.api.errors import InvalidArgument
 
 STEP = ExportedStep(id="sha256:a", name="[2/2] RUN x", keys=["sha256:k", "sha256:l"], parents=["b"])
 

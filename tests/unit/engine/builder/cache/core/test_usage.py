@@ -6,7 +6,6 @@ from typing import Any
 
 import pytest
 
-from api.errors import InvalidArgument
 from engine.builder.cache.core.usage import (
     CACHE_MOUNT,
     CacheUsage,
@@ -17,6 +16,7 @@ from engine.builder.cache.core.usage import (
     plan_prune,
     sum_reclaimed_bytes,
 )
+from skep.api.errors import InvalidArgument
 
 BASE = CacheUsage(id="base", size=10, used_ns=1)
 TOP = CacheUsage(id="top", size=20, used_ns=5, parents=("base",))

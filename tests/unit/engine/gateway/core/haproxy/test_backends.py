@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from api.types.gateway import HttpRoute, Split, TaskProtocol
 from engine.gateway.core.haproxy.backends import (
     build_servers,
     is_repeatable_backend,
@@ -13,6 +12,7 @@ from engine.gateway.core.haproxy.backends import (
 from engine.gateway.core.haproxy.entries import ROUTES, EntryKey, build_entries
 from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.gateway.core.route import ProxyRoute
+from skep.api.types.gateway import HttpRoute, Split, TaskProtocol
 
 
 def slot_with(slot: RouteSlot, *tasks: str, **http: object) -> RouteSlot:

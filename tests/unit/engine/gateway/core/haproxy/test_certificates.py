@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from api.types.gateway import HostCertificate
 from engine.gateway.core.haproxy.certificates import normalize
+from skep.api.types.gateway import HostCertificate
 
 
 def block(kind: str, body: str = "AAAA") -> str:

@@ -7,12 +7,12 @@ import re
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.types.gateway import HostRule, HttpRoute, RequestField, Split
 from engine.gateway.core.haproxy.backends import REPEATABLE_SETTINGS
 from engine.gateway.core.haproxy.config import parse_slot_file, render_slot_file
 from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.gateway.core.haproxy.validation import check_route
 from engine.gateway.core.route import ProxyRoute
+from skep.api.types.gateway import HostRule, HttpRoute, RequestField, Split
 
 GOOD = {
     "key": "key",

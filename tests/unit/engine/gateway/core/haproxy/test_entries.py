@@ -7,10 +7,10 @@ from ipaddress import IPv4Address, IPv6Address, ip_network
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.types.gateway import HttpRoute
 from engine.gateway.core.haproxy.entries import PROXIES, build_entries
 from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.gateway.core.route import ProxyRoute
+from skep.api.types.gateway import HttpRoute
 
 
 @given(st.ip_addresses(), st.integers(0, 128), st.integers(0, 127))

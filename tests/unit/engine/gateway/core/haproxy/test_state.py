@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from api.types.gateway import HostRule, HttpRoute, Split, TaskProtocol
 from engine.gateway.core.haproxy.entries import ROUTES, EntryKey
 from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.gateway.core.haproxy.state import ChangeScope, DesiredState, LoadedState, parse_state
 from engine.gateway.core.route import ProxyRoute
+from skep.api.types.gateway import HostRule, HttpRoute, Split, TaskProtocol
 
 
 class StateHarness:

@@ -3,10 +3,6 @@
 import pytest
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM
-from api.errors import Conflict, InvalidArgument
-from api.types.secrets import SecretSpec
-from api.types.stacks import NAMESPACE_LABEL, StackSpec
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import remove_object, update_object
 from manager.cluster.services.create import create_service
@@ -14,6 +10,10 @@ from manager.secrets.core.names import format_old_version_name
 from manager.secrets.plan import plan_rotation
 from manager.secrets.rollback import roll_back_secret_or_config
 from manager.secrets.update import update_secret_or_config
+from skep.api.access.principal import SYSTEM
+from skep.api.errors import Conflict, InvalidArgument
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.stacks import NAMESPACE_LABEL, StackSpec
 from tests.fakes.web_certificates import make_certificate
 from tests.unit.manager.access.admission.harness import (
     CANARY,

@@ -3,18 +3,18 @@
 import pytest
 from msgspec.structs import fields
 
-from api.access.rights import Requirement
-from api.labels import LABELS, LabelScope
-from api.types.access import Entitlement
-from api.types.cluster_networks import NetworkSpec
-from api.types.configs import ConfigSpec
-from api.types.secrets import SecretSpec
-from api.types.services import ServiceSpec
 from manager.access.admission.core.contents import CONTENT_RULES
 from manager.access.admission.core.fields import RULES, list_service_requirements
 from manager.access.admission.core.labels import HARMLESS_LABELS, PRIVILEGE_LABELS, REQUEST_LABELS
 from manager.access.admission.core.networks import NETWORK_SPEC_RULES
 from manager.core.service_spec import with_defaults
+from skep.api.access.rights import Requirement
+from skep.api.labels import LABELS, LabelScope
+from skep.api.types.access import Entitlement
+from skep.api.types.cluster_networks import NetworkSpec
+from skep.api.types.configs import ConfigSpec
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.services import ServiceSpec
 from tests.unit.manager.access.admission.harness import (
     SHOP,
     container,

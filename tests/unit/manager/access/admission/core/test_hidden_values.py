@@ -9,10 +9,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.access.redaction import HIDDEN
-from api.access.redactor import hide_values
-from api.types.services import ServiceSpec
 from manager.access.admission.core.hidden_values import UnknownHiddenValue, restore_values
+from skep.api.access.redaction import HIDDEN
+from skep.api.access.redactor import hide_values
+from skep.api.types.services import ServiceSpec
 
 MAPS = st.dictionaries(
     st.sampled_from(["a", "splunk-token"]), st.sampled_from(["1", "password=2", "tcp://u:p@host"])

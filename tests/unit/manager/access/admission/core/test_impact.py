@@ -3,10 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
-from api.types.access import AccessPolicy, Entitlement, Grant, Quota
-from api.types.stacks import NAMESPACE_LABEL
 from manager.access.admission.core.impact import list_impact
 from manager.access.policy import apply_policy, remove_policy
+from skep.api.types.access import AccessPolicy, Entitlement, Grant, Quota
+from skep.api.types.stacks import NAMESPACE_LABEL
 from tests.unit.manager.access.admission.harness import (
     BLOG,
     IN_SHOP,

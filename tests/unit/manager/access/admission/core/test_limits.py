@@ -3,9 +3,9 @@
 import pytest
 from msgspec.structs import replace
 
-from api.errors import InvalidArgument
-from api.types.access import Quota
 from manager.access.admission.core.limits import check_scope_limits
+from skep.api.errors import InvalidArgument
+from skep.api.types.access import Quota
 from tests.fakes.web_certificates import make_certificate
 from tests.unit.manager.access.admission.harness import SHOP, container, host, labels, port, refused
 

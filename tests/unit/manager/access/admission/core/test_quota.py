@@ -3,12 +3,12 @@
 import pytest
 from msgspec.structs import replace
 
-from api.types.access import Quota
-from api.types.tasks import TaskState
 from manager.access.admission.core.quota import compute_scope_usage
 from manager.cluster.services.rollout import control_rollout
 from manager.core.objects.service import JobRun
 from manager.core.rollout.machine import RolloutCommand
+from skep.api.types.access import Quota
+from skep.api.types.tasks import TaskState
 from tests.unit.manager.access.admission.harness import (
     CANARY,
     IN_SHOP,

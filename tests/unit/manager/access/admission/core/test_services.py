@@ -3,12 +3,6 @@
 import msgspec
 import pytest
 
-from api.access.grants import NO_POLICY, GrantIndex
-from api.access.principal import STACK_SCOPE_PREFIX, SYSTEM
-from api.access.redaction import HIDDEN
-from api.access.table import find_operation
-from api.types.assignments import Confinement
-from api.types.stacks import NAMESPACE_LABEL
 from manager.access.store import restrict_env
 from manager.claims.operations import move_claim, release_claim
 from manager.cluster.services.create import create_service
@@ -18,6 +12,12 @@ from manager.cluster.services.rollout import control_rollout, retry_rollout
 from manager.core.objects.access import ACCESS_SETTINGS_ID
 from manager.core.rollout.machine import RolloutCommand
 from manager.core.service_spec import with_defaults
+from skep.api.access.grants import NO_POLICY, GrantIndex
+from skep.api.access.principal import STACK_SCOPE_PREFIX, SYSTEM
+from skep.api.access.redaction import HIDDEN
+from skep.api.access.table import find_operation
+from skep.api.types.assignments import Confinement
+from skep.api.types.stacks import NAMESPACE_LABEL
 from tests.unit.manager.access.admission.harness import (
     CANARY,
     IN_SHOP,

@@ -8,13 +8,13 @@ import pytest
 from joserfc.jwk import KeySet
 from msgspec.structs import replace
 
-from api.errors import Unauthenticated
-from api.types.access import AccessPolicy
-from api.types.providers import Provider
-from client.policy_file import read_policy_file
 from manager.access.oidc.core.claims import GroupOverage, ProviderUser, derive_user
 from manager.access.oidc.core.providers import validate_provider
 from manager.access.oidc.core.tokens import verify_id_token
+from skep.api.errors import Unauthenticated
+from skep.api.types.access import AccessPolicy
+from skep.api.types.providers import Provider
+from skep.client.policy_file import read_policy_file
 from tests.fakes.id_tokens import (
     ENTRA,
     ENTRA_GROUP,

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from api.types.providers import JobRule
 from manager.access.oidc.core.job_rules import find_job_rule, find_rule_problem
+from skep.api.types.providers import JobRule
 from tests.fakes.id_tokens import build_github_claims, build_gitlab_claims
 
 REPOSITORY = {"repository_id": "123456"}

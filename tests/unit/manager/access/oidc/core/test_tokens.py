@@ -12,7 +12,6 @@ from hypothesis import strategies as st
 from joserfc import jwt
 from joserfc.jwk import KeySet, OctKey, OKPKey
 
-from api.types.providers import Provider
 from manager.access.oidc.core.tokens import (
     IdToken,
     InvalidIdToken,
@@ -20,6 +19,7 @@ from manager.access.oidc.core.tokens import (
     verify_id_token,
     verify_nonce,
 )
+from skep.api.types.providers import Provider
 from tests.fakes.id_tokens import KEYCLOAK, generate_key, sign_id_token
 
 NOW_S = 1_700_000_000

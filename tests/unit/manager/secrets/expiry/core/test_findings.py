@@ -5,11 +5,6 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.access.principal import SYSTEM
-from api.types.configs import ConfigSpec
-from api.types.secrets import SecretSpec
-from api.types.services import ServiceSpec
-from client.core.diagnosis import diagnose_secrets
 from manager.cluster.configs import CONFIG
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object
@@ -21,6 +16,11 @@ from manager.overview.core.overview import Observations, build_overview
 from manager.secrets.expiry.core.findings import check_expiries
 from manager.secrets.metrics import build_secret_gauges
 from manager.secrets.rotate import rotate_secret_or_config
+from skep.api.access.principal import SYSTEM
+from skep.api.types.configs import ConfigSpec
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.services import ServiceSpec
+from skep.client.core.diagnosis import diagnose_secrets
 from tests.fakes.acme import https_cluster, https_spec
 from tests.fakes.small_cluster import NOW_NS
 from tests.fakes.web_certificates import make_certificate

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from api.cluster_errors import InvalidSpec
 from manager.secrets.expiry.core.label import check_expires, get_expires, parse_expires
-from process.times import ZERO_TIME, from_api_time, to_api_time
+from skep.api.cluster_errors import InvalidSpec
+from skep.process.times import ZERO_TIME, from_api_time, to_api_time
 
 
 @pytest.mark.parametrize(

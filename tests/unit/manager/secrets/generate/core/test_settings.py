@@ -9,10 +9,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.cluster_errors import InvalidSpec
-from api.types.configs import ConfigSpec
-from api.types.objects import Driver
-from api.types.secrets import SecretSpec
 from manager.core.features import WriteRequest, find_missing_feature
 from manager.secrets.generate.core.settings import (
     check_generated_secret,
@@ -20,7 +16,11 @@ from manager.secrets.generate.core.settings import (
     parse_settings,
 )
 from manager.secrets.generate.core.values import ValueFormat, ValueSpec
-from process.times import from_api_time, to_api_time
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.configs import ConfigSpec
+from skep.api.types.objects import Driver
+from skep.api.types.secrets import SecretSpec
+from skep.process.times import from_api_time, to_api_time
 
 
 def _spec(labels: dict[str, str] | None = None, **options: str) -> SecretSpec:

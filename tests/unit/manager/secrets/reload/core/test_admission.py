@@ -5,14 +5,14 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from api.change_mode import MODE_LABEL, SIGNAL_LABEL, get_change_signal
-from api.cluster_errors import InvalidSpec
-from api.types.containers import Mount
-from api.types.objects import Driver
-from api.types.secrets import SecretSpec
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object
 from manager.core.validate.labels import check_service_labels
+from skep.api.change_mode import MODE_LABEL, SIGNAL_LABEL, get_change_signal
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.containers import Mount
+from skep.api.types.objects import Driver
+from skep.api.types.secrets import SecretSpec
 from tests.fakes.service_cluster import service_cluster
 from tests.unit.manager.secrets.reload.core.test_eligibility import KEY, TOKEN, reference, service
 from tests.unit.manager.secrets.test_rotate import with_secret

@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from api.change_mode import MODE_LABEL, SIGNAL_LABEL
-from api.types.secrets import FileTarget, SecretReference
-from api.types.services import ServiceSpec
 from manager.secrets.reload.core.eligibility import is_reload
+from skep.api.change_mode import MODE_LABEL, SIGNAL_LABEL
+from skep.api.types.secrets import FileTarget, SecretReference
+from skep.api.types.services import ServiceSpec
 from tests.stateful.specs import with_container
 from tests.unit.manager.core.orchestrator.world import replicas, spec
 

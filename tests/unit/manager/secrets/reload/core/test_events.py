@@ -7,10 +7,10 @@ from itertools import pairwise
 import pytest
 from msgspec.structs import replace
 
-from api.types.tasks import ReloadStatus, TaskState, TaskStatus
 from manager.core.objects.task import Task
 from manager.secrets.reload.core.events import to_reload_event
 from manager.secrets.reload.core.progress import request_reload
+from skep.api.types.tasks import ReloadStatus, TaskState, TaskStatus
 
 
 @pytest.mark.parametrize(

@@ -8,14 +8,6 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from api.change_mode import MODE_LABEL
-from api.filters import Filters
-from api.types.assignments import AssignedSecret
-from api.types.contents import PlannedUpdate, UpdateAction
-from api.types.nodes import NodeState
-from api.types.secrets import FileTarget, SecretReference, SecretSpec
-from api.types.services import ServiceMode, UpdateConfig, UpdateState
-from api.types.tasks import NODE_RESTARTED, UNHEALTHY, ReloadStatus, TaskState, TaskStatus
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object
 from manager.cluster.tasks.list import list_tasks
@@ -25,6 +17,14 @@ from manager.secrets.core.history import list_versions
 from manager.secrets.core.usage import list_uses
 from manager.secrets.plan import plan_rotation
 from manager.secrets.reload.core.progress import get_reload_number, is_reloading, list_notified_ids
+from skep.api.change_mode import MODE_LABEL
+from skep.api.filters import Filters
+from skep.api.types.assignments import AssignedSecret
+from skep.api.types.contents import PlannedUpdate, UpdateAction
+from skep.api.types.nodes import NodeState
+from skep.api.types.secrets import FileTarget, SecretReference, SecretSpec
+from skep.api.types.services import ServiceMode, UpdateConfig, UpdateState
+from skep.api.types.tasks import NODE_RESTARTED, UNHEALTHY, ReloadStatus, TaskState, TaskStatus
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import GLOBAL, job, replicas
 from tests.unit.manager.secrets.test_rotate import (

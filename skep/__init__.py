@@ -1,0 +1,1 @@
+"""The packages that the daemon, the managers and the `skep` command share."""

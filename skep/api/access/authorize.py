@@ -1,0 +1,110 @@
+"""Decide whether a request may run, by its operation's row and the rights of its principal."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from msgspec.structs import replace
+
+from skep.api.access.grants import NO_POLICY, GrantIndex
+from skep.api.access.identity import AccessSource, UserIdentity, identify
+from skep.api.access.operation import Reach, Transfer
+from skep.api.access.principal import Principal, PrincipalKind
+from skep.api.access.request import AccessRequest, OwnedObject
+from skep.api.access.rights import AdminRequired, MissingRight, Rights
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import Unauthenticated
+
+FindOwner = Callable[[AccessRequest], OwnedObject]
+"""Returns the object that a request's path names. Errors: those of the route, such as NotFound."""
+
+
+class RoleCheck:
+    """Applies the current policy of a source to requests."""
+
+    def __init__(self, source: AccessSource, find_owner: FindOwner) -> None:
+        self._source = source
+        self._find_owner = find_owner
+        self._index = GrantIndex(NO_POLICY)
+
+    @property
+    def index(self) -> GrantIndex:
+        """The current policy's grants. Without a policy, limited sockets use built-in roles."""
+        policy = self._source.get_policy() or NO_POLICY
+        if self._index.policy is not policy:
+            self._index = GrantIndex(policy)
+        return self._index
+
+    def authorize(self, request: AccessRequest, now_s: float) -> None:
+        """Fill in the request's user, rights and object. Errors: Unauthenticated, Forbidden."""
+        try:
+            rights = self._authenticate(request, now_s)
+        except Unauthenticated:
+            if request.operation.reach is not Reach.PUBLIC:
+                raise
+            rights = self.index.sum_grants("", ())
+        request.granted = UNRESTRICTED if rights.is_admin else rights
+        if not rights.is_admin:
+            request.find_owner = self._find_owner
+            self._check(request, rights)
+
+    def is_authenticated(self, principal: Principal, now_s: float) -> bool:
+        """Return whether a principal is a known user."""
+        try:
+            self._identify(principal, now_s)
+        except Unauthenticated:
+            return False
+        return True
+
+    def is_still_allowed(self, request: AccessRequest, now_s: float) -> bool:
+        """Return whether the principal has kept the permissions with which a request began."""
+        try:
+            rights = self._authenticate(replace(request), now_s)
+        except Unauthenticated:
+            return False
+        if rights.is_admin or request.rights is UNRESTRICTED:
+            return rights.is_admin
+        # A write is yet to be judged by the limits of the scopes with which it began.
+        scopes, earlier = rights.scopes, request.rights.scopes
+        is_stream = request.operation.transfer is not Transfer.BUFFERED
+        if not is_stream and scopes is not earlier and scopes.by_name != earlier.by_name:
+            return False
+        if request.owned is None:
+            return rights.covers(request.rights)
+        stack = request.owned.stack
+        return rights.get_permissions(stack).covers(request.rights.get_permissions(stack))
+
+    def _identify(self, principal: Principal, now_s: float) -> UserIdentity:
+        if principal.credential_id and self._source.get_policy() is None:
+            raise Unauthenticated("this cluster has no access policy, so it accepts no logins")
+        return identify(principal, self._source, now_s)
+
+    def _authenticate(self, request: AccessRequest, now_s: float) -> Rights:
+        principal, index = request.principal, self.index
+        identity = self._identify(principal, now_s)
+        request.user, request.expires_s = identity.user, identity.expires_s
+        if principal.kind is PrincipalKind.SERVICE:
+            return index.get_service_rights(identity.user, principal.role, principal.scope)
+        if principal.credential_id:  # a token carries no name for histories
+            request.principal = replace(principal, name=identity.user)
+        return index.get_rights(identity.user, identity.groups)
+
+    def _check(self, request: AccessRequest, rights: Rights) -> None:
+        operation = request.operation
+        verb, kind = operation.action, operation.resource
+        match operation.reach:
+            case Reach.PUBLIC | Reach.SELF:
+                pass
+            case Reach.ADMIN if operation.name == "PluginInspect":
+                # `docker inspect NAME` goes on to secrets and configs only after these words.
+                purpose = f"'{verb} {kind}' (not supported for other users)"
+                raise AdminRequired(rights.user, purpose)
+            case Reach.ADMIN:
+                raise AdminRequired(rights.user, f"'{verb} {kind}' ({operation.name})")
+            case Reach.CLUSTER:
+                rights.require(verb, kind, "")
+            case _ if not rights.allows_anywhere(verb, kind):
+                raise MissingRight(rights.user, verb, kind, "in any scope")
+            case Reach.TARGET:
+                request.owned = self._find_owner(request)
+                rights.require(verb, kind, request.owned.stack, request.target)

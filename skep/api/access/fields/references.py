@@ -1,0 +1,62 @@
+"""Decide which objects, names and labels the objects of a stack may use."""
+
+from __future__ import annotations
+
+from typing import Final, Literal
+
+from skep.api.access.scopes import ScopeIndex
+from skep.api.errors import PermissionDenied
+from skep.api.types.access import AccessScope
+
+ListedKind = Literal["network", "volume", "secret", "config"]
+"""The kinds whose names a scope can list."""
+
+_RESERVED_LABEL_PREFIXES: Final = (
+    "com.docker.swarm.",
+    "internal.skep.",
+    "skep.claim",
+    "skep.socket.",
+)
+
+
+def get_listed_names(scope: AccessScope, kind: ListedKind) -> list[str]:
+    """Return the names of the objects outside a scope that it may use."""
+    names: list[str] = getattr(scope, f"{kind.capitalize()}s")
+    return names
+
+
+def may_refer(scopes: ScopeIndex, stack: str, kind: ListedKind, name: str, owner: str) -> bool:
+    """Return whether the scope of a stack owns or lists an object. Without a scope, all may."""
+    scope = scopes.by_stack.get(stack)
+    return (
+        scope is None
+        or scopes.by_stack.get(owner) is scope
+        or name in get_listed_names(scope, kind)
+    )
+
+
+def check_reference(
+    scopes: ScopeIndex, stack: str, kind: ListedKind, name: str, owner: str
+) -> None:
+    """Refuse an object that the scope of a stack may not use. Errors: PermissionDenied."""
+    if not may_refer(scopes, stack, kind, name, owner):
+        raise PermissionDenied(
+            f"the stack {stack} lacks the right 'use {kind}' on {name}, which its scope neither "
+            f"owns nor lists in '{kind}s'"
+        )
+
+
+def check_unlisted(scopes: ScopeIndex, kind: ListedKind, name: str) -> None:
+    """Refuse a new object with a name that a scope lists. Errors: PermissionDenied."""
+    names = (
+        listed for scope in scopes.by_name.values() for listed in get_listed_names(scope, kind)
+    )
+    if name.lower() in map(str.lower, names):  # managers ignore the case of names
+        raise PermissionDenied(
+            f"a scope lists {name} in '{kind}s', so only an administrator may create it"
+        )
+
+
+def is_reserved_label(key: str) -> bool:
+    """Return whether only Skep may set a label on a node's objects, since programs trust it."""
+    return key.startswith(_RESERVED_LABEL_PREFIXES)

@@ -1,0 +1,38 @@
+"""The requirements of a service's privileges and of its limited socket."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from skep.api import host_labels, socket_labels
+from skep.api.access.rights import Requirement
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.access import Entitlement, Grant
+
+
+def list_label_requirements(labels: Mapping[str, str]) -> list[Requirement]:
+    """Return the requirements of a service's labels `skep.host.…` and `skep.socket.…`.
+
+    Invalid labels, which an older release may have stored, are for administrators only.
+    """
+    try:
+        access, socket = host_labels.parse_host_access(labels), socket_labels.parse_socket(labels)
+    except InvalidSpec as error:
+        return [Requirement(f"the invalid {error.reason.partition(':')[0]}", None)]
+    requirements = [
+        Requirement(f"the label {label}", Entitlement(privilege))
+        for label, privilege in (access.privileges if access else {}).items()
+    ]
+    if socket is not None:
+        grant = Grant(Role=socket.role, Scope=socket.scope)
+        requirements.append(Requirement(f"the label {socket_labels.ROLE}", None, grant))
+    return requirements
+
+
+def list_socket_requirements(container_labels: Mapping[str, str]) -> list[Requirement]:
+    """Return the requirement of the limited socket in a task's container, if it has one."""
+    role = container_labels.get(socket_labels.CONTAINER_ROLE)
+    if not role:
+        return []
+    grant = Grant(Role=role, Scope=container_labels.get(socket_labels.CONTAINER_SCOPE, ""))
+    return [Requirement("the task's limited socket", None, grant)]

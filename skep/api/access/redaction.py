@@ -1,0 +1,123 @@
+"""The substitutes for values that a reader may not see. `visibility.py` gives them to fields."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from enum import Enum
+from typing import TYPE_CHECKING, Any, Final
+
+if TYPE_CHECKING:
+    from skep.api.types.stacks import FieldChange
+
+HIDDEN: Final = "(hidden)"
+
+# The path of a webhook's address is often its only credential.
+_WEBHOOK_LABELS: Final = frozenset({"skep.rollout.notify", "skep.rollout.webhook"})
+_CREDENTIAL_KEY: Final = re.compile(
+    r"(?:password|passwd|[-_]pass|secret|token|credentials?|(?:api|access|secret)[-_.]?key)\Z",
+    re.IGNORECASE,
+)
+_ASSIGNMENT: Final = r"(?<![a-z])(?:pass|password|passwd|secret|token|api_?key)="
+_CREDENTIAL_VALUE: Final = re.compile(rf"://[^/@\s]{{1,1024}}@|{_ASSIGNMENT}", re.IGNORECASE)
+_CREDENTIAL_IN_TEXT: Final = re.compile(
+    rf"(://)[^/@\s]{{1,1024}}(?=@)|({_ASSIGNMENT})[^\s,&\"']+", re.IGNORECASE
+)
+_MAPS_WITH_CREDENTIALS: Final = ("Labels", "Options", "DriverOpts")
+_HIDDEN_PATHS: Final = ("PluginSpec.env", "DriverConfig.Options")
+_LOCAL_VOLUME_DRIVERS: Final = ("", "local")
+_PROCESS_COUNTERS: Final = frozenset(
+    {"UID", "USER", "PID", "PPID", "LWP", "NLWP", "C", "%CPU", "%MEM", "VSZ", "RSS", "TTY", "STAT"}
+    | {"START", "STIME", "TIME"}
+)
+"""The columns of `ps` that a process cannot fill with text."""
+_QUOTING_ATTRIBUTES: Final = ("path", "comment")
+"""The attributes of events that quote a request: `docker cp`'s path, and a commit's message."""
+
+
+def hide_all(value: Any) -> Any:
+    """Return a value without any text. A map loses its keys too, and an object becomes None."""
+    match value:
+        case Enum() | int() | float():
+            return value
+        case str():
+            return value and HIDDEN
+        case bytes():
+            return b""
+        case list() | tuple():
+            return [hide_all(item) for item in value]
+        case Mapping():
+            return {}
+        case _:
+            return None
+
+
+def hide_in_messages(value: str | Iterable[str]) -> str | list[str]:
+    """Return one message or several without the logins of addresses, and without passwords."""
+    if isinstance(value, str):
+        return _hide_in_text(value)
+    return [_hide_in_text(text) for text in value]
+
+
+def _hide_in_text(text: str) -> str:
+    return _CREDENTIAL_IN_TEXT.sub(lambda match: f"{match[1] or match[2]}{HIDDEN}", text)
+
+
+def hide_changed_value(value: str, change: FieldChange) -> str:
+    """Return the old or new value in a plan or a diff, unless its spec would hide it."""
+    segments = change.Path.split(".")
+    if "Env" in segments or any(path in change.Path for path in _HIDDEN_PATHS):
+        return HIDDEN
+    start = next((n for n, name in enumerate(segments, 1) if name in _MAPS_WITH_CREDENTIALS), 0)
+    key, values = ".".join(segments[start:]), (change.Old or "", change.New or "")
+    return HIDDEN if start and any(is_credential(key, text) for text in values) else value
+
+
+def hide_volume_options(options: Mapping[str, str], driver: str) -> dict[str, str]:
+    """Hide a volume's credentials. Only a plugin knows which of its options hold any."""
+    if driver in _LOCAL_VOLUME_DRIVERS:
+        return hide_credentials(options)
+    return dict.fromkeys(options, HIDDEN)
+
+
+def hide_command_lines(rows: Iterable[Sequence[str]], titles: Sequence[str]) -> list[list[str]]:
+    """Return the table of `ps` without the commands, into which a shell may expand secrets."""
+    is_shown = [title in _PROCESS_COUNTERS for title in titles]
+    return [
+        [cell if shown else HIDDEN for cell, shown in zip(row, is_shown, strict=False)]
+        for row in rows
+    ]
+
+
+def hide_exec_command(action: str) -> str:
+    """Return an event's action without a command, as in `exec_start: sh`."""
+    name, separator, _ = action.partition(": ")
+    return f"{name}: {HIDDEN}" if separator and name.startswith("exec_") else action
+
+
+def hide_attributes(attributes: Mapping[str, str]) -> dict[str, str]:
+    """Return an event's attributes, which include its object's labels, without credentials."""
+    hidden = hide_credentials(attributes)
+    if "error" in attributes:
+        hidden["error"] = _hide_in_text(attributes["error"])
+    return hidden | {key: HIDDEN for key in _QUOTING_ATTRIBUTES if attributes.get(key)}
+
+
+def hide_variables(variables: Iterable[str]) -> list[str]:
+    """Return `NAME=VALUE` entries without their values."""
+    return [f"{entry.partition('=')[0]}={HIDDEN}" if "=" in entry else entry for entry in variables]
+
+
+def hide_credentials(values: Mapping[str, str]) -> dict[str, str]:
+    """Return labels or a driver's options without the values that look like credentials."""
+    return {key: HIDDEN if is_credential(key, value) else value for key, value in values.items()}
+
+
+def is_credential(key: str, value: str) -> bool:
+    """Return whether the key or the value of a label or an option suggests a credential."""
+    if key.startswith("traefik."):  # Traefik must be able to read its labels as a viewer
+        return False
+    if key in _WEBHOOK_LABELS or _CREDENTIAL_VALUE.search(value):
+        return True
+    # Skep's labels hold the names of secrets, not their values.
+    return not key.startswith("skep.") and _CREDENTIAL_KEY.search(key) is not None

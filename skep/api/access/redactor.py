@@ -1,0 +1,149 @@
+"""Render a restricted user's response by the classes of its fields (`response_fields.py`)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import Any, Final, TypeVar
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from skep.api.access.field_plans import Clearance, compile_plan, find_object_kind
+from skep.api.access.operation import Action, Resource
+from skep.api.access.redaction import hide_all
+from skep.api.access.request import AccessRequest
+from skep.api.access.response_fields import PUBLIC_DOCUMENTS
+from skep.api.access.rights import Rights
+from skep.api.access.table import OPERATIONS
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.access.visibility import ObjectKind, Visibility
+from skep.api.errors import NotFound, SkepError
+from skep.api.types.tasks import TaskSpec
+
+T = TypeVar("T")
+
+PUBLIC_ONLY: Final[Clearance] = frozenset({Visibility.PUBLIC})
+
+_RIGHTS: Final[tuple[tuple[Visibility, Action], ...]] = (
+    (Visibility.REVEAL, "reveal"),
+    (Visibility.LOGS, "logs"),
+)
+_PARTS_OF_SERVICES: Final = ("stack", "task", "rollout")
+_UNOWNED_KINDS: Final = ("cluster", "node", "system")
+_LOOKUPS: Final = {
+    row.name: replace(row, action="reveal") for row in OPERATIONS if row.action == "inspect"
+}
+"""With this verb, an object that a scope only lists does not count as the scope's."""
+
+
+def hide_values(value: T) -> T:
+    """Return an API object as a reader with neither `reveal` nor `logs` sees it."""
+    return _Renderer(lambda _kind, _struct: PUBLIC_ONLY).render(value, PUBLIC_ONLY)
+
+
+def get_clearance(rights: Rights, kind: Resource, stacks: Iterable[str]) -> Clearance:
+    """Return the classes that a user sees on a kind in every one of some stacks."""
+    kind = "service" if kind in _PARTS_OF_SERVICES else kind
+    held = [rights.get_permissions(stack).rights for stack in stacks] or [rights.cluster.rights]
+    return PUBLIC_ONLY.union(v for v, verb in _RIGHTS if all((verb, kind) in r for r in held))
+
+
+def render_owned(value: T, rights: Rights, kind: Resource, stacks: Iterable[str]) -> T:
+    """Return an event, or another object of one of some stacks, as a user may see it."""
+    clearance = get_clearance(rights, kind, stacks)
+    return _Renderer(lambda _kind, _struct: clearance).render(value, clearance)
+
+
+class Redactor:
+    """Renders the response to one request of a restricted user."""
+
+    def __init__(self, request: AccessRequest, rights: Rights) -> None:
+        self._request = request
+        self._rights = rights
+        self._renderer = _Renderer(self._get_object_clearance)
+        self._by_object: dict[tuple[str, str], Clearance] = {}
+        self.clearance = self._compute_default(request.operation.resource)
+        """What the user sees of an object that has no owner of its own."""
+
+    def render(self, value: T) -> T:
+        """Return a response, or a part of it. Text outside a type has no class, so it is hidden."""
+        rendered: Any = value
+        if isinstance(value, Struct):
+            rendered = self._renderer.render(value, self.clearance)
+        elif self._request.operation.name not in PUBLIC_DOCUMENTS:
+            is_list = isinstance(rendered, list | tuple)
+            rendered = [self.render(item) for item in rendered] if is_list else hide_all(value)
+        result: T = rendered
+        return result
+
+    def _get_object_clearance(self, kind: ObjectKind, struct: Struct) -> Clearance:
+        ref = getattr(struct, kind.ref_field) if kind.ref_field else self._request.target
+        key = kind.kind, ref
+        if key not in self._by_object:
+            self._by_object[key] = self._look_up(kind, ref)
+        return self._by_object[key]
+
+    def _look_up(self, kind: ObjectKind, ref: str) -> Clearance:
+        rights, find_owner = self._rights, self._request.find_owner
+        if not any(rights.allows_anywhere(verb, kind.kind) for _, verb in _RIGHTS):
+            return PUBLIC_ONLY
+        if not (kind.operation and find_owner):
+            return self._compute_default(kind.kind)
+        try:
+            lookup = replace(self._request, operation=_LOOKUPS[kind.operation], target=ref)
+            owned = find_owner(lookup)
+        except NotFound:  # removed meanwhile, or known only to another process
+            return self._compute_default(kind.kind)
+        except SkepError:
+            return get_clearance(rights, kind.kind, [""])
+        return get_clearance(rights, kind.kind, [owned.stack])
+
+    def _compute_default(self, kind: Resource) -> Clearance:
+        """Return the clearance in the target's stack, or else in all that the response may span."""
+        rights, operation, owned = self._rights, self._request.operation, self._request.owned
+        if kind in _UNOWNED_KINDS:
+            return get_clearance(rights, "cluster", [""])
+        if owned is not None:
+            return get_clearance(rights, kind, [owned.stack])
+        verb: Action = operation.action if kind == operation.resource else "list"
+        if kind == "build":  # a user has one cache and history: see `restrict_builds`
+            candidates: tuple[Action, ...] = ("create", "inspect")
+            verb = next((v for v in candidates if rights.allows_anywhere(v, kind)), verb)
+        stacks = rights.get_stacks(verb, kind)
+        return get_clearance(rights, kind, [""] if stacks is UNRESTRICTED else stacks)
+
+
+class _Renderer:
+    """Applies the plans of types to values, and copies only the objects that change."""
+
+    def __init__(self, get_object_clearance: Callable[[ObjectKind, Struct], Clearance]) -> None:
+        self._get_object_clearance = get_object_clearance
+        # Many tasks share one spec. The original is kept, so that its id stays unique.
+        self._specs: dict[tuple[int, Clearance], tuple[TaskSpec, Any]] = {}
+
+    def render(self, value: T, clearance: Clearance) -> T:
+        rendered: Any = value
+        if isinstance(value, TaskSpec):
+            if (key := (id(value), clearance)) not in self._specs:
+                self._specs[key] = value, self._render_struct(value, clearance)
+            rendered = self._specs[key][1]
+        elif isinstance(value, Struct):
+            rendered = self._render_struct(value, clearance)
+        elif isinstance(value, list | tuple):
+            rendered = [self.render(item, clearance) for item in value]
+        elif isinstance(value, dict):
+            rendered = {name: self.render(item, clearance) for name, item in value.items()}
+        result: T = rendered
+        return result
+
+    def _render_struct(self, struct: Struct, clearance: Clearance) -> Struct:
+        struct_type: type = type(struct)
+        if (kind := find_object_kind(struct_type)) is not None:
+            clearance = self._get_object_clearance(kind, struct)
+        changes = {}
+        for name, mask in compile_plan(struct_type, clearance):
+            if value := getattr(struct, name):
+                rendered = self.render(value, clearance) if mask is None else mask(value, struct)
+                if rendered is not value:
+                    changes[name] = rendered
+        return replace(struct, **changes) if changes else struct

@@ -1,0 +1,179 @@
+"""A request on its way through the access check, and its result."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import TYPE_CHECKING
+
+from msgspec import Struct, field
+
+from skep.api.access.operation import Operation
+from skep.api.access.principal import Principal
+from skep.api.access.unrestricted import Unrestricted
+from skep.api.errors import PermissionDenied
+
+if TYPE_CHECKING:
+    from skep.api.access.rights import Rights
+
+
+class NotChecked(PermissionDenied):
+    """Code asked for the rights of a request that has not passed the access check."""
+
+    def __init__(self) -> None:
+        super().__init__("the request has not passed the access check")
+
+
+class OwnedObject(Struct, frozen=True):
+    """The object that a request's path names.
+
+    stack:  its owner; "" if it has none.
+    id:     replaces the name or prefix in the path, so that the route acts on the object that was
+            checked; "" leaves the path as it is.
+    """
+
+    stack: str
+    id: str = ""
+    name: str = ""
+
+
+Detail = str | int | bool | list[str]
+
+
+class AccessResult(StrEnum):
+    """How a request ended."""
+
+    SUCCEEDED = "succeeded"
+    STARTED = "started"  # a session has begun; a second record reports its end
+    REFUSED = "refused"  # by the policy
+    REVOKED = "revoked"  # the principal lost its rights while the request ran
+    FAILED = "failed"
+    CANCELLED = "cancelled"  # the client disconnected, or the server stopped
+    UNKNOWN = "unknown"  # the leader was lost, so the change may or may not be made
+
+
+@dataclass(slots=True, repr=False)
+class Exchange:
+    """The parts of a request and its response from which the audit log picks. Some are secret.
+
+    body:      the decoded body, if it is valid.
+    response:  the response's body, or the last chunk of its stream.
+    is_cut:    the stream has not reached its end.
+    """
+
+    path: str = ""
+    query: bytes = b""
+    has_body: bool = False
+    body: object = None
+    status: int = 0
+    response: bytes = b""
+    is_cut: bool = False
+
+
+class ObjectState(Struct, frozen=True, kw_only=True):
+    """An object at one time, for the audit log.
+
+    name:          "" for an object of which the cluster has only one.
+    fields:        its settings, as a value that msgspec can encode. They may be secret.
+    references:    the things that it uses, as in `secret:shop_key`. They must not be secret.
+    entitlements:  those that a restricted user needs to write it.
+    """
+
+    kind: str
+    id: str
+    name: str = ""
+    stack: str = ""
+    fields: object = None
+    references: frozenset[str] = frozenset()
+    entitlements: frozenset[str] = frozenset()
+
+
+class ObjectChange(Struct, frozen=True, kw_only=True):
+    """The change that a request has made to one object. It holds no secret.
+
+    sign:            `+` if the object is new, `-` if it is removed; else "".
+    paths:           the changed fields, with the same signs.
+    added, removed:  the references that the object has gained and lost.
+    revision:        the number of a service's new revision; 0 if there is none.
+    """
+
+    kind: str
+    id: str
+    name: str
+    stack: str
+    sign: str
+    paths: list[str]
+    added: list[str]
+    removed: list[str]
+    entitlements: list[str]
+    revision: int = 0
+
+
+class AuditAnnotations(Struct):
+    """The facts for a request's audit record. Those that a route adds must hold no secret.
+
+    name, stack:   the object's name and owner, if the path does not tell them.
+    user:          the user who tries to log in.
+    error:         a failure that the route reports inside a successful response.
+    old_state:     the object before a daemon changed it; a manager's store adds `changes` itself.
+    opening:       the result that was recorded when the response's stream began.
+    is_delegated:  another process has received the request, and records it.
+    """
+
+    request_id: str = ""
+    name: str = ""
+    stack: str = ""
+    user: str = ""
+    error: str = ""
+    details: dict[str, Detail] = field(default_factory=dict)
+    owned: OwnedObject | None = None
+    exchange: Exchange = field(default_factory=Exchange)
+    changes: list[ObjectChange] = field(default_factory=list)
+    old_state: ObjectState | None = None
+    opening: AccessResult | None = None
+    is_delegated: bool = False
+
+
+class AccessRequest(Struct):
+    """A principal's request for an operation. The authorizer fills in the fields after `query`.
+
+    target:      the name or id in the request's path, as the client wrote it; "" if there is none.
+    user:        the principal's name in grants; "" without a policy, or if it is unknown.
+    granted:     None until the access check has found the principal's rights. Read `rights`.
+    expires_s:   when the principal's credential expires, in seconds since the epoch.
+    is_revoked:  the request was cancelled because the principal lost its rights.
+    find_owner:  finds the owners of the objects in a restricted user's response.
+    annotations: None unless the audit log records the request.
+    """
+
+    operation: Operation
+    principal: Principal
+    target: str = ""
+    path: str = ""
+    query: bytes = b""
+    user: str = ""
+    granted: Rights | Unrestricted | None = None
+    owned: OwnedObject | None = None
+    expires_s: int | None = None
+    is_revoked: bool = False
+    annotations: AuditAnnotations | None = None
+    find_owner: Callable[[AccessRequest], OwnedObject] | None = None
+
+    @property
+    def rights(self) -> Rights | Unrestricted:
+        """The principal's rights. Errors: NotChecked."""
+        if self.granted is None:
+            raise NotChecked
+        return self.granted
+
+    def annotate(
+        self, *, name: str = "", stack: str = "", user: str = "", error: str = "", **details: Detail
+    ) -> None:
+        """Add facts to the audit record, if there is one. Empty values and False are omitted."""
+        if (known := self.annotations) is not None:
+            known.name, known.stack = name or known.name, stack or known.stack
+            known.user, known.error = user or known.user, error or known.error
+            known.details |= {
+                key: value for key, value in details.items() if value or type(value) is int
+            }

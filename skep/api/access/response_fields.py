@@ -1,0 +1,427 @@
+"""The class of visibility of each field of a response, by module and type.
+
+Every field that can hold text needs a class, and is hidden without one; a test fails for it.
+Numbers, booleans and enums are public. A field of a nested type has that type's classes, and a
+subclass inherits its base's. Whatever a running program or a build has produced is `LOGS` or
+`REVEAL`. Types are named and not imported, so that each process loads only its own.
+"""
+
+# ruff: noqa: E501 - most rows are one line
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from skep.api.access.visibility import (
+    ADMIN,
+    CHANGED_VALUE,
+    CREDENTIALS,
+    DRIVER_OPTIONS,
+    EVENT_ACTION,
+    EVENT_ATTRIBUTES,
+    LOGS,
+    MESSAGE,
+    OMITTED,
+    PROCESSES,
+    REVEAL,
+    VARIABLES,
+    VOLUME_OPTIONS,
+    FieldClass,
+    ObjectKind,
+    classify,
+)
+
+OBJECT_KINDS: Final = {
+    "skep.api.types.cluster_networks.ClusterNetwork": ObjectKind("network", "NetworkInspect", "ID"),
+    "skep.api.types.configs.Config": ObjectKind("config", "ConfigInspect", "ID"),
+    "skep.api.types.containers.ContainerSummary": ObjectKind("container", "ContainerInspect", "Id"),
+    "skep.api.types.images.AttestationStatement": ObjectKind("image", "ImageInspect"),
+    "skep.api.types.images.ImageHistoryItem": ObjectKind("image", "ImageInspect"),
+    "skep.api.types.images.ImageInspect": ObjectKind("image", "ImageInspect"),
+    "skep.api.types.images.ImageSummary": ObjectKind("image", "ImageInspect", "Id"),
+    "skep.api.types.networks.Network": ObjectKind("network", "NetworkInspect", "Id"),
+    "skep.api.types.secrets.Secret": ObjectKind("secret", "SecretInspect", "ID"),
+    "skep.api.types.services.Service": ObjectKind("service", "ServiceInspect", "ID"),
+    "skep.api.types.system.BuildCache": ObjectKind("build"),
+    "skep.api.types.tasks.Task": ObjectKind("service", "ServiceInspect", "ServiceID"),
+    "skep.api.types.volumes.Volume": ObjectKind("volume", "VolumeInspect", "Name"),
+}
+"""The types whose objects have owners of their own. All others belong to the request's target."""
+
+PUBLIC_DOCUMENTS: Final = frozenset({"NetworkDifferences", "TraefikConfiguration"})
+"""The operations whose responses have no type, and are public as a whole."""
+
+# fmt: off
+FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldClass]]]] = {
+    "skep.api.types.access": {
+        "Quota": classify("Memory"),
+        "AccessScope": classify("Name Stacks Nodes Hosts Ports VaultPaths HostPaths Images Networks Secrets Configs Volumes"),
+        "RoleRule": classify("Verbs Kinds"),
+        "AccessRole": classify("Name"),
+        "Grant": classify("User Group Role Scope"),
+    },
+    "skep.api.types.access_status": {
+        "AccessChange": classify("Changes", Warnings=MESSAGE),
+        "ScopeStatus": classify("Name"),
+        "WhoAmI": classify("User Groups Method Rights"),
+        "AccessDecision": classify(Reason=MESSAGE),
+    },
+    "skep.api.types.audit": {
+        "AuditRecord": classify(
+            "ID Time User Credential CredentialID From Node Operation Verb Kind Object ObjectID Stack Details Result",
+            Error=MESSAGE,
+        ),
+        "AuditPage": classify(Warnings=MESSAGE),
+    },
+    "skep.api.types.autoscale": {
+        "MetricStatus": classify(Note=MESSAGE, Error=MESSAGE),
+        "ScalingDecision": classify("Time", Reason=MESSAGE),
+        "AutoscalerStatus": classify("ID Service", Message=MESSAGE, Problem=MESSAGE),
+    },
+    "skep.api.types.claims": {
+        "ClaimStatus": classify("Name Service NodeID Hostname Volumes", Reason=MESSAGE),
+    },
+    "skep.api.types.cluster_events": {
+        "ClusterEvent": classify("Type ID Node NodeID Service ServiceID Stack Cursor", Action=EVENT_ACTION, Attributes=EVENT_ATTRIBUTES),
+    },
+    "skep.api.types.cluster_networks": {
+        "PortConfig": classify("Name Protocol PublishMode"),
+        "EndpointSpec": classify("Mode"),
+        "EndpointVirtualIP": classify("NetworkID Addr"),
+        "NetworkAttachmentConfig": classify("Target Aliases", DriverOpts=CREDENTIALS),
+        "ClusterIPAMConfig": classify("Subnet Range Gateway"),
+        "NetworkSpec": classify("Scope"),
+        "ClusterNetwork": classify("Owner"),
+        "NetworkAttachment": classify("Addresses"),
+    },
+    "skep.api.types.cluster_stats": {
+        "UsageHistory": classify("Start"),
+        "ObjectStats": classify("ID Name", Reason=MESSAGE),
+        "ServiceStats": classify("Stack"),
+        "TaskStats": classify("Service ServiceID Stack Node NodeID"),
+        "StatsPage": classify("Items CollectedSince"),
+    },
+    "skep.api.types.cluster_volumes": {
+        "TypeMount": classify("FsType MountFlags"),
+        "VolumeAccessMode": classify("Scope Sharing"),
+        "VolumeSecret": classify("Key Secret"),
+        "ClusterVolumeSpec": classify("Group Availability"),
+        "VolumeInfo": classify("VolumeID", VolumeContext=ADMIN),
+        "PublishStatus": classify("NodeID State", PublishContext=ADMIN),
+    },
+    "skep.api.types.configs": {
+        "ConfigSpec": classify(Data=REVEAL),
+        "ConfigReference": classify("ConfigID ConfigName"),
+    },
+    "skep.api.types.container_spec": {
+        "CredentialSpec": classify("Config File Registry"),
+        "SELinuxContext": classify("User Role Type Level"),
+        "SeccompOptions": classify("Mode Profile"),
+        "AppArmorOptions": classify("Mode"),
+        "DNSConfig": classify("Nameservers Search Options"),
+        "ContainerSpec": classify(
+            "Image Command Args Hostname Dir User Groups StopSignal Hosts Isolation Sysctls CapabilityAdd CapabilityDrop",
+            Labels=CREDENTIALS, Env=VARIABLES,
+        ),
+    },
+    "skep.api.types.containers": {
+        "HealthConfig": classify("Test"),
+        "ContainerConfig": classify(
+            "Hostname Domainname User ExposedPorts Cmd Image Volumes WorkingDir Entrypoint MacAddress StopSignal Shell",
+            Env=VARIABLES, OnBuild=REVEAL, Labels=CREDENTIALS,
+        ),
+        "RestartPolicy": classify("Name"),
+        "LogConfig": classify("Type", Config=CREDENTIALS),
+        "DeviceMapping": classify("PathOnHost PathInContainer CgroupPermissions"),
+        "DeviceRequest": classify("Driver DeviceIDs Capabilities", Options=CREDENTIALS),
+        "WeightDevice": classify("Path"),
+        "ThrottleDevice": classify("Path"),
+        "Ulimit": classify("Name"),
+        "BindOptions": classify("Propagation"),
+        "VolumeDriverConfig": classify("Name", Options=DRIVER_OPTIONS),
+        "VolumeOptions": classify("Subpath", Labels=CREDENTIALS),
+        "TmpfsOptions": classify("Options"),
+        "ImageOptions": classify("Subpath"),
+        "Mount": classify("Type Source Target Consistency"),
+        "Resources": classify("CgroupParent CpusetCpus CpusetMems DeviceCgroupRules"),
+        "HostConfig": classify(
+            "Binds ContainerIDFile NetworkMode PortBindings VolumeDriver VolumesFrom CapAdd CapDrop CgroupnsMode Dns DnsOptions DnsSearch "
+            "ExtraHosts GroupAdd IpcMode Cgroup Links PidMode SecurityOpt StorageOpt Tmpfs UTSMode UsernsMode Sysctls Runtime Isolation "
+            "MaskedPaths ReadonlyPaths",
+            Annotations=CREDENTIALS,
+        ),
+        "ContainerCreateResponse": classify("Id", Warnings=MESSAGE),
+        "HealthcheckResult": classify("Start End", Output=LOGS),
+        "Health": classify("Status"),
+        "ContainerState": classify("Status StartedAt FinishedAt", Error=MESSAGE),
+        "MountPoint": classify("Type Name Source Destination Driver Mode Propagation"),
+        "DriverData": classify("Name Data"),
+        "NetworkSettings": classify(
+            "Bridge SandboxID SandboxKey Ports LinkLocalIPv6Address SecondaryIPAddresses SecondaryIPv6Addresses EndpointID Gateway "
+            "GlobalIPv6Address IPAddress IPv6Gateway MacAddress Networks",
+        ),
+        "SnapshotStorage": classify("Name"),
+        "ContainerInspectResponse": classify(
+            "Id Created Path Args Image ResolvConfPath HostnamePath HostsPath LogPath Name Driver Platform MountLabel ProcessLabel "
+            "AppArmorProfile ExecIDs ImageManifestDescriptor",
+        ),
+        "Port": classify("IP Type"),
+        "SummaryHostConfig": classify("NetworkMode", Annotations=CREDENTIALS),
+        "SummaryNetworkSettings": classify("Networks"),
+        "HealthSummary": classify("Status"),
+        "ContainerSummary": classify("Id Names Image ImageID ImageManifestDescriptor Command State Status", Labels=CREDENTIALS),
+        "ContainerWaitExitError": classify(Message=MESSAGE),
+        "ContainerTopResponse": classify("Titles", Processes=PROCESSES),
+        "FilesystemChange": classify(Path=LOGS),
+    },
+    "skep.api.types.contents": {
+        "RotateResponse": classify("ID Services Jobs", Warnings=MESSAGE),
+        "PlannedUpdate": classify("Service Strategy"),
+        "RotationPlan": classify(Warnings=MESSAGE),
+        "ServiceRotation": classify("Service", Message=MESSAGE),
+        "HistoryEntry": classify("ID CreatedAt ExpiresAt Author UsedBy KeptFor", SyncProblem=MESSAGE),
+        "VersionUse": classify("Name ID Service Use Task Node State"),
+    },
+    "skep.api.types.events": {
+        "EventActor": classify("ID", Attributes=EVENT_ATTRIBUTES),
+        "EventMessage": classify("id from_ Type scope", status=EVENT_ACTION, Action=EVENT_ACTION),
+    },
+    "skep.api.types.exec": {
+        "ExecCreateResponse": classify("Id"),
+        "ProcessConfig": classify("user", entrypoint=REVEAL, arguments=REVEAL),
+        "ExecInspectResponse": classify("ID ContainerID DetachKeys"),
+    },
+    "skep.api.types.gateway_status": {
+        "RouteStatus": classify("Service Host Path Certificate ExpiresAt"),
+        "GatewayStatus": classify(Problems=MESSAGE),
+    },
+    "skep.api.types.hazards": {
+        "Hazard": classify("Kind Object", Message=MESSAGE, Remedy=MESSAGE),
+    },
+    "skep.api.types.host_networks": {
+        "HostNetworks": classify(subnets=ADMIN, routes=ADMIN, bridges=ADMIN),
+    },
+    "skep.api.types.images": {
+        "ImageManifestData": classify("Platform Containers"),
+        "AttestationManifestData": classify("For"),
+        "ImageManifestSummary": classify("ID Descriptor Kind"),
+        "AttestationStatement": classify("Descriptor PredicateType", Statement=OMITTED),
+        "ImageSummary": classify("Id ParentId RepoDigests RepoTags Descriptor", Labels=CREDENTIALS),
+        "ImageConfig": classify(
+            "User ExposedPorts Entrypoint Cmd Volumes WorkingDir StopSignal Shell",
+            Env=VARIABLES, Labels=CREDENTIALS, OnBuild=REVEAL,
+        ),
+        "FullImageConfig": classify(
+            "User ExposedPorts Entrypoint Cmd Volumes WorkingDir StopSignal Shell",
+            Env=VARIABLES, Labels=CREDENTIALS, OnBuild=REVEAL,
+        ),
+        "RootFS": classify("Type Layers"),
+        "ImageMetadata": classify("LastTagTime"),
+        "ImageInspect": classify(
+            "Id RepoTags RepoDigests Created Author Architecture Variant Os OsVersion Parent DockerVersion Container Descriptor",
+            Comment=REVEAL,
+        ),
+        "ImageHistoryItem": classify("Id Tags", Comment=REVEAL, CreatedBy=REVEAL),
+        "ImageDeleteItem": classify("Untagged Deleted"),
+    },
+    "skep.api.types.logins": {
+        "TokenResponse": classify("ID Token User", Warnings=MESSAGE),
+        "CredentialStatus": classify("ID User Description ParentID"),
+        "AccessChangeResponse": classify(Warnings=MESSAGE),
+    },
+    "skep.api.types.logs": {
+        "StackLogLine": classify("Time Service Task TaskID Node Stream", Text=LOGS, Error=MESSAGE),
+    },
+    "skep.api.types.drain_plans": {
+        "DrainMove": classify("ID Name From To Action", Reason=MESSAGE),
+    },
+    "skep.api.types.networks": {
+        "PortBinding": classify("HostIp HostPort"),
+        "EndpointIPAMConfig": classify("IPv4Address IPv6Address LinkLocalIPs"),
+        "EndpointSettings": classify(
+            "Links Aliases MacAddress NetworkID EndpointID Gateway IPAddress IPv6Gateway GlobalIPv6Address DNSNames",
+            DriverOpts=CREDENTIALS,
+        ),
+        "IPAMConfig": classify("Subnet IPRange Gateway AuxiliaryAddresses"),
+        "IPAM": classify("Driver", Options=CREDENTIALS),
+        "ConfigReference": classify("Network"),
+        "EndpointResource": classify("Name EndpointID MacAddress IPv4Address IPv6Address"),
+        "PeerInfo": classify("Name IP"),
+        "NetworkTaskInfo": classify("Name EndpointID EndpointIP Info"),
+        "ServiceInfo": classify("VIP Ports"),
+        "IPAMStatus": classify("Subnets"),
+        "Network": classify("Name Id Created Scope Driver Containers Services", Options=CREDENTIALS, Labels=CREDENTIALS),
+        "NetworkCreateResponse": classify("Id", Warning=MESSAGE),
+        "NetworkPruneResponse": classify("NetworksDeleted"),
+    },
+    "skep.api.types.nodes": {
+        "NodeSpec": classify("Name Role Availability", Labels=CREDENTIALS),
+        "Platform": classify("Architecture OS"),
+        "PluginDescription": classify("Type Name"),
+        "EngineDescription": classify("EngineVersion", Labels=CREDENTIALS),
+        "TLSInfo": classify("TrustRoot CertIssuerSubject CertIssuerPublicKey"),
+        "NodeCSIInfo": classify("PluginName NodeID"),
+        "Topology": classify("Segments"),
+        "NodeDescription": classify("Hostname"),
+        "NodeStatus": classify("State Addr", Message=MESSAGE),
+        "ManagerStatus": classify("Reachability Addr"),
+        "DrainTask": classify("ID Name", Reason=MESSAGE),
+        "DrainStatus": classify("State StartedAt Deadline EndedAt ForcedTasks WaitingServices", Message=MESSAGE),
+    },
+    "skep.api.types.objects": {
+        "ClusterObject": classify("ID CreatedAt UpdatedAt"),
+        "Annotations": classify("Name", Labels=CREDENTIALS),
+        "Driver": classify("Name", Options=CREDENTIALS),
+        "IDResponse": classify("ID"),
+    },
+    "skep.api.types.overview": {
+        "Finding": classify("Reason Kind Name Command", Message=MESSAGE),
+    },
+    "skep.api.types.providers": {
+        "JobRule": classify("User Claims"),
+        "Provider": classify("Name Issuer CA Lifetime ClientID PublicClientSecret Scopes RedirectURI NameClaim GroupsClaim Audience"),
+    },
+    "skep.api.types.registry": {
+        "AuthResponse": classify("Status IdentityToken"),
+    },
+    "skep.api.types.resources": {
+        "NamedGenericResource": classify("Kind Value"),
+        "DiscreteGenericResource": classify("Kind"),
+    },
+    "skep.api.types.revisions": {
+        "ServiceRevision": classify("CreatedAt Author"),
+    },
+    "skep.api.types.rollouts": {
+        "RolloutSide": classify("Side"),
+        "RolloutCheck": classify("Name State Values", Message=MESSAGE),
+        "RolloutResult": classify("Strategy State StableImage NewImage StartedAt EndedAt", Reason=MESSAGE),
+        "RolloutStatus": classify("StateID Service Strategy State Since", Message=MESSAGE, NotificationError=MESSAGE),
+        "RolloutSeries": classify("Unit"),
+    },
+    "skep.api.types.runs": {
+        "RunTask": classify("ID Name Node ContainerID", Err=MESSAGE),
+    },
+    "skep.api.types.secrets": {
+        "SecretSpec": classify(Data=ADMIN),
+        "FileTarget": classify("Name UID GID"),
+        "SecretReference": classify("SecretID SecretName"),
+    },
+    "skep.api.types.service_volumes": {
+        "ServiceVolume": classify("Name Target Placement Home Nodes"),
+    },
+    "skep.api.types.services": {
+        "UpdateConfig": classify("FailureAction Order"),
+        "UpdateStatus": classify("State StartedAt CompletedAt", Message=MESSAGE),
+        "JobStatus": classify("LastExecution NextExecution"),
+        "ServiceCreateResponse": classify("ID", Warnings=MESSAGE),
+        "ServiceUpdateResponse": classify(Warnings=MESSAGE),
+    },
+    "skep.api.types.signers": {
+        "CosignSigner": classify("PublicKey"),
+        "SigstoreInstance": classify("TUFRoot TrustedRoot", TUFMirror=MESSAGE),
+        "KeylessSigner": classify("Issuer Identity IdentityPattern"),
+        "NotationSigner": classify("Certificates Identities RevocationLists"),
+        "Signer": classify("Name", Annotations=CREDENTIALS),
+    },
+    "skep.api.types.projects": {"StackProject": classify("Dialect Directory Folders")},
+    "skep.api.types.stacks": {
+        "FieldChange": classify("Path", Old=CHANGED_VALUE, New=CHANGED_VALUE),
+        "TaskForecast": classify("Unplaced"),
+        "StackChange": classify("Kind Name Action Strategy"),
+        "PlannedPhase": classify("Services Jobs Images"),
+        "StackPlan": classify("Stack ID", Warnings=MESSAGE, Errors=MESSAGE),
+        "StackRollbackPlan": classify("Stack", Warnings=MESSAGE, Errors=MESSAGE),
+        "StackDeployResponse": classify(Warnings=MESSAGE),
+        "StackHistoryEntry": classify("Summary Author CreatedAt EndedAt Message Commit Images", Reason=MESSAGE, Errors=MESSAGE),
+        "FailedTask": classify("Name Node", Error=MESSAGE, Log=LOGS, HealthOutput=LOGS, Note=MESSAGE),
+        "StackServiceStatus": classify("Name Image", Message=MESSAGE),
+        "StackStatus": classify("Name"),
+    },
+    "skep.api.types.stats": {
+        "BlkioStatEntry": classify("op"),
+        "MemoryStats": classify("stats"),
+        "ContainerStatsResponse": classify("id name os_type read networks preread"),
+    },
+    "skep.api.types.summaries": {
+        "SummaryPage": classify("Items"),
+        "StackSummary": classify("Name"),
+        "ServiceSummary": classify("ID Name Stack Image Mode UpdateState RolloutState UpdatedAt"),
+        "TaskSummary": classify("ID Name Service Stack Node NodeID Image Side State DesiredState Since", Message=MESSAGE, Error=MESSAGE),
+        "NodeSummary": classify("ID Name State Availability ManagerStatus Address Version"),
+        "SecretSummary": classify("ID Name Stack Source CreatedAt ExpiresAt"),
+        "CertificateExpiry": classify("Kind Name ExpiresAt"),
+    },
+    "skep.api.types.swarm": {
+        "ExternalCA": classify("Protocol CACert", URL=MESSAGE, Options=CREDENTIALS),
+        "CAConfig": classify("SigningCACert", SigningCAKey=ADMIN),
+        "ClusterInfo": classify("DefaultAddrPool"),
+        "JoinTokens": classify(Worker=ADMIN, Manager=ADMIN),
+        "PeerNode": classify("NodeID Addr"),
+        "SwarmInfo": classify("NodeID NodeAddr LocalNodeState", Error=MESSAGE, Warnings=MESSAGE),
+    },
+    "skep.api.types.system": {
+        "PlatformName": classify("Name"),
+        "ComponentVersion": classify("Name Version Details"),
+        "SystemVersion": classify("Version ApiVersion MinAPIVersion GitCommit GoVersion Os Arch KernelVersion BuildTime"),
+        "PluginsInfo": classify("Volume Network Authorization Log"),
+        "IndexInfo": classify("Name", Mirrors=MESSAGE),
+        "RegistryServiceConfig": classify("InsecureRegistryCIDRs IndexConfigs", Mirrors=MESSAGE),
+        "Runtime": classify("path status", runtimeArgs=MESSAGE),
+        "Commit": classify("ID Expected"),
+        "AddressPoolInfo": classify("Base"),
+        "FirewallInfo": classify("Driver Info"),
+        "SystemInfo": classify(
+            "ID Driver DriverStatus SystemTime LoggingDriver CgroupDriver CgroupVersion KernelVersion OperatingSystem OSVersion OSType "
+            "Architecture IndexServerAddress DockerRootDir NoProxy Name ServerVersion Runtimes DefaultRuntime Isolation InitBinary "
+            "SecurityOptions CDISpecDirs",
+            HttpProxy=MESSAGE, HttpsProxy=MESSAGE, Labels=MESSAGE, Warnings=MESSAGE,
+        ),
+        "DiskUsageSummary": classify("Items"),
+        "LegacyDataUsage": classify("Images Containers Volumes BuildCache"),
+        "BuildCache": classify("ID Parents Type CreatedAt LastUsedAt", Description=LOGS),
+        "BuildPruneReport": classify("CachesDeleted"),
+    },
+    "skep.api.types.tasks": {
+        "RestartPolicy": classify("Condition"),
+        "SpreadOver": classify("SpreadDescriptor"),
+        "Placement": classify("Constraints"),
+        "PluginPrivilegeSpec": classify("name description value"),
+        "PluginSpec": classify("name remote", env=VARIABLES),
+        "NetworkAttachmentSpec": classify("ContainerID Addresses"),
+        "TaskSpec": classify("Runtime"),
+        "ContainerStatus": classify("ContainerID"),
+        "ReloadStatus": classify(Err=MESSAGE),
+        "TaskStatus": classify("Timestamp UnnamedVolumes", Message=MESSAGE, Err=MESSAGE),
+        "VolumeAttachment": classify("ID Source Target"),
+        "Task": classify("Name ServiceID NodeID", Labels=CREDENTIALS),
+    },
+    "skep.api.types.trust": {
+        "TrustRule": classify("Repositories Signers"),
+        "TrustPolicyResponse": classify(Warnings=MESSAGE),
+        "ImageVerdict": classify("Image Repository Rule Signers Digest SignedBy Identity", Problem=MESSAGE),
+    },
+    "skep.api.types.update": {
+        "ContainerUpdateResponse": classify(Warnings=MESSAGE),
+    },
+    "skep.api.types.volumes": {
+        "Volume": classify("CreatedAt Driver Mountpoint Name Scope", Labels=CREDENTIALS, Options=VOLUME_OPTIONS, Status=OMITTED),
+        "VolumeListResponse": classify(Warnings=MESSAGE),
+        "VolumesPruneResponse": classify("VolumesDeleted"),
+    },
+    "engine.containers.prune": {
+        "ContainerPruneResponse": classify("ContainersDeleted"),
+    },
+    "manager.cluster.status": {
+        "ManagerReport": classify("NodeID Hostname Address Version", AutoUnlockError=MESSAGE, Error=MESSAGE),
+        "ClusterStatus": classify("ClusterID NodeID LeaderID"),
+    },
+    "registry.core.manifest": {
+        "OciPlatform": classify("architecture os os_version os_features variant"),
+        "Descriptor": classify("mediaType digest artifactType", urls=MESSAGE, annotations=CREDENTIALS),
+    },
+    "registry.core.search": {
+        "SearchResult": classify("name description"),
+    },
+}
+# fmt: on

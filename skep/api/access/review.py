@@ -1,0 +1,184 @@
+"""Describe a user, and decide whether the user has a right, for `skep auth`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import cache
+from typing import cast
+
+from msgspec import Struct
+
+from skep.api.access.grants import GrantIndex
+from skep.api.access.identity import AccessSource, identify
+from skep.api.access.operation import Action, Reach, Resource
+from skep.api.access.principal import Principal, PrincipalKind
+from skep.api.access.rights import AdminRequired, MissingRight, Requirement, Rights
+from skep.api.access.roles import ALL, KINDS, VERBS
+from skep.api.access.table import OPERATIONS
+from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
+from skep.api.errors import InvalidArgument, PermissionDenied
+from skep.api.types.access import Entitlement, Grant
+from skep.api.types.access_status import AccessDecision, WhoAmI
+
+_SHARED_KINDS = ("node", "cluster", "system")
+"""No stack owns these, so a right in any scope suffices."""
+_KINDS_CHECKED_IN_ROUTES = {
+    "reveal": "service container config volume network image",
+    "update": "service",
+    "use": "secret config network volume service claim",
+    "watch": "stack service task secret config network volume image node access",
+}
+"""By verb: the rights that no row of the table of operations names."""
+
+
+class AccessQuestion(Struct, frozen=True):
+    """A right and some entitlements, in a stack; in any scope if `stack` is ""."""
+
+    verb: Action
+    kind: Resource
+    stack: str = ""
+    entitlements: tuple[Entitlement, ...] = ()
+
+
+def parse_question(verb: str, kind: str, stack: str, entitlements: Iterable[str]) -> AccessQuestion:
+    """Return a question; the kind may be in the plural. Errors: InvalidArgument."""
+    kind = kind if kind in KINDS else kind.removesuffix("s")
+    check_choice("verb", verb, VERBS)
+    check_choice("kind", kind, KINDS)
+    if verb not in (verbs := list_verbs(kind)):
+        raise InvalidArgument(
+            f"no request needs the right '{verb} {kind}': the verbs of {kind} are "
+            f"{', '.join(verbs)}"
+        )
+    names = list(entitlements)
+    for name in names:
+        check_choice("entitlement", name, Entitlement)
+    return AccessQuestion(
+        cast("Action", verb), cast("Resource", kind), stack, tuple(map(Entitlement, names))
+    )
+
+
+def list_verbs(kind: str) -> list[str]:
+    """Return the verbs that some request needs on a kind."""
+    return [verb for verb in VERBS if _get_reaches(verb, kind)]
+
+
+def check_choice(noun: str, text: str, choices: Iterable[str]) -> None:
+    """Reject a word that is not among the choices. Errors: InvalidArgument."""
+    if text not in (words := list(choices)):
+        raise InvalidArgument(f"unknown {noun} {text[:64]!r}: expected one of {', '.join(words)}")
+
+
+def decide(rights: Rights | Unrestricted, question: AccessQuestion) -> AccessDecision:
+    """Return whether the rights suffice."""
+    try:
+        if rights is not UNRESTRICTED and not rights.is_admin:
+            _require(rights, question)
+    except PermissionDenied as error:
+        return AccessDecision(IsAllowed=False, Reason=error.reason)
+    return AccessDecision(IsAllowed=True)
+
+
+def choose_rights(
+    source: AccessSource,
+    index: GrantIndex,
+    own: Rights | Unrestricted,
+    user: str,
+    groups: list[str],
+) -> Rights | Unrestricted:
+    """Return the sender's rights, or those of the user and groups that an administrator names.
+
+    Errors:  AdminRequired.
+    """
+    if not (user or groups):
+        return own
+    if own is not UNRESTRICTED:
+        raise AdminRequired(own.user, "asking for another user")
+    if source.get_policy() is None:
+        return UNRESTRICTED
+    known = source.find_user(user)
+    all_groups = [*groups, *(known.Groups if known else ())]
+    return index.sum_grants(user or "a member", index.list_grants(user, all_groups))
+
+
+def describe_user(
+    principal: Principal,
+    source: AccessSource,
+    index: GrantIndex,
+    rights: Rights | Unrestricted,
+    now_s: float,
+) -> WhoAmI:
+    """Describe the sender of a request, who has these rights. Errors: Unauthenticated."""
+    identity = identify(principal, source, now_s)
+    if principal.kind is PrincipalKind.SERVICE:
+        grants = [Grant(User=identity.user, Role=principal.role, Scope=principal.scope)]
+    else:
+        grants = index.list_grants(identity.user, identity.groups)
+    return WhoAmI(
+        User=identity.user,
+        Groups=list(identity.groups),
+        Method=principal.kind.value,
+        Expires=identity.expires_s or 0,
+        HasPolicy=source.get_policy() is not None,
+        IsUnrestricted=rights is UNRESTRICTED,
+        Grants=grants,
+        Rights={} if rights is UNRESTRICTED else list_rights(rights),
+    )
+
+
+def list_rights(rights: Rights) -> dict[str, dict[str, list[str]]]:
+    """Return the verbs on each kind, by scope, without those that allow no request there."""
+    scopes = {ALL: rights.cluster, **rights.by_scope}
+    return {
+        scope: {
+            kind: verbs
+            for kind in KINDS
+            if (
+                verbs := [
+                    verb
+                    for verb in VERBS
+                    if (verb, kind) in permissions.rights and _has_effect(verb, kind, scope)
+                ]
+            )
+        }
+        for scope, permissions in scopes.items()
+        if permissions.rights
+    }
+
+
+@cache
+def _get_reaches(verb: str, kind: str) -> frozenset[Reach]:
+    """Return the reaches of the requests that need a right."""
+    reaches = {row.reach for row in OPERATIONS if (row.action, row.resource) == (verb, kind)}
+    if kind in _KINDS_CHECKED_IN_ROUTES.get(verb, "").split():
+        reaches.add(Reach.FILTERED)
+    return frozenset(reaches - {Reach.SELF, Reach.PUBLIC})
+
+
+def _has_effect(verb: str, kind: str, scope: str) -> bool:
+    closed = {Reach.ADMIN} if scope == ALL else {Reach.ADMIN, Reach.CLUSTER}
+    return not _get_reaches(verb, kind) <= closed
+
+
+def _require(rights: Rights, question: AccessQuestion) -> None:
+    verb, kind = question.verb, question.kind
+    reaches = _get_reaches(verb, kind)
+    if reaches == {Reach.ADMIN}:
+        raise AdminRequired(rights.user, f"'{verb} {kind}'")
+    stacks = rights.get_stacks(verb, kind)
+    if reaches <= {Reach.ADMIN, Reach.CLUSTER}:
+        candidates = [""]
+    elif question.stack and kind not in _SHARED_KINDS:
+        candidates = [question.stack]
+    elif stacks is UNRESTRICTED:
+        candidates = ["", *rights.scopes.by_stack]
+    elif not (candidates := sorted(stacks)):
+        raise MissingRight(rights.user, verb, kind, "in any scope")
+    entitled = (
+        s for s in candidates if all(rights.is_entitled(e, s) for e in question.entitlements)
+    )
+    stack = next(entitled, candidates[0])
+    rights.require(verb, kind, stack)
+    rights.require_entitlements(
+        stack, [Requirement("the request", e) for e in question.entitlements]
+    )

@@ -1,0 +1,41 @@
+"""Find the scope of a stack, and the stack for which a name is reserved."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from typing import Final
+
+from skep.api.types.access import AccessScope
+
+MAX_STACK_NAME_LENGTH: Final = 63
+_END_OF_PREFIX: Final = re.compile(r"[-_./]|\Z")
+
+
+def build_implied_scope(stack: str) -> AccessScope:
+    """Return the scope of a stack in a cluster without a policy."""
+    # The prefix keeps a stack's name from reading as `*`; image names contain the result.
+    return AccessScope(Name=f"stack-{stack}", Stacks=[stack])
+
+
+class ScopeIndex:
+    """The scopes of a policy, by their names and by their stacks."""
+
+    def __init__(self, scopes: Iterable[AccessScope]) -> None:
+        self.by_name = {scope.Name: scope for scope in scopes}
+        self.by_stack = {stack: scope for scope in self.by_name.values() for stack in scope.stacks}
+        self._stacks_in_lower_case = {stack.lower(): stack for stack in self.by_stack}
+
+    def find_reserving_stack(self, name: str) -> str:
+        """Return the stack that an object's name begins with, or "".
+
+        The stack `web` reserves `web`, `web_db` and `web-db-1`, but not `web2`. The longest stack
+        wins, so `web_admin_db` belongs to `web_admin` if a scope has that. Case does not matter,
+        since it does not tell the names of objects apart.
+        """
+        name = name.lower()
+        ends = [
+            match.start() for match in _END_OF_PREFIX.finditer(name[: MAX_STACK_NAME_LENGTH + 1])
+        ]
+        stacks = (self._stacks_in_lower_case.get(name[:end]) for end in reversed(ends))
+        return next(filter(None, stacks), "")

@@ -1,0 +1,74 @@
+"""The classes of visibility that the fields of responses have."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from enum import Enum
+from typing import Any, Final
+
+from msgspec import UNSET, Struct
+
+from skep.api.access import redaction
+from skep.api.access.operation import Resource
+
+
+class Visibility(Enum):
+    """What a reader needs to see a field whole, besides the right to read its object."""
+
+    PUBLIC = "public"
+    REVEAL = "reveal"
+    LOGS = "logs"
+    ADMIN = "admin"
+
+
+class FieldClass(Struct, frozen=True):
+    """A field's visibility, and the function that gives other readers a substitute.
+
+    mask:  takes the field's value, which is not empty, and the object that has the field.
+    """
+
+    visibility: Visibility
+    mask: Callable[[Any, Any], Any] = lambda value, _: redaction.hide_all(value)
+
+
+PUBLIC: Final = FieldClass(Visibility.PUBLIC)
+REVEAL: Final = FieldClass(Visibility.REVEAL)
+LOGS: Final = FieldClass(Visibility.LOGS)
+ADMIN: Final = FieldClass(Visibility.ADMIN)
+"""Also the class of each field that has none."""
+
+VARIABLES: Final = FieldClass(Visibility.REVEAL, lambda value, _: redaction.hide_variables(value))
+CREDENTIALS: Final = FieldClass(Visibility.REVEAL, lambda v, _: redaction.hide_credentials(v))
+"""Labels or options: only the values that look like credentials are hidden."""
+MESSAGE: Final = FieldClass(Visibility.REVEAL, lambda value, _: redaction.hide_in_messages(value))
+"""Skep's own words, which may quote an address or an option."""
+VOLUME_OPTIONS: Final = FieldClass(
+    Visibility.REVEAL, lambda value, volume: redaction.hide_volume_options(value, volume.Driver)
+)
+DRIVER_OPTIONS: Final = FieldClass(
+    Visibility.REVEAL, lambda value, driver: redaction.hide_volume_options(value, driver.Name or "")
+)
+OMITTED: Final = FieldClass(Visibility.REVEAL, lambda _value, _: UNSET)
+CHANGED_VALUE: Final = FieldClass(Visibility.REVEAL, redaction.hide_changed_value)
+PROCESSES: Final = FieldClass(
+    Visibility.REVEAL, lambda rows, table: redaction.hide_command_lines(rows, table.Titles)
+)
+EVENT_ACTION: Final = FieldClass(Visibility.REVEAL, lambda v, _: redaction.hide_exec_command(v))
+EVENT_ATTRIBUTES: Final = FieldClass(Visibility.REVEAL, lambda v, _: redaction.hide_attributes(v))
+
+
+class ObjectKind(Struct, frozen=True):
+    """The kind whose rights apply to a type's fields, and how to find the owner of its objects.
+
+    operation:  the operation that inspects one object; "" if the objects have no single owner.
+    ref_field:  the field with that operation's target; "" for the request's own target.
+    """
+
+    kind: Resource
+    operation: str = ""
+    ref_field: str = ""
+
+
+def classify(public: str = "", **others: FieldClass) -> Mapping[str, FieldClass]:
+    """Return the classes of a type's fields; `public` has names, separated by spaces."""
+    return dict.fromkeys(public.split(), PUBLIC) | others

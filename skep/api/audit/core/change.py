@@ -1,0 +1,94 @@
+"""Describe a change for its record, from an object's state before and after it.
+
+Fields reach the log only as paths, so a new field is recorded without a rule, and its value never
+is. References are the only values, and each is chosen by name.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from skep.api.access.request import Detail, ObjectChange, ObjectState
+from skep.api.access.rights import Requirement
+from skep.api.field_changes import diff_values
+from skep.api.types.stacks import FieldChange
+
+CHANGE_KEYS: Final = ("changed", "references_added", "references_removed", "entitlements")
+"""The details that come from a change, and are lists."""
+
+
+def name_references(kind: str, names: Iterable[object]) -> set[str]:
+    """Return references of one kind, without those that have no name."""
+    return {f"{kind}:{name}" for name in names if name}
+
+
+def name_entitlements(requirements: Iterable[Requirement]) -> frozenset[str]:
+    """Return the entitlements of requirements; `admin` stands for fields that have none."""
+    return frozenset(
+        "socket" if needed.socket is not None else str(needed.entitlement or "admin")
+        for needed in requirements
+    )
+
+
+def compare_states(old: ObjectState | None, new: ObjectState | None) -> ObjectChange | None:
+    """Return the change between two states, or None. None as a state stands for no object."""
+    state = new or old
+    if state is None:
+        return None
+    before, after = (frozenset() if side is None else side.references for side in (old, new))
+    paths = [*map(_format_path, diff_values(old.fields, new.fields))] if old and new else []
+    if old and new and not paths and before == after:
+        return None
+    return ObjectChange(
+        kind=state.kind,
+        id=state.id,
+        name=state.name,
+        stack=state.stack,
+        sign="" if old and new else "+" if new else "-",
+        paths=paths,
+        added=sorted(after - before),
+        removed=sorted(before - after),
+        entitlements=sorted(new.entitlements if new else ()),
+    )
+
+
+def summarize_changes(
+    own: Iterable[ObjectChange], others: Iterable[ObjectChange], stack: str
+) -> dict[str, Detail]:
+    """Return the details of a request that has changed its `own` object, and `others`.
+
+    The admins of `stack` read the record, so it does not describe the objects of other stacks.
+    """
+    lists: dict[str, list[str]] = {key: [] for key in CHANGE_KEYS}
+    revision = 0
+    for change in own:
+        _extend(lists, change, "")
+        revision = change.revision or revision
+    for change in others:
+        if stack and change.stack not in {"", stack}:
+            lists["changed"].append(f"a {change.kind} of another stack")
+            continue
+        subject = f"{change.kind} {change.name}".strip()
+        if change.sign:
+            lists["changed"].append(change.sign + subject)
+        _extend(lists, change, f"{subject}: ")
+    lists["entitlements"].sort()
+    details: dict[str, Detail] = {key: [*dict.fromkeys(v)] for key, v in lists.items() if v}
+    return details | ({"revision": revision} if revision else {})
+
+
+def _extend(lists: dict[str, list[str]], change: ObjectChange, prefix: str) -> None:
+    lists["changed"] += _with_prefix(prefix, change.paths)
+    lists["references_added"] += _with_prefix(prefix, change.added)
+    lists["references_removed"] += _with_prefix(prefix, change.removed)
+    lists["entitlements"] += change.entitlements
+
+
+def _with_prefix(prefix: str, texts: Iterable[str]) -> Iterator[str]:
+    return (prefix + text for text in texts)
+
+
+def _format_path(change: FieldChange) -> str:
+    sign = "+" if change.Old is None else "-" if change.New is None else ""
+    return sign + change.Path

@@ -1,0 +1,69 @@
+"""A search of the audit log: its filters, and the merge of several logs' results."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from operator import attrgetter
+from typing import Final
+
+from msgspec import Struct, field
+
+from skep.api.types.audit import AuditPage, AuditRecord
+
+FILTER_FIELDS: Final = {
+    "user": "User",
+    "stack": "Stack",
+    "object": "Object",
+    "verb": "Verb",
+    "kind": "Kind",
+    "operation": "Operation",
+    "result": "Result",
+}
+"""The field of a record that each filter compares."""
+
+_MIN_ID_PREFIX_LENGTH: Final = 12
+
+
+class AuditQuery(Struct, frozen=True, kw_only=True):
+    """Selects the newest `limit` records that have one of the values of each filter.
+
+    since, until: times in the format of records, or "". Records at `until` are excluded.
+    """
+
+    limit: int
+    filters: Mapping[str, frozenset[str]] = field(default_factory=dict)
+    since: str = ""
+    until: str = ""
+
+    def matches(self, record: AuditRecord) -> bool:
+        """Return whether a record passes the filters and is in the range of time."""
+        if record.Time < self.since or (self.until and record.Time >= self.until):
+            return False
+        return all(
+            getattr(record, FILTER_FIELDS[name]) in values
+            or (name == "object" and any(_is_alias(record, value) for value in values))
+            for name, values in self.filters.items()
+        )
+
+
+def merge_pages(pages: Iterable[AuditPage], limit: int) -> AuditPage:
+    """Return the newest records of all pages, but none older than one that a page has left out."""
+    records: list[AuditRecord] = []
+    warnings: list[str] = []
+    horizon = ""
+    for page in pages:
+        records += page.Records
+        warnings += page.Warnings
+        if page.HasMore and page.Records:
+            horizon = max(horizon, min(record.Time for record in page.Records))
+    records.sort(key=attrgetter("Time"), reverse=True)
+    newest = [record for record in records[:limit] if record.Time >= horizon]
+    has_more = bool(horizon) or len(newest) < len(records)
+    return AuditPage(Records=newest, HasMore=has_more, Warnings=warnings)
+
+
+def _is_alias(record: AuditRecord, text: str) -> bool:
+    """Return whether a text begins the object's id, or names the service of a task."""
+    if record.Kind in {"container", "task"} and record.Object.startswith(f"{text}."):
+        return True
+    return len(text) >= _MIN_ID_PREFIX_LENGTH and record.ObjectID.startswith(text)

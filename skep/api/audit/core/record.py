@@ -1,0 +1,163 @@
+"""Build the record of a request. Every text in it has a bound."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+from itertools import islice
+from typing import Final
+
+from skep.api.access.credentials import hide_tokens
+from skep.api.access.operation import Reach
+from skep.api.access.ownership import choose_owner
+from skep.api.access.principal import Principal, PrincipalKind
+from skep.api.access.request import (
+    AccessRequest,
+    AccessResult,
+    AuditAnnotations,
+    Detail,
+    ObjectChange,
+    OwnedObject,
+)
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.audit.core.change import CHANGE_KEYS, summarize_changes
+from skep.api.audit.core.details import find_labelled_stack, find_requested_name, list_details
+from skep.api.audit.core.outcome import Outcome
+from skep.api.audit.core.selection import get_verb
+from skep.api.errors import PermissionDenied
+from skep.api.ids import short_id
+from skep.api.types.audit import AuditRecord
+from skep.process.times import to_api_time
+
+MAX_NAME_LENGTH: Final = 256
+MAX_TEXT_LENGTH: Final = 1024
+MAX_CHANGE_LENGTH: Final = 8192
+_MAX_DETAILS: Final = 16
+_ELLIPSIS: Final = "..."
+_SINGLETON_KINDS: Final = frozenset({"cluster", "policy"})
+_OWNED_KINDS: Final = frozenset({"service", "container", "network", "volume", "secret", "config"})
+
+
+def format_time(time_ns: int) -> str:
+    """Format a record's time."""
+    seconds, fraction = divmod(max(time_ns, 1), 1_000_000_000)
+    return f"{to_api_time(seconds * 1_000_000_000 + 1)[:19]}.{fraction:09}Z"
+
+
+def build_record(
+    request: AccessRequest, known: AuditAnnotations, outcome: Outcome, node: str, time_ns: int
+) -> AuditRecord:
+    """Return the record of a request with these annotations."""
+    operation, principal = request.operation, request.principal
+    owned = known.owned or OwnedObject("")
+    name = known.name or owned.name or request.target
+    name = name or find_requested_name(operation, known.exchange)
+    stack = known.stack or _find_stack(request, known, name)
+    own: list[ObjectChange] = []
+    others: list[ObjectChange] = []
+    for change in known.changes:
+        (own if _is_own(change, request, owned, name) else others).append(change)
+    if own and own[0].name and not (known.name or owned.name):
+        name, owned = own[0].name, OwnedObject(stack, own[0].id)
+    # The changes come last, because scripts match the start of the column DETAILS.
+    details = list_details(operation, known.exchange) | known.details
+    details |= summarize_changes(own, others, stack)
+    return AuditRecord(
+        ID=known.request_id,
+        Time=format_time(time_ns),
+        User=_bound(known.user or request.user),
+        Credential=principal.kind.value,
+        CredentialID=short_id(principal.credential_id),
+        From=_bound(_get_origin(principal)),
+        Node=node,
+        Operation=operation.name,
+        Verb=get_verb(request),
+        Kind=operation.resource,
+        Object=_bound(name),
+        ObjectID=_bound(owned.id if owned.id != name else ""),
+        Stack=_bound(stack),
+        Details=_bound_details(details | known.details),
+        Result=outcome.result.value,
+        Status=outcome.status,
+        Error=_bound(outcome.message, MAX_TEXT_LENGTH),
+    )
+
+
+def build_loss_record(record_id: str, count: int, node: str, time_ns: int) -> AuditRecord:
+    """Return the record that stands for `count` records that could not be written."""
+    return AuditRecord(
+        ID=record_id,
+        Time=format_time(time_ns),
+        Node=node,
+        Operation="AuditRecordsLost",
+        Verb="create",
+        Kind="audit",
+        Details={"count": count},
+        Result=AccessResult.FAILED.value,
+        Error="records were lost, because they could not be written in time",
+    )
+
+
+def _is_own(change: ObjectChange, request: AccessRequest, owned: OwnedObject, name: str) -> bool:
+    """Return whether a change is one of the object that a request names."""
+    if change.id == owned.id or change.kind in _SINGLETON_KINDS:
+        return True
+    if request.operation.resource not in {change.kind, "access"}:
+        return False
+    is_by_id = bool(request.target) and not owned.name and change.id.startswith(short_id(name))
+    return is_by_id or change.name == name
+
+
+def _get_origin(principal: Principal) -> str:
+    is_local = principal.kind is PrincipalKind.UNIX_USER
+    return principal.name.rpartition("@")[2] if is_local else principal.address
+
+
+def _find_stack(request: AccessRequest, known: AuditAnnotations, name: str) -> str:
+    """Return the object's owner or, after a failed create, the owner that it would have had."""
+    operation = request.operation
+    if known.owned is not None:
+        return known.owned.stack
+    if operation.resource == "stack":
+        return request.target
+    stack = "" if request.target else find_labelled_stack(known.exchange)
+    is_create = operation.action == "create" and operation.resource in _OWNED_KINDS
+    rights = request.granted
+    if (
+        is_create
+        and rights is not None
+        and rights is not UNRESTRICTED
+        and operation.reach is not Reach.ADMIN
+    ):
+        with suppress(PermissionDenied):
+            return choose_owner(rights, operation.resource, name, stack)
+    return stack
+
+
+def _bound_details(details: Mapping[str, Detail]) -> dict[str, Detail]:
+    return {
+        key: _bound_detail(value, MAX_CHANGE_LENGTH if key in CHANGE_KEYS else MAX_TEXT_LENGTH)
+        for key, value in islice(details.items(), _MAX_DETAILS)
+    }
+
+
+def _bound_detail(value: Detail, max_length: int) -> Detail:
+    if isinstance(value, str):
+        return _bound(value, max_length)
+    if not isinstance(value, list):
+        return value
+    items: list[str] = []
+    remaining = max_length
+    for item in value:
+        if remaining <= 0:
+            return [*items, _ELLIPSIS]
+        items.append(_bound(item, min(remaining, MAX_TEXT_LENGTH)))
+        remaining -= len(items[-1]) + 1
+    return items
+
+
+def _bound(text: str, max_length: int = MAX_NAME_LENGTH) -> str:
+    """Shorten a text, hide its tokens, and replace the surrogates that JSON cannot hold."""
+    text = hide_tokens(text)
+    bounded = text if len(text) <= max_length else text[:max_length] + _ELLIPSIS
+    return bounded if bounded.isascii() else bounded.encode(errors="replace").decode()

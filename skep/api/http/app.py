@@ -1,0 +1,293 @@
+"""The ASGI application: versioned paths, Docker's error bodies, cross-origin protection."""
+
+from __future__ import annotations
+
+import asyncio
+import ipaddress
+import re
+import socket
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from fnmatch import fnmatchcase
+from http import HTTPStatus
+from types import SimpleNamespace
+from urllib.parse import quote
+
+import msgspec
+import structlog
+from starlette.exceptions import HTTPException
+from starlette.requests import ClientDisconnect
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
+
+from skep.api.access.control import ALLOW_ALL, AccessControl, PageNotFound
+from skep.api.access.operation import Transfer
+from skep.api.errors import (
+    Forbidden,
+    Overloaded,
+    PermissionDenied,
+    SkepError,
+    TooManyFailures,
+    Unavailable,
+)
+from skep.api.http.access_middleware import AccessMiddleware
+from skep.api.http.authentication import AuthenticationGate
+from skep.api.http.bodies import BufferedResponse, EmptyResponse
+from skep.api.http.dispatch import Dispatcher
+from skep.api.http.hijack import get_connection
+from skep.api.http.principals import get_access_request
+from skep.api.http.routing import AnyRouter, RouteModule, RouteSpec
+from skep.api.versions import CURRENT, format_version, split_version
+from skep.process.lazy_imports import InstallationChanged, load
+
+log = structlog.get_logger(__name__)
+
+_SLASHES = re.compile(r"/{2,}")
+_DOT_SEGMENT = re.compile(r"/\.(?=/|\Z)")
+_STATUSES_WITHOUT_BODY = frozenset({204, 304})
+_RIGHTS_CHANGED = "the user's rights changed before the response began"
+
+
+LazyRoutes = Mapping[RouteModule, Sequence[str]]
+"""Lazy modules, each with the glob patterns of its routes' paths."""
+
+
+class Api:
+    """An application with Docker's error format, API versioning and request limits.
+
+    Callers include the routers, and set their dependencies on `state` (`<feature>_env`).
+    """
+
+    def __init__(self, access: AccessControl) -> None:
+        self.access = access
+        self.state = SimpleNamespace()
+        self.routes: list[RouteSpec] = []
+        self._lazy_routes: dict[RouteModule, Sequence[str]] = {}
+        self._dispatcher = Dispatcher(self._load_and_serve)
+        self._forwarders: list[Callable[[ASGIApp], ASGIApp]] = []
+        self._middleware_stack: ASGIApp | None = None
+
+    def include_router(self, router: AnyRouter) -> None:
+        """Add routes. Of two equal routes, the first wins."""
+        self.routes += router.routes
+        for route in router.routes:
+            if not self._dispatcher.add(route):
+                self.add_complex_route(route)
+
+    def include_lazily(self, modules: LazyRoutes) -> None:
+        """Add the routes of each module at the first request for a path that matches a pattern.
+
+        Only requests that no route serves load a module, so its routes must not overlap others.
+        """
+        self._lazy_routes |= modules
+
+    async def load_routes(self, path: str | None = None) -> bool:
+        """Add the lazy routes for a path, or all of them; return whether there were any."""
+        modules = [
+            module
+            for module, patterns in self._lazy_routes.items()
+            if path is None or any(fnmatchcase(path, pattern) for pattern in patterns)
+        ]
+        for module in modules:
+            await load(module)
+            if self._lazy_routes.pop(module, None):  # unless another request has added them
+                self.include_router(module.router)
+        return bool(modules)
+
+    def add_complex_route(self, route: RouteSpec) -> None:
+        """Add a route that `Dispatcher` cannot serve. Only `FastApiApp` supports them."""
+        raise TypeError(f"the route {route.path} needs FastAPI: see skep/api/http/dispatch.py")
+
+    async def serve_unmatched(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serve a request for which `Dispatcher` has no route."""
+        del scope, receive, send
+        raise PageNotFound
+
+    def add_forwarder(self, wrap: Callable[[ASGIApp], ASGIApp]) -> None:
+        """Add a middleware that may send requests to another process. The last one runs first.
+
+        Forwarders run before the access check, which is the job of the process that serves.
+        """
+        self._forwarders.append(wrap)
+
+    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
+        """Serve one request."""
+        if self._middleware_stack is None:
+            self._middleware_stack = self._build_middleware_stack()
+        scope["app"] = self
+        return self._middleware_stack(scope, receive, send)
+
+    def _build_middleware_stack(self) -> ASGIApp:
+        """Return the routes behind `ApiMiddleware`, the forwarders and the access check."""
+        app: ASGIApp = AccessMiddleware(self._dispatcher, self.access)
+        for wrap in self._forwarders:
+            app = wrap(app)
+        if self.access is not ALLOW_ALL:
+            app = AuthenticationGate(app, self.access)
+        return ApiMiddleware(app)
+
+    async def _load_and_serve(self, scope: Scope, receive: Receive, send: Send) -> None:
+        has_new_routes = await self.load_routes(scope["path"])
+        await (self._dispatcher if has_new_routes else self.serve_unmatched)(scope, receive, send)
+
+
+def build_default_headers(version: str) -> list[tuple[bytes, bytes]]:
+    """Return the headers that a daemon of this version adds to every response."""
+    return [
+        (b"Api-Version", format_version(CURRENT).encode()),
+        (b"Docker-Experimental", b"false"),
+        (b"Ostype", b"linux"),
+        (b"Server", f"Skep/{version} (linux)".encode()),
+    ]
+
+
+class ApiMiddleware:
+    """Removes the version from the path, and converts errors to Docker's error bodies."""
+
+    def __init__(self, app: ASGIApp) -> None:
+        self._app = app
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serve one request; never raises.
+
+        A request's task is cancelled at server shutdown, or when it loses its rights. Cancellation
+        closes the connection unless an error can still be sent, and is not propagated.
+        """
+        if scope["type"] != "http":
+            return
+        started = False
+
+        def tracking_send(message: Message) -> Awaitable[None]:
+            nonlocal started
+            started = True
+            return send(message)
+
+        try:
+            app = _preprocess(scope) or self._app
+            await app(scope, receive, tracking_send)
+        except (ClientDisconnect, ConnectionError):
+            _abort_connection(scope)
+        except asyncio.CancelledError:
+            if not started and _is_revoked_download(scope):
+                await _send_error(send, PermissionDenied(_RIGHTS_CHANGED))
+            else:
+                _abort_connection(scope)
+        except Exception as error:
+            failure = _to_skep_error(error)
+            if failure.http >= HTTPStatus.INTERNAL_SERVER_ERROR and not isinstance(
+                error, SkepError
+            ):
+                path = scope["path"]
+                log.exception("request.failed", method=scope["method"], path=path)
+            if started:
+                _abort_connection(scope)
+            else:
+                await _send_error(send, failure)
+
+
+def _preprocess(scope: Scope) -> BufferedResponse | None:
+    """Normalize the path and extract the API version. Return a response to skip routing."""
+    if scope["client"] is not None:
+        _reject_browser_request(scope)
+    path: str = scope["path"]
+    if "/." in path and _DOT_SEGMENT.search(path):
+        return _redirect_to_clean_path(path, scope["query_string"])
+    if "//" in path:
+        path = _SLASHES.sub("/", path)
+    if path.endswith("\n"):
+        raise PageNotFound  # `$` in a route's regex would match before the newline
+    # All requests of a connection share its state, so give each a copy.
+    version, path = split_version(path)
+    scope["path"] = path.rstrip("/") or "/"
+    scope["state"] = {**scope.get("state", {}), "api_version": version}
+    return EmptyResponse(200) if scope["method"] == "OPTIONS" else None
+
+
+def _redirect_to_clean_path(path: str, query: bytes) -> BufferedResponse:
+    """Redirect to the path without `.` segments, as Go does; `..` is never resolved."""
+    location = quote("/" + _DOT_SEGMENT.sub("", path).lstrip("/"), safe="/:@").encode()
+    if query:
+        location += b"?" + query
+    return BufferedResponse(301, b"Location: %b\r\nContent-Length: 0\r\n" % location, b"")
+
+
+def _reject_browser_request(scope: Scope) -> None:
+    """Reject TCP requests that a web page could have sent (CSRF and DNS rebinding).
+
+    Cross-origin requests carry an Origin header. With DNS rebinding, the Host header is the
+    attacker's domain, which always contains a dot.
+    """
+    host = b""
+    for name, value in scope["headers"]:
+        if name == b"origin":
+            raise Forbidden("requests from web pages are refused (Origin header)")
+        if name == b"host":
+            host = value
+    if scope["scheme"] != "https" and not _is_local_host(host.decode("latin-1")):
+        raise Forbidden(
+            f"the Host header ({host.decode('latin-1')[:128]}) is not a name of this host; "
+            "use its address, or TLS"
+        )
+
+
+def _is_local_host(host: str) -> bool:
+    name = re.sub(r":[0-9]*$", "", host).strip("[]").lower()
+    if "." not in name and ":" not in name:
+        return True
+    try:
+        ipaddress.ip_address(name)
+    except ValueError:
+        return name.endswith(".localhost") or name == socket.gethostname().lower()
+    return True
+
+
+class _FrameworkError(SkepError):
+    """An HTTP error raised by FastAPI or Starlette, with its status."""
+
+    def __init__(self, status: int, message: str) -> None:
+        super().__init__(message)
+        self.http = status  # type: ignore[misc] # this status varies by instance
+
+
+def _to_skep_error(error: Exception) -> SkepError:
+    match error:
+        case SkepError():
+            return error
+        case HTTPException(status_code=404 | 405):
+            return PageNotFound()
+        case HTTPException():
+            return _FrameworkError(error.status_code, str(error.detail))
+        case InstallationChanged():
+            return Unavailable(str(error))
+        case _:
+            return SkepError(f"internal error: {type(error).__name__}: {error}")
+
+
+async def _send_error(send: Send, error: SkepError) -> None:
+    headers: list[tuple[bytes, bytes]] = []
+    content = b""
+    if error.http not in _STATUSES_WITHOUT_BODY:
+        content = msgspec.json.encode({"message": error.message}) + b"\n"
+        headers = [
+            (b"content-type", b"application/json"),
+            (b"content-length", str(len(content)).encode()),
+        ]
+    if isinstance(error, TooManyFailures | Overloaded):
+        headers.append((b"retry-after", str(error.retry_after_s).encode()))
+    await send({"type": "http.response.start", "status": error.http, "headers": headers})
+    await send({"type": "http.response.body", "body": content, "more_body": False})
+
+
+def _is_revoked_download(scope: Scope) -> bool:
+    """Return whether a streaming read has lost its rights.
+
+    A write is cut off instead, because it may have taken effect and a refusal would hide that.
+    """
+    request = get_access_request(scope)
+    if request is None or not request.is_revoked:
+        return False
+    return scope["method"] == "GET" and request.operation.transfer is Transfer.STREAM
+
+
+def _abort_connection(scope: Scope) -> None:
+    connection = get_connection(scope)
+    if connection is not None:
+        connection.abort()

@@ -1,0 +1,105 @@
+"""Enforce the cluster's access policy in one process, on new requests and on open streams."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final
+
+from skep.api.access.operation import Reach
+from skep.api.access.principal import Principal, PrincipalKind
+from skep.api.access.request import AccessRequest
+from skep.api.errors import PermissionDenied
+
+if TYPE_CHECKING:
+    from skep.api.access.authorize import FindOwner, RoleCheck
+    from skep.api.access.identity import AccessSource
+
+_TRUSTED_WITHOUT_POLICY: Final = frozenset(
+    {
+        PrincipalKind.UNIX_USER,
+        PrincipalKind.CERTIFICATE,
+        PrincipalKind.ANONYMOUS,
+        PrincipalKind.UNVERIFIED,
+    }
+)
+"""Listeners admitted these kinds before there were policies. The other kinds are always checked."""
+
+
+class PolicyEnforcer:
+    """The `Authorizer` of daemons and managers. It imports the roles at their first use."""
+
+    def __init__(
+        self, source: AccessSource, find_owner: FindOwner, now_s: Callable[[], float] = time.time
+    ) -> None:
+        self.source = source
+        self._find_owner = find_owner
+        self._now_s = now_s
+        self._roles: RoleCheck | None = None
+        self._streams: dict[int, tuple[AccessRequest, asyncio.Task[object]]] = {}
+
+    @property
+    def roles(self) -> RoleCheck:
+        """The check of requests against the current policy."""
+        if self._roles is None:
+            from skep.api.access.authorize import RoleCheck  # noqa: PLC0415 - off in most clusters
+
+            self._roles = RoleCheck(self.source, self._find_owner)
+        return self._roles
+
+    def is_exempt(self, principal: Principal) -> bool:
+        """Return whether a principal is local root or Skep itself, which no policy restricts."""
+        return principal.is_local_root or principal.kind is PrincipalKind.SYSTEM
+
+    def is_enforced(self, principal: Principal) -> bool:
+        """Return whether the requests of a principal are checked now."""
+        if self.is_exempt(principal):
+            return False
+        return principal.kind not in _TRUSTED_WITHOUT_POLICY or self.source.get_policy() is not None
+
+    def is_authenticated(self, principal: Principal) -> bool:
+        """Return whether a principal is a known user."""
+        return self.roles.is_authenticated(principal, self._now_s())
+
+    def authorize(self, request: AccessRequest) -> None:
+        """Return if the request is allowed. Errors: Forbidden, Unauthenticated, NotFound."""
+        self.roles.authorize(request, self._now_s())
+
+    def reauthorize(self, request: AccessRequest) -> None:
+        """Return if an allowed request has kept its rights. Errors: PermissionDenied."""
+        if request.operation.reach is not Reach.PUBLIC and self._has_lost_rights(request):
+            request.is_revoked = True
+            raise PermissionDenied("the user's rights changed while the request was being sent")
+
+    def track(self, request: AccessRequest) -> Callable[[], None]:
+        """Cancel the current task if the request loses its rights, until the result is called."""
+        task = asyncio.current_task()
+        assert task is not None
+        self._streams[id(request)] = (request, task)
+        timer = None
+        if request.expires_s is not None:
+            delay_s = request.expires_s - self._now_s()
+            timer = task.get_loop().call_later(delay_s, self._end_stream, request)
+
+        def untrack() -> None:
+            self._streams.pop(id(request), None)
+            if timer is not None:
+                timer.cancel()
+
+        return untrack
+
+    def end_revoked_streams(self) -> None:
+        """Cancel the streams that have lost their rights. Call this when the source changes."""
+        for request, _ in list(self._streams.values()):
+            if self._has_lost_rights(request):
+                self._end_stream(request)
+
+    def _has_lost_rights(self, request: AccessRequest) -> bool:
+        is_enforced = self.is_enforced(request.principal)
+        return is_enforced and not self.roles.is_still_allowed(request, self._now_s())
+
+    def _end_stream(self, request: AccessRequest) -> None:
+        if (stream := self._streams.pop(id(request), None)) is not None:
+            request.is_revoked = True
+            stream[1].cancel()

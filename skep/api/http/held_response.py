@@ -1,0 +1,110 @@
+"""Hold back a response, so that it can be recorded or judged before the client has it."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from http import HTTPStatus
+from typing import Any, Final
+
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
+
+from skep.api.http.hijack import CONNECTION_EXTENSION, Connection, Duplex, get_connection
+
+Header = tuple[bytes, bytes]
+
+MAX_HELD_BYTES: Final = 1 << 20
+
+
+class HeldResponse:
+    """Serves a request, and keeps a complete response, or the end of a stream, until `release`.
+
+    before_stream: runs before the head of a stream or an upgrade is sent. Its errors reach the
+                   application, and nothing is sent.
+    body:          the complete body, or the last chunk of a stream.
+    is_cut:        a stream has begun, and has not reached its end.
+    """
+
+    def __init__(self, send: Send, before_stream: Callable[[], Awaitable[None]]) -> None:
+        self.status = 0
+        self.body = b""
+        self.is_stream = False
+        self.is_cut = False
+        self._send = send
+        self._before_stream = before_stream
+        self._headers: list[Header] = []
+        self._header_lines = b""
+        self._messages: list[Message] = []
+        self._direct_connection: Connection | None = None
+
+    @property
+    def headers(self) -> list[Header]:
+        """The response's headers, with names in lower case."""
+        lines = (line.partition(b": ") for line in self._header_lines.splitlines())
+        return [*self._headers, *((name.lower(), value) for name, _, value in lines)]
+
+    async def serve(self, app: ASGIApp, scope: Scope, receive: Receive) -> None:
+        """Run the application. Errors: those of `app` and `before_stream`."""
+        if (connection := get_connection(scope)) is not None:
+            extensions = {CONNECTION_EXTENSION: _HoldingConnection(connection, self)}
+            scope = {**scope, "extensions": extensions}
+        await app(scope, receive, self._hold_message)
+
+    async def release(self) -> None:
+        """Send the part of the response that is held."""
+        if self._direct_connection is not None:
+            self._direct_connection.send_response(self.status, self._header_lines, self.body)
+        messages, self._messages = self._messages, []
+        for message in messages:
+            await self._send(message)
+
+    def hold_response(self, connection: Connection, status: int, lines: bytes, body: bytes) -> None:
+        """Keep a response for `Connection.send_response`."""
+        self._direct_connection = connection
+        self.status, self._header_lines, self.body = status, lines, body
+
+    async def begin_upgrade(self, head: bytes) -> None:
+        """Call `before_stream` for `Connection.hijack`."""
+        self.status, self.is_stream = HTTPStatus.SWITCHING_PROTOCOLS.value, True
+        self._header_lines = head.partition(b"\r\n")[2]
+        await self._before_stream()
+
+    async def _hold_message(self, message: Message) -> None:
+        if message["type"] == "http.response.start":
+            self.status, self._headers = message["status"], list(message.get("headers", ()))
+            self._messages.append(message)
+            if not self._is_short():
+                self.is_stream = self.is_cut = True
+                await self._before_stream()
+                await self.release()
+            return
+        chunk, has_more = message.get("body", b""), message.get("more_body", False)
+        self.body = (chunk or self.body) if self.is_stream else self.body + chunk
+        self.is_cut = has_more
+        if self.is_stream and has_more:
+            await self._send(message)
+        else:
+            self._messages.append(message)
+
+    def _is_short(self) -> bool:
+        length = dict(self._headers).get(b"content-length")
+        if length is None:
+            return self.status in {HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED}
+        return int(length) <= MAX_HELD_BYTES
+
+
+class _HoldingConnection:
+    """A `Connection` whose responses go to a `HeldResponse`."""
+
+    def __init__(self, connection: Connection, response: HeldResponse) -> None:
+        self._connection = connection
+        self._response = response
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._connection, name)
+
+    def send_response(self, status: int, headers: bytes, content: bytes) -> None:
+        self._response.hold_response(self._connection, status, headers, content)
+
+    async def hijack(self, head: bytes) -> Duplex:
+        await self._response.begin_upgrade(head)
+        return await self._connection.hijack(head)

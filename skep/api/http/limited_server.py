@@ -1,0 +1,63 @@
+"""The server of a limited socket: one principal, and a bounded number of connections."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from typing import Final
+
+from starlette.types import ASGIApp
+
+from skep.api.access.principal import Principal
+from skep.api.http.listeners import Listener
+from skep.api.http.protocol import HijackProtocol
+from skep.api.http.server import ApiServer
+
+MAX_CONNECTIONS: Final = 64
+
+_REFUSAL_BODY: Final = (
+    b'{"message":"a limited socket has at most %d connections: close some"}\n' % MAX_CONNECTIONS
+)
+_REFUSAL: Final = (
+    b"HTTP/1.1 429 Too Many Requests\r\nContent-Type: application/json\r\nConnection: close\r\n"
+    b"Content-Length: %d\r\n\r\n%b" % (len(_REFUSAL_BODY), _REFUSAL_BODY)
+)
+
+
+class LimitedServer(ApiServer):
+    """Serves a Unix socket whose requests all come from `principal`, whatever the peer's uid."""
+
+    def __init__(
+        self,
+        app: ASGIApp,
+        sock: socket.socket,
+        headers: list[tuple[bytes, bytes]],
+        principal: Principal,
+    ) -> None:
+        super().__init__(app, [Listener(sock)], headers)
+        self._principal = principal
+        # uvicorn's set lacks the hijacked connections.
+        self._connections: list[HijackProtocol] = []
+
+    async def abort(self) -> None:
+        """Stop accepting, and end all connections at once."""
+        await self._stop_accepting()
+        for connection in self._connections:
+            if connection.transport is not None:  # type: ignore[comparison-overlap]  # uvicorn begins with None
+                connection.transport.abort()
+
+    def _create_unix_protocol(self) -> asyncio.Protocol:
+        self._connections = [c for c in self._connections if not c.disconnected.is_set()]
+        if len(self._connections) >= MAX_CONNECTIONS:
+            return _Refusal()
+        connection = HijackProtocol(self._config, self._state, {}, fixed_principal=self._principal)
+        self._connections.append(connection)
+        return connection
+
+
+class _Refusal(asyncio.Protocol):
+    """Answers a connection past the limit, without reading from it."""
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        transport.write(_REFUSAL)  # type: ignore[attr-defined] # uvloop's are not asyncio's classes
+        transport.close()

@@ -1,0 +1,150 @@
+"""Read a request's principal and rights from its scope, and pass the principal to the next hop.
+
+A client's own headers never count. Only the manager's socket reads the principal from headers, and
+only if its peer is root or the manager's user. The daemon inserts its headers first, so they take
+precedence over any that the client sent.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable
+from functools import lru_cache
+from typing import TYPE_CHECKING, Final
+
+from starlette.types import Scope
+
+from skep.api.access.operation import Operation
+from skep.api.access.principal import (
+    SYSTEM,
+    Principal,
+    PrincipalKind,
+    decode_principal,
+    encode_principal,
+)
+from skep.api.access.request import AccessRequest, AuditAnnotations, Detail, NotChecked
+from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
+from skep.api.http.hijack import get_connection
+
+if TYPE_CHECKING:
+    from skep.api.access.rights import Rights
+
+PRINCIPAL_KEY: Final = "principal"
+"""The key in a scope's state for the principal of a token, or of an authenticated hop."""
+TUNNELLED_KEY: Final = "is_tunnelled"
+"""Set in a scope's state if a manager sent the request through a tunnel, so it ends here."""
+BEHIND_DAEMON_KEY: Final = "is_behind_daemon"
+"""Set in a scope's state if the request arrived on the socket that the daemon forwards to."""
+
+ACCESS_KEY: Final = "access"
+"""The key in a scope's state for its `AccessRequest`, once the access check has allowed it.
+
+Its value is None if the check found that the request needs neither a decision nor a record.
+"""
+
+Header = tuple[bytes, bytes]
+
+_PRINCIPAL_HEADER = b"skep-principal"
+# Releases before 0.3.0 send and read only this header.
+_AUTHOR_HEADER = b"skep-author"
+
+
+def get_principal(scope: Scope) -> Principal:
+    """Return the sender of a request."""
+    state = scope["state"]
+    if (checked := get_access_request(scope)) is not None:
+        return checked.principal
+    principal: Principal | None = state.get(PRINCIPAL_KEY)
+    if principal is not None:
+        return principal
+    connection = get_connection(scope)
+    if connection is None:
+        return Principal(PrincipalKind.ANONYMOUS)
+    if BEHIND_DAEMON_KEY in state and connection.principal.uid in (0, os.geteuid()):
+        return _parse_principal_headers(scope["headers"])
+    return connection.principal
+
+
+def get_access_request(scope: Scope) -> AccessRequest | None:
+    """Return a request's entry in the access check; None if it needed none."""
+    request: AccessRequest | None = scope["state"].get(ACCESS_KEY)
+    return request
+
+
+def get_rights(scope: Scope) -> Rights | Unrestricted:
+    """Return the rights that limit a request. Errors: NotChecked, as in a forwarder."""
+    if ACCESS_KEY not in scope["state"]:
+        raise NotChecked
+    request = get_access_request(scope)
+    return UNRESTRICTED if request is None else request.rights
+
+
+def get_operation(scope: Scope) -> Operation:
+    """Return the operation of a restricted user's request. Errors: NotChecked."""
+    if (request := get_access_request(scope)) is None:
+        raise NotChecked
+    return request.operation
+
+
+def get_annotations(scope: Scope) -> AuditAnnotations | None:
+    """Return the facts for a request's audit record; None if it gets no record."""
+    request: AccessRequest | None = scope.get("state", {}).get(ACCESS_KEY)
+    return None if request is None else request.annotations
+
+
+def delegate_record(scope: Scope) -> None:
+    """Leave a request's audit record to the process to which the request is passed on."""
+    if (known := get_annotations(scope)) is not None:
+        known.is_delegated = True
+
+
+def annotate(
+    scope: Scope,
+    *,
+    name: str = "",
+    stack: str = "",
+    user: str = "",
+    error: str = "",
+    **details: Detail,
+) -> None:
+    """Add facts to a request's audit record, if it has one: see `AuditAnnotations`."""
+    if (request := get_access_request(scope)) is not None:
+        request.annotate(name=name, stack=stack, user=user, error=error, **details)
+
+
+def build_principal_headers(principal: Principal) -> list[Header]:
+    """Return the headers that identify a client to the manager. Send them before the client's."""
+    return [
+        (_PRINCIPAL_HEADER, encode_principal(principal).encode()),
+        build_author_header(principal),
+    ]
+
+
+def build_author_header(principal: Principal) -> Header:
+    """Return the header from which an older manager reads the author."""
+    return _AUTHOR_HEADER, principal.author.encode()
+
+
+def with_principal(request: bytes, principal: Principal) -> bytes:
+    """Return a raw request with the principal's headers inserted first."""
+    return request.replace(b"\r\n", _build_header_lines(principal), 1)
+
+
+@lru_cache(maxsize=64)
+def _build_header_lines(principal: Principal) -> bytes:
+    return b"\r\n" + b"".join(b"%b: %b\r\n" % line for line in build_principal_headers(principal))
+
+
+def find_author(headers: Iterable[Header]) -> str:
+    """Return the author that the previous hop inserted; "" if there is none."""
+    return next((value.decode("latin-1") for name, value in headers if name == _AUTHOR_HEADER), "")
+
+
+def _parse_principal_headers(headers: list[Header]) -> Principal:
+    """Return the principal that the daemon inserted; SYSTEM for the daemon's own requests."""
+    for name, value in headers:
+        if name == _PRINCIPAL_HEADER:
+            return decode_principal(value.decode("latin-1"), find_author(headers))
+        if name == _AUTHOR_HEADER:  # the daemon is older, so any later header is the client's
+            return Principal(PrincipalKind.UNVERIFIED, value.decode("latin-1"))
+    return SYSTEM

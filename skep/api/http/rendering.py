@@ -1,0 +1,35 @@
+"""Give the code that encodes a response the redactor of its reader."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, TypeVar
+
+from starlette.types import Scope
+
+from skep.api.access.operation import Reach
+from skep.api.access.request import AccessRequest
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.http.principals import ACCESS_KEY
+
+if TYPE_CHECKING:
+    from skep.api.access.redactor import Redactor
+
+T = TypeVar("T")
+
+
+def find_redactor(scope: Scope) -> Redactor | None:
+    """Return the redactor of a restricted user's request, unless anybody may send that request."""
+    request: AccessRequest | None = scope["state"].get(ACCESS_KEY) if "state" in scope else None
+    if request is None or (rights := request.rights) is UNRESTRICTED:
+        return None
+    if request.operation.reach is Reach.PUBLIC:
+        return None
+    from skep.api.access.redactor import Redactor  # noqa: PLC0415 - off in most clusters
+
+    return Redactor(request, rights)
+
+
+def redact(scope: Scope, value: T) -> T:
+    """Return a value as the request's user may see it. `JsonResponse` does this by itself."""
+    redactor = find_redactor(scope)
+    return value if redactor is None else redactor.render(value)

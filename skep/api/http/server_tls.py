@@ -1,0 +1,164 @@
+"""The TLS settings of the API's ports, which follow their files and the cluster's access policy."""
+
+from __future__ import annotations
+
+import asyncio
+import getpass
+import re
+import ssl
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final
+
+import structlog
+
+from skep.api.trust import allow_partial_chain
+from skep.process.memory_files import open_memory_file
+from skep.process.tasks import cancel
+
+log = structlog.get_logger(__name__)
+
+POLL_INTERVAL_S: Final = 2.0
+
+GetAuthority = Callable[[], str | None]
+"""Returns the users' CA in PEM; "" before the first login, and None without a policy."""
+
+
+@dataclass(frozen=True, slots=True)
+class TlsFiles:
+    """The server's PEM files. With `verify`, clients must present a certificate signed by `ca`.
+
+    If `verify` is set without `ca`, only users who log in are admitted.
+    """
+
+    cert: Path
+    key: Path
+    ca: Path | None
+    verify: bool
+
+    def __str__(self) -> str:
+        return ", ".join(str(path) for path in (self.cert, self.key, self.ca) if path)
+
+
+@dataclass(frozen=True, slots=True)
+class _Contents:
+    chain: bytes
+    key: bytes = field(repr=False)
+    ca: bytes | None
+
+
+class ServerContext(ssl.SSLContext):
+    """A context that says whether its clients without a certificate must log in.
+
+    A connection keeps its context, so such a client stays restricted after the policy is removed.
+    """
+
+    requires_login: bool = True
+
+
+class ServerTls:
+    """Provides the context for each new connection.
+
+    Every change creates a new context. It has new keys for session tickets, so a client cannot
+    resume a session that older settings admitted.
+    """
+
+    def __init__(self, files: TlsFiles) -> None:
+        """Load the files, and ask for the passphrase if the key has one. Errors: OSError."""
+        self._files = files
+        self._get_authority: GetAuthority = lambda: None
+        self._contents = _read(files)
+        self._authority: str | None = None
+        self._passphrase = _ask_for_passphrase(files.key) if _is_encrypted(self._contents) else ""
+        self._context = self._build_context(self._contents, None)
+        self._last_failure: tuple[_Contents | None, str] | None = None
+        self._is_reload_requested = asyncio.Event()
+        self._watcher: asyncio.Task[None] | None = None
+
+    def get_context(self) -> ServerContext:
+        """Return the context for the current files and policy."""
+        authority = self._get_authority()
+        if authority != self._authority:
+            self._context = self._build_context(self._contents, authority)
+            self._authority = authority
+        return self._context
+
+    def start(self, get_authority: GetAuthority) -> None:
+        """Follow the policy and the files."""
+        self._get_authority = get_authority
+        self._watcher = asyncio.create_task(self._watch_files())
+
+    async def stop(self) -> None:
+        """Stop watching the files."""
+        if self._watcher is not None:
+            await cancel(self._watcher)
+
+    def request_reload(self, files: TlsFiles | None = None) -> None:
+        """Check the files now. New paths are ignored if `verify` differs, which needs a restart."""
+        if files is not None and files.verify == self._files.verify:
+            self._files = files
+        self._is_reload_requested.set()
+
+    async def reload(self) -> None:
+        """Load the files if they have changed. If they are unusable, keep the current ones."""
+        files, authority, contents = self._files, self._authority, None
+        try:
+            contents = await asyncio.to_thread(_read, files)
+            if contents != self._contents:
+                context = await asyncio.to_thread(self._build_context, contents, authority)
+                self._contents, self._authority, self._context = contents, authority, context
+                log.info("api.tls_reloaded", files=str(files))
+        except OSError as error:
+            if (failure := (contents, str(error))) != self._last_failure:
+                log.warning("api.tls_not_reloaded", files=str(files), reason=str(error))
+            self._last_failure = failure
+        else:
+            self._last_failure = None
+
+    def _build_context(self, contents: _Contents, authority: str | None) -> ServerContext:
+        """Return a context for TLS 1.2 or newer. Errors: SSLError."""
+        context = ServerContext(ssl.PROTOCOL_TLS_SERVER)
+        context.requires_login = self._files.verify
+        context.minimum_version = ssl.TLSVersion.TLSv1_2
+        context.options |= ssl.OP_NO_RENEGOTIATION
+        with open_memory_file(contents.chain) as chain, open_memory_file(contents.key) as key:
+            context.load_cert_chain(chain, key, self._passphrase)  # OpenSSL must never prompt
+        if contents.ca is not None:
+            with open_memory_file(contents.ca) as path:
+                context.load_verify_locations(path)
+        if authority:
+            context.load_verify_locations(cadata=authority)
+        if authority is not None:
+            context.verify_mode = ssl.CERT_OPTIONAL
+        elif self._files.verify:
+            context.verify_mode = ssl.CERT_REQUIRED
+        allow_partial_chain(context)
+        return context
+
+    async def _watch_files(self) -> None:
+        while True:
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._is_reload_requested.wait(), POLL_INTERVAL_S)
+            self._is_reload_requested.clear()
+            await self.reload()
+
+
+def _read(files: TlsFiles) -> _Contents:
+    ca = files.ca.read_bytes() if files.verify and files.ca is not None else None
+    return _Contents(files.cert.read_bytes(), files.key.read_bytes(), ca)
+
+
+def _is_encrypted(contents: _Contents) -> bool:
+    return (
+        re.search(rb"BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: 4,ENCRYPTED", contents.key) is not None
+    )
+
+
+def _ask_for_passphrase(key: Path) -> str:
+    """Read it from the terminal, or else from standard input; "" if there is no input."""
+    try:
+        return getpass.getpass(f"Passphrase of {key}: ")
+    except EOFError:
+        return ""

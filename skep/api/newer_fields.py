@@ -1,0 +1,65 @@
+"""Ignore request fields that are newer than the request's API version, as Docker does."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from functools import cache
+from typing import Any, TypeVar
+
+from msgspec import NODEFAULT, Struct
+from msgspec.structs import fields, replace
+
+from skep.api.versions import Version, format_version
+
+T = TypeVar("T", bound=Struct)
+
+
+def without_newer_fields(
+    request: T, version: Version, added: Mapping[str, Version]
+) -> tuple[T, list[str]]:
+    """Return the request with newer fields reset, and a warning for each of them that was set.
+
+    `added` maps each field's path to the version that added it. Paths traverse lists and maps:
+    "HostConfig.Mounts.BindOptions.NonRecursive".
+    """
+    warnings = []
+    for path, since in added.items():
+        if version >= since or _is_unset(request, names := _split_path(path)):
+            continue
+        if (changed := _reset(request, names)) != request:
+            request = changed
+            warnings.append(f"{path} is ignored: it needs API v{format_version(since)} or newer")
+    return request, warnings
+
+
+def _is_unset(value: Any, path: Sequence[str]) -> bool:
+    """Return whether a path ends at an empty value, without looking into lists and maps."""
+    for name in path:
+        value = getattr(value, name, value)
+        if not value:
+            return True
+    return False
+
+
+@cache
+def _split_path(path: str) -> Sequence[str]:
+    return path.split(".")
+
+
+def _reset(value: Any, path: Sequence[str]) -> Any:
+    if isinstance(value, list):
+        return [_reset(item, path) for item in value]
+    if isinstance(value, dict):
+        return {key: _reset(item, path) for key, item in value.items()}
+    if not isinstance(value, Struct):
+        return value
+    name, *rest = path
+    current = getattr(value, name)
+    if not current:
+        return value
+    return replace(value, **{name: _reset(current, rest) if rest else _default(value, name)})
+
+
+def _default(value: Struct, name: str) -> Any:
+    field = next(field for field in fields(value) if field.name == name)
+    return field.default if field.default_factory is NODEFAULT else field.default_factory()

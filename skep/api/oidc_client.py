@@ -1,0 +1,140 @@
+"""An OAuth client's blocking requests to a provider. They use the environment's proxies."""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Mapping
+from http import HTTPStatus
+from typing import Final, TypeVar
+from urllib.parse import urlencode, urlsplit
+
+import msgspec
+from msgspec import Struct
+
+from skep.api.errors import Unauthenticated
+from skep.api.oidc import ProviderUnavailable, build_discovery_url, decode_metadata, is_secure_url
+from skep.api.outbound.blocking import NoResponse, send
+from skep.api.outbound.core.senders import describe_foreign, is_foreign
+from skep.api.outbound.timeouts import LOGIN_TIMEOUT_S
+from skep.api.outbound.tls import NoCaCertificate, create_client_context
+from skep.api.types.providers import LoginProvider, ProviderMetadata
+from skep.process.printable import sanitize_line
+
+T = TypeVar("T")
+
+_MAX_RESPONSE_BYTES: Final = 1 << 20
+
+
+class ProviderRefused(Unauthenticated):
+    """A provider answered with an error of OAuth, such as `access_denied`."""
+
+    def __init__(self, provider: str, code: str, description: str) -> None:
+        reason = sanitize_line(f"{description} ({code})" if description else code)
+        super().__init__(f"the provider {provider} refused the login: {reason}")
+        self.code = code
+
+
+class _ErrorResponse(Struct):
+    error: str
+    error_description: str | None = None
+
+
+class ProviderTokens(Struct, frozen=True):
+    """The tokens of a login. With the access token, the leader asks for claims that are missing."""
+
+    id_token: str
+    access_token: str | None = None
+
+    def __repr__(self) -> str:
+        return "ProviderTokens()"
+
+
+class ProviderClient:
+    """Sends requests to one provider. Errors of all methods: ProviderUnavailable, ProviderRefused.
+
+    It follows no redirect, so that a code or token reaches no other host.
+    """
+
+    def __init__(self, provider: LoginProvider, timeout_s: float = LOGIN_TIMEOUT_S) -> None:
+        self.provider = provider
+        self._timeout_s = timeout_s
+        try:
+            self._tls = create_client_context(provider.CA.encode())
+        except NoCaCertificate as error:
+            raise ProviderUnavailable(provider.Name, str(error)) from None
+
+    def discover(self) -> ProviderMetadata:
+        """Return the provider's endpoints."""
+        content = self._send(build_discovery_url(self.provider.Issuer), None, {})
+        return decode_metadata(self.provider.Name, self.provider.Issuer, content)
+
+    def get(self, url: str, kind: type[T], headers: Mapping[str, str]) -> T:
+        """Return the JSON at a URL."""
+        return self._decode(url, self._send(url, None, headers), kind)
+
+    def post(self, url: str, kind: type[T], form: Mapping[str, str]) -> T:
+        """Send a form together with the client's id; return the response's JSON."""
+        fields = {"client_id": self.provider.ClientID, **form}
+        if self.provider.PublicClientSecret:
+            fields["client_secret"] = self.provider.PublicClientSecret
+        return self._decode(url, self._send(url, urlencode(fields).encode(), {}), kind)
+
+    def request_tokens(self, metadata: ProviderMetadata, form: Mapping[str, str]) -> ProviderTokens:
+        """Exchange a code for an ID token, and for an access token if the ID token lacks claims.
+
+        An access token may be good elsewhere, so it is dropped unless managers need it.
+        """
+        tokens = self.post(metadata.token_endpoint, ProviderTokens, form)
+        is_complete = all(_has_claim(tokens.id_token, claim) for claim in self.provider.Claims)
+        return ProviderTokens(tokens.id_token) if is_complete else tokens
+
+    def _send(self, url: str, data: bytes | None, headers: Mapping[str, str]) -> bytes:
+        if not is_secure_url(url):
+            raise ProviderUnavailable(self.provider.Name, "an endpoint is missing, or not HTTPS")
+        headers = {"Accept": "application/json", **headers}
+        try:
+            response = send(
+                url, data, headers,
+                tls=self._tls, timeout_s=self._timeout_s, max_bytes=_MAX_RESPONSE_BYTES,
+            )  # fmt: skip
+        except NoResponse as error:
+            raise self._fail(url, str(error)) from None
+        status = response.status
+        if is_foreign(response, has_own_format=not response.is_html):
+            raise self._fail(url, describe_foreign(response))
+        if status == HTTPStatus.OK:
+            return response.body
+        try:
+            refusal = msgspec.json.decode(response.body, type=_ErrorResponse)
+        except ValueError:
+            refusal = None
+        if refusal is None or data is None or not _is_verdict(status, refusal.error):
+            raise self._fail(url, f"status {status}")
+        raise ProviderRefused(self.provider.Name, refusal.error, refusal.error_description or "")
+
+    def _decode(self, url: str, content: bytes, kind: type[T]) -> T:
+        try:  # some providers send numbers as strings
+            return msgspec.json.decode(content, type=kind, strict=False)
+        except ValueError as error:
+            raise self._fail(url, f"invalid response ({error})") from None
+
+    def _fail(self, url: str, reason: str) -> ProviderUnavailable:
+        address = urlsplit(url)._replace(query="").geturl()
+        return ProviderUnavailable(self.provider.Name, f"{address}: {reason}")
+
+
+def _has_claim(id_token: str, path: str) -> bool:
+    """Return whether an unverified token has a claim, or the object in which a path begins."""
+    try:
+        payload = base64.urlsafe_b64decode(id_token.split(".")[1] + "==")
+        claims = msgspec.json.decode(payload, type=dict[str, object])
+    except (ValueError, IndexError, RecursionError):
+        return True  # managers refuse the token anyway
+    return any(f"{path}.".startswith(f"{name}.") for name in claims if claims[name] is not None)
+
+
+def _is_verdict(status: int, code: str) -> bool:
+    """Return whether an error is OAuth's. Gateways also send JSON with a field `error`."""
+    if status == HTTPStatus.TOO_MANY_REQUESTS:
+        return code == "slow_down"
+    return status != HTTPStatus.NOT_FOUND and status < HTTPStatus.INTERNAL_SERVER_ERROR

@@ -1,0 +1,71 @@
+"""A blocking HTTP client of the standard library, since `skep login` runs without aiohttp."""
+
+from __future__ import annotations
+
+import ssl
+import urllib.request
+from collections.abc import Mapping
+from dataclasses import replace
+from http.client import HTTPException
+from urllib.parse import urlsplit
+
+from skep.api.errors import InvalidArgument
+from skep.api.outbound.core.proxies import select_proxy
+from skep.api.outbound.core.senders import OutboundResponse
+from skep.api.outbound.route import get_proxies
+
+_TUNNEL_REFUSAL = "Tunnel connection failed: "
+
+
+class NoResponse(Exception):
+    """There was no valid response. The message contains no credentials."""
+
+
+def send(
+    url: str,
+    form: bytes | None,
+    headers: Mapping[str, str],
+    *,
+    tls: ssl.SSLContext,
+    timeout_s: float,
+    max_bytes: int,
+) -> OutboundResponse:
+    """Send a POST with a form, or else a GET. Follows no redirect. Errors: NoResponse."""
+    try:
+        proxy, scheme = _select_proxy(url), urlsplit(url).scheme
+        opener = urllib.request.OpenerDirector()
+        opener.add_handler(urllib.request.ProxyHandler({scheme: proxy} if proxy else {}))
+        opener.add_handler(urllib.request.HTTPHandler())
+        opener.add_handler(urllib.request.HTTPSHandler(context=tls))
+        opener.add_handler(urllib.request.UnknownHandler())
+        headers = {"User-Agent": "skep", **headers}
+        request = urllib.request.Request(url, form, headers)  # noqa: S310 - only HTTP has handlers
+        with opener.open(request, timeout=timeout_s) as response:
+            body = response.read(max_bytes + 1)
+    except InvalidArgument as error:
+        raise NoResponse(error.message) from None
+    except OSError as error:
+        raise NoResponse(describe_tunnel_refusal(getattr(error, "reason", None) or error)) from None
+    except (HTTPException, ValueError) as error:  # the text may quote a header
+        raise NoResponse(f"invalid request or response ({type(error).__name__})") from None
+    if len(body) > max_bytes:
+        raise NoResponse(f"the response is larger than {max_bytes} bytes")
+    return OutboundResponse(
+        response.status, response.headers, body, bool(proxy) and scheme == "http"
+    )
+
+
+def describe_tunnel_refusal(reason: object) -> str:
+    """Return the text of a connection error, naming the proxy if it refused the tunnel."""
+    text = str(reason)
+    if text.startswith(_TUNNEL_REFUSAL):
+        return f"the proxy answered with status {text.removeprefix(_TUNNEL_REFUSAL)[:3]}"
+    return text
+
+
+def _select_proxy(url: str) -> str:
+    proxies = get_proxies()
+    if not proxies.http and not proxies.https:  # macOS and Windows have settings of their own
+        system = urllib.request.getproxies()
+        proxies = replace(proxies, http=system.get("http", ""), https=system.get("https", ""))
+    return select_proxy(proxies, url)

@@ -1,0 +1,156 @@
+"""The asynchronous HTTP client. Import this module lazily: aiohttp is slow to import."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import ssl
+from collections.abc import AsyncIterator, Mapping
+from enum import Enum, auto
+from typing import Final, Self
+
+import aiohttp
+from yarl import URL
+
+from skep.api.errors import InvalidArgument
+from skep.api.outbound.core.senders import OutboundResponse
+from skep.api.outbound.route import find_proxy, get_proxies, get_proxy
+from skep.api.outbound.timeouts import CONNECT_TIMEOUT_S, READ_TIMEOUT_S
+
+NETWORK_ERRORS: Final = (aiohttp.ClientError, OSError, ValueError)
+"""What a request or the reading of its body may raise. The text may contain credentials."""
+
+_READ_BUFFER_BYTES: Final = 1 << 20
+_REASONS: Final = (
+    (TimeoutError, "no response in time"),
+    ((ssl.SSLError, aiohttp.ClientSSLError), "the TLS handshake failed"),
+    (aiohttp.ClientConnectorDNSError, "the name does not resolve"),
+    (aiohttp.ServerDisconnectedError, "it closed the connection"),
+)
+
+RequestBody = bytes | AsyncIterator[bytes] | Mapping[str, str] | None
+
+
+class ProxyUse(Enum):
+    """When a client uses the configured proxy. Loopback and `no-proxy` are always direct."""
+
+    ALWAYS = auto()
+    IF_NEEDED = auto()
+    """Only if the server is not reachable directly: it is often inside the cluster."""
+    NEVER = auto()
+
+
+class UnusableProxy(aiohttp.ClientError):
+    """The configured proxy is not an HTTP proxy."""
+
+
+class OutboundSession:
+    """A pool of connections. It must be created while the event loop is running.
+
+    It follows no redirect, keeps no cookie, and ignores `.netrc`.
+    is_transfer:     bodies are large, and are passed on as the server encoded them.
+    repeats_reads:   a GET is sent again if a kept connection turns out to be closed.
+    max_connections: 0 for no limit.
+    socket_path:     a unix socket that gets all requests.
+    """
+
+    def __init__(
+        self,
+        proxy_use: ProxyUse,
+        *,
+        is_transfer: bool = False,
+        repeats_reads: bool = True,
+        max_connections: int = 0,
+        socket_path: str = "",
+    ) -> None:
+        self._proxy_use = proxy_use
+        self._session = aiohttp.ClientSession(
+            connector=aiohttp.UnixConnector(socket_path)
+            if socket_path
+            else aiohttp.TCPConnector(limit=max_connections, ttl_dns_cache=30),
+            cookie_jar=aiohttp.DummyCookieJar(),
+            auto_decompress=not is_transfer,
+            trust_env=False,
+            read_bufsize=_READ_BUFFER_BYTES,
+            headers={"User-Agent": "skep"}
+            | ({"Accept-Encoding": "identity"} if is_transfer else {}),
+        )
+        self._session._retry_connection = repeats_reads  # noqa: SLF001 - it has no public switch
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    async def close(self) -> None:
+        """Close all connections."""
+        await self._session.close()
+
+    async def request(
+        self,
+        method: str,
+        url: URL,
+        *,
+        tls: ssl.SSLContext | None,
+        headers: Mapping[str, str] | None = None,
+        body: RequestBody = None,
+        timeout_s: float | None = None,
+        read_timeout_s: float | None = READ_TIMEOUT_S,
+    ) -> aiohttp.ClientResponse:
+        """Send one request and return its response, whatever its status; the caller closes it.
+
+        A mapping as `body` is sent as a form. `timeout_s` limits the whole call, with its body.
+        `tls` may be None only for plain HTTP. Errors: NETWORK_ERRORS.
+        """
+        assert tls is not None or url.scheme != "https"
+        return await self._session.request(
+            method,
+            url,
+            headers=headers,
+            data=body,
+            allow_redirects=False,
+            ssl=tls or True,
+            proxy=await self._select_proxy(url) or None,
+            timeout=aiohttp.ClientTimeout(
+                total=timeout_s, sock_connect=CONNECT_TIMEOUT_S, sock_read=read_timeout_s
+            ),
+        )
+
+    async def describe(self, response: aiohttp.ClientResponse, body: bytes) -> OutboundResponse:
+        """Return what `is_foreign` needs to know about a response."""
+        is_relayed = response.url.scheme == "http" and bool(await self._select_proxy(response.url))
+        return OutboundResponse(response.status, response.headers, body, is_relayed)
+
+    async def _select_proxy(self, url: URL) -> str:
+        if self._proxy_use is ProxyUse.NEVER or not get_proxies().applies_to(str(url)):
+            return ""
+        try:
+            if self._proxy_use is ProxyUse.ALWAYS:
+                return get_proxy(str(url))
+            return await asyncio.to_thread(find_proxy, str(url))
+        except InvalidArgument as error:
+            raise UnusableProxy(error.message) from None
+
+
+def describe_failure(error: Exception) -> str:
+    """Describe one of `NETWORK_ERRORS` without its own text, and say if the proxy failed."""
+    match error:
+        case UnusableProxy():
+            return str(error)
+        case aiohttp.ClientHttpProxyError():
+            return f"the proxy answered with status {error.status}"
+        case aiohttp.ClientProxyConnectionError():
+            reason = _describe_os_error(error)
+            return f"cannot connect to the proxy {error.host}:{error.port}: {reason}"
+        case aiohttp.ClientConnectorCertificateError():
+            reason = getattr(error.certificate_error, "verify_message", "invalid")
+            return f"its certificate is not trusted ({reason})"
+    known = (reason for kind, reason in _REASONS if isinstance(error, kind))
+    return next(known, "") or _describe_os_error(error)
+
+
+def _describe_os_error(error: Exception) -> str:
+    if isinstance(error, OSError) and error.errno and error.errno > 0:
+        return os.strerror(error.errno).lower()
+    return f"invalid address or response ({type(error).__name__})"

@@ -1,0 +1,39 @@
+"""The TLS context of every outbound client."""
+
+from __future__ import annotations
+
+import ssl
+
+from skep.api.trust import add_ca_certificates, allow_partial_chain
+
+
+class NoCaCertificate(ValueError):
+    """The given CAs contain no certificate in PEM format."""
+
+
+def create_client_context(
+    ca_pem: bytes = b"", *, ca_file: str = "", keeps_system_cas: bool = False, verify: bool = True
+) -> ssl.SSLContext:
+    """Return a context that trusts the given CAs, or the system's if none are given.
+
+    Loading the system's CAs blocks for 30 ms.
+    Errors:  NoCaCertificate; OSError if `ca_file` is unusable.
+    """
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    allow_partial_chain(context)
+    if ca_pem and not add_ca_certificates(context, ca_pem):
+        raise NoCaCertificate("the CA contains no certificate in PEM format")
+    if ca_file:
+        context.load_verify_locations(ca_file)
+    if not verify:
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
+    elif keeps_system_cas or not (ca_pem or ca_file):
+        context.load_default_certs()
+    return context
+
+
+def load_client_certificate(context: ssl.SSLContext, cert_file: str, key_file: str = "") -> None:
+    """Load a client certificate. Errors: OSError, also for an encrypted key."""
+    # Without a password, OpenSSL would ask on the terminal for that of an encrypted key.
+    context.load_cert_chain(cert_file, key_file or None, password=b"")

@@ -1,0 +1,98 @@
+"""Pages of lists: a request's limit and cursor, and the selection of the items on a page.
+
+A list is sorted by id, and a cursor names the last id of a page. So a cursor needs no state on a
+server and never expires, and each object that outlives the listing is on exactly one page.
+"""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from typing import Final, Generic, TypeVar
+
+from skep.api.errors import InvalidArgument
+from skep.process.time_slice import TimeSlice
+
+T = TypeVar("T")
+OtherT = TypeVar("OtherT")
+
+_MAX_CURSOR_LENGTH: Final = 256
+
+
+class InvalidCursor(InvalidArgument):
+    """The cursor is damaged, or belongs to another list."""
+
+    def __init__(self, kind: str) -> None:
+        super().__init__(
+            f"invalid value for continue: it is not a cursor of the list of {kind}s; pass the "
+            "header Skep-Continue of the previous page unchanged"
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class PageRequest:
+    """At most `limit` objects of a kind (0 for all) whose ids follow `after`."""
+
+    kind: str = ""
+    limit: int = 0
+    after: str = ""
+
+    @property
+    def is_whole_list(self) -> bool:
+        """Whether the client does not use pages."""
+        return not self.limit and not self.after
+
+
+WHOLE_LIST: Final = PageRequest()
+
+
+@dataclass(frozen=True, slots=True)
+class Page(Generic[T]):
+    """Items, which may be computed as they are read, and the next page's cursor; "" at the end."""
+
+    items: Iterable[T]
+    cursor: str = ""
+
+    def render(self, convert: Callable[[T], OtherT]) -> Page[OtherT]:
+        """Return a page that converts each item as it is read."""
+        return Page(map(convert, self.items), self.cursor)
+
+
+def parse_page_request(kind: str, limit: int, cursor: str) -> PageRequest:
+    """Return the request for a page of the list of a kind. Errors: InvalidArgument."""
+    if limit < 0:
+        raise InvalidArgument(f"invalid value for limit: {limit} is negative")
+    if not cursor:
+        return PageRequest(kind, limit)
+    try:
+        text = base64.urlsafe_b64decode(f"{cursor[:_MAX_CURSOR_LENGTH]}==").decode()
+    except ValueError as error:
+        raise InvalidCursor(kind) from error
+    after = text.removeprefix(f"{kind}(").removesuffix(")")
+    if not after or _encode_cursor(kind, after) != cursor:
+        raise InvalidCursor(kind)
+    return PageRequest(kind, limit, after)
+
+
+async def select_page(
+    candidates: Iterable[T],
+    matches: Callable[[T], bool],
+    request: PageRequest,
+    get_id: Callable[[T], str],
+) -> Page[T]:
+    """Return the first matching candidates, which must follow `request.after` in order of id."""
+    time_slice = TimeSlice()
+    items: list[T] = []
+    for candidate in candidates:
+        if matches(candidate):
+            if request.limit and len(items) == request.limit:
+                return Page(items, _encode_cursor(request.kind, get_id(items[-1])))
+            items.append(candidate)
+        await time_slice.yield_if_over()
+    return Page(items)
+
+
+def _encode_cursor(kind: str, last_id: str) -> str:
+    # The closing bracket shows that the cursor is complete.
+    return base64.urlsafe_b64encode(f"{kind}({last_id})".encode()).decode().rstrip("=")

@@ -1,0 +1,182 @@
+"""Serve a request only if all authorization plugins allow it, and then its response."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Final
+
+from msgspec.structs import replace
+from starlette.requests import Request
+from starlette.types import ASGIApp, Receive, Scope, Send
+
+from skep.api.access.control import AccessControl
+from skep.api.access.identity import AccessSource, identify
+from skep.api.access.operation import Operation
+from skep.api.access.principal import Principal
+from skep.api.access.table import find_operation
+from skep.api.errors import PermissionDenied, SkepError, Unauthenticated
+from skep.api.http.bodies import (
+    INLINE_LIMIT_BYTES,
+    build_json_decoder,
+    is_json_type,
+    read_json,
+    replay_body,
+)
+from skep.api.http.held_response import MAX_HELD_BYTES, HeldResponse
+from skep.api.http.hijack import get_connection
+from skep.api.http.principals import get_principal
+from skep.api.plugins.authorization.core.bodies import (
+    UPLOADS,
+    has_ports,
+    may_show_response,
+    prepare_request_body,
+)
+from skep.api.plugins.authorization.core.messages import (
+    AuthorizationRequest,
+    AuthorizationResponse,
+    build_uri,
+    describe_user,
+    select_headers,
+)
+from skep.api.plugins.client import PluginClient
+from skep.api.plugins.discovery import PluginDirectories, PluginError
+from skep.process.printable import sanitize_line
+
+_REQUEST_METHOD: Final = "AuthZPlugin.AuthZReq"
+_RESPONSE_METHOD: Final = "AuthZPlugin.AuthZRes"
+TIMEOUT_S: Final = 10.0
+# A plugin may call the daemon while it decides, and each such call needs a slot too.
+_MAX_CONCURRENT_CALLS: Final = 256
+
+_decode_decision = build_json_decoder(AuthorizationResponse)
+
+
+class DeniedByPlugin(PermissionDenied):
+    """A plugin has denied a request or its response. The message has Docker's words."""
+
+    def __init__(self, plugin: str, reason: str) -> None:
+        SkepError.__init__(self, f"authorization denied by plugin {plugin}: {reason}")
+
+
+class PluginFailed(SkepError):
+    """A plugin has not decided, which refuses the request: 500, as in Docker."""
+
+    def __init__(self, plugin: str, method: str, reason: str) -> None:
+        super().__init__(f"plugin {plugin} failed with error: {method}: {reason}")
+
+
+class PluginChain:
+    """An ASGI application that asks the plugins in order, before and after `app`."""
+
+    def __init__(
+        self,
+        app: ASGIApp,
+        names: Sequence[str],
+        access: AccessControl,
+        users: AccessSource,
+        directories: PluginDirectories,
+    ) -> None:
+        self._app = app
+        self._access = access
+        self._users = users
+        self._plugins = {
+            name: PluginClient(name, "authz", directories, TIMEOUT_S, _MAX_CONCURRENT_CALLS)
+            for name in names
+        }
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serve one request. Errors: DeniedByPlugin, PluginFailed, and those of `read_json`."""
+        match = find_operation(scope["method"], scope["path"])
+        operation = None if match is None else match[0]
+        body = b""
+        if operation is None or operation.name not in UPLOADS:
+            # This refuses forms too: plugins would not see the parameters in them.
+            body = await read_json(Request(scope, receive), has_ports=has_ports(operation))
+            receive = replay_body(body, receive)
+        request = await self._describe_request(scope, operation, body)
+        await self._ask(scope, _REQUEST_METHOD, request)
+
+        async def ask_about_response() -> None:
+            await self._ask(scope, _RESPONSE_METHOD, _add_response(request, operation, response))
+
+        response = HeldResponse(send, ask_about_response)
+        try:
+            await response.serve(self._app, scope, receive)
+        except SkepError as error:
+            if not response.is_stream:
+                with suppress(SkepError):  # plugins learn of the error, but cannot change it
+                    await self._call(
+                        _RESPONSE_METHOD, replace(request, ResponseStatusCode=error.http)
+                    )
+            raise
+        if not response.is_stream:
+            await ask_about_response()
+        await response.release()
+
+    async def _describe_request(
+        self, scope: Scope, operation: Operation | None, body: bytes
+    ) -> AuthorizationRequest:
+        if len(body) > INLINE_LIMIT_BYTES:
+            body = await asyncio.to_thread(prepare_request_body, operation, body)
+        elif body:
+            body = prepare_request_body(operation, body)
+        principal, connection = get_principal(scope), get_connection(scope)
+        user, method = describe_user(principal, self._find_login_name(principal))
+        certificate = b"" if connection is None else connection.peer_certificate
+        pem = ssl.DER_cert_to_PEM_cert(certificate).encode()
+        version = scope["state"]["api_version"]
+        return AuthorizationRequest(
+            User=user,
+            UserAuthNMethod=method,
+            RequestMethod=scope["method"],
+            RequestUri=build_uri(
+                scope.get("raw_path"), version, scope["path"], scope["query_string"]
+            ),
+            RequestBody=body,
+            RequestHeaders=select_headers(scope["headers"]),
+            RequestPeerCertificates=[pem] if certificate and user else [],
+        )
+
+    def _find_login_name(self, principal: Principal) -> str:
+        try:
+            return identify(principal, self._users, time.time()).user
+        except Unauthenticated:
+            return ""
+
+    async def _ask(self, scope: Scope, method: str, request: AuthorizationRequest) -> None:
+        """Return if all plugins agree; otherwise record the refusal, and raise it."""
+        try:
+            await self._call(method, request)
+        except SkepError as error:
+            principal = get_principal(scope)
+            await self._access.record_refusal(principal, scope["method"], scope["path"], error)
+            raise
+
+    async def _call(self, method: str, request: AuthorizationRequest) -> None:
+        for name, plugin in self._plugins.items():
+            try:
+                decision: AuthorizationResponse = await plugin.call(
+                    method, request, _decode_decision
+                )
+            except PluginError as error:
+                raise PluginFailed(name, method, error.message) from error
+            if not decision.Allow:
+                raise DeniedByPlugin(name, sanitize_line(decision.Msg))
+
+
+def _add_response(
+    request: AuthorizationRequest, operation: Operation | None, response: HeldResponse
+) -> AuthorizationRequest:
+    headers = select_headers(response.headers)
+    is_json = is_json_type(headers.get("Content-Type", ""))
+    is_shown = is_json and may_show_response(operation) and len(response.body) <= MAX_HELD_BYTES
+    return replace(
+        request,
+        ResponseStatusCode=response.status,
+        ResponseHeaders=headers,
+        ResponseBody=response.body if is_shown else b"",
+    )

@@ -1,0 +1,62 @@
+"""Choose subnets that hide no real network. A container cannot reach past a subnet of its own."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence
+from contextlib import suppress
+from ipaddress import IPv4Network, IPv6Network, collapse_addresses, ip_network
+
+from skep.api.addresses import PoolsExhausted, find_free_subnet
+
+# VPNs replace the default route by two halves, such as 0.0.0.0/1 and 128.0.0.0/1.
+_MIN_ROUTE_PREFIX_LENGTH = 8
+
+
+def find_subnet_avoiding(
+    pools: Sequence[tuple[str, int]],
+    used_subnets: Collection[str],
+    avoided: Collection[str],
+    after: str = "",
+) -> str:
+    """Return a free subnet, as `find_free_subnet` does, and outside `avoided` if that is possible.
+
+    If no subnet is left, the widest networks are given up first: a route to all of 10.0.0.0/8 says
+    least about where the machines are.
+    Errors:  PoolsExhausted, only if `used_subnets` fill the pools.
+    """
+    for min_length in sorted(set(map(get_prefix_length, avoided))):
+        narrow = (subnet for subnet in avoided if get_prefix_length(subnet) >= min_length)
+        with suppress(PoolsExhausted):
+            return find_free_subnet(pools, [*used_subnets, *narrow], after)
+    return find_free_subnet(pools, used_subnets, after)
+
+
+def get_prefix_length(subnet: str) -> int:
+    """Return the prefix length of a valid subnet in CIDR form."""
+    return int(subnet.partition("/")[2])
+
+
+def is_default_route(destination: str) -> bool:
+    """Return whether a route is so wide that it only stands for a default route."""
+    return get_prefix_length(destination) < _MIN_ROUTE_PREFIX_LENGTH
+
+
+def contains(outer: str, inner: str) -> bool:
+    """Return whether a subnet lies wholly in another."""
+    wide, narrow = ip_network(outer), ip_network(inner)
+    return wide.prefixlen <= narrow.prefixlen and narrow.network_address in wide
+
+
+def summarize_subnets(subnets: Iterable[str], limit: int) -> tuple[str, ...]:
+    """Return at most `limit` sorted subnets that cover these; the narrowest are widened first."""
+    networks = [ip_network(subnet, strict=False) for subnet in set(subnets)]
+    ipv4 = list(collapse_addresses(net for net in networks if isinstance(net, IPv4Network)))
+    ipv6 = list(collapse_addresses(net for net in networks if isinstance(net, IPv6Network)))
+    while len(ipv4) + len(ipv6) > max(limit, 2):
+        if len(ipv4) > len(ipv6):
+            length = max(net.prefixlen for net in ipv4)
+            ipv4 = [*collapse_addresses(n.supernet() if n.prefixlen == length else n for n in ipv4)]
+        else:
+            length = max(net.prefixlen for net in ipv6)
+            ipv6 = [*collapse_addresses(n.supernet() if n.prefixlen == length else n for n in ipv6)]
+    return (*map(str, ipv4), *map(str, ipv6))

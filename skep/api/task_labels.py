@@ -1,0 +1,70 @@
+"""Task labels: the labels of a service that are part of its tasks, as its task template is.
+
+A change of such a label replaces the tasks, makes a revision, and is a canary in a rollout. A node
+that would ignore the label does not get the task.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskSpec
+from skep.api.wire_version import required_version
+
+TASK_LABELS: Final[Mapping[str, int]] = {
+    "skep.host.": 2,
+    "skep.identity.": 2,
+    "skep.secrets.change-": 2,
+    "skep.secrets.env.": 2,
+    "skep.secrets.env-file": 3,
+    "skep.socket.": 2,
+}
+"""The prefixes of task labels, each with the first wire version whose nodes read them."""
+
+WIRE_VERSION_LABEL: Final = "internal.skep.wire-version"
+"""Set on a task that needs a newer node for a reason outside its service, such as a secret."""
+
+_PREFIXES: Final = tuple(TASK_LABELS)
+
+
+def select_task_labels(labels: Mapping[str, str]) -> dict[str, str]:
+    """Return the task labels among a service's labels."""
+    return {key: value for key, value in labels.items() if key.startswith(_PREFIXES)}
+
+
+def has_same_task_labels(first: Mapping[str, str], second: Mapping[str, str]) -> bool:
+    """Return whether two sets of a service's labels have equal task labels."""
+    return first is second or select_task_labels(first) == select_task_labels(second)
+
+
+def with_task_labels(labels: dict[str, str], source: Mapping[str, str]) -> dict[str, str]:
+    """Return a service's labels, with the task labels of `source` instead of their own."""
+    if has_same_task_labels(labels, source):
+        return labels
+    others = {key: value for key, value in labels.items() if not key.startswith(_PREFIXES)}
+    return others | select_task_labels(source)
+
+
+def has_same_template(first: ServiceSpec, second: ServiceSpec) -> bool:
+    """Return whether two specs have equal task templates and task labels."""
+    return first.TaskTemplate == second.TaskTemplate and has_same_task_labels(
+        first.Labels, second.Labels
+    )
+
+
+def has_same_tasks(first: ServiceSpec, second: ServiceSpec) -> bool:
+    """Return whether a change from one spec to the other replaces no tasks."""
+    return has_same_template(first, second) and first.EndpointSpec == second.EndpointSpec
+
+
+def required_task_version(spec: TaskSpec, labels: Mapping[str, str]) -> int:
+    """Return the oldest wire version whose nodes can run a task with these service labels."""
+    version = required_version(spec)
+    for key, value in labels.items():
+        if key.startswith(_PREFIXES):
+            version = max(version, *(v for p, v in TASK_LABELS.items() if key.startswith(p)))
+        elif key == WIRE_VERSION_LABEL and value.isdecimal():
+            version = max(version, int(value[:9]))
+    return version

@@ -1,0 +1,141 @@
+"""The access policy, with its scopes, roles and grants; users and their credentials."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+from msgspec import Struct, field
+
+from skep.api.types.providers import Provider
+
+
+class Entitlement(StrEnum):
+    """The permission to use a group of fields that can give root on a node."""
+
+    HOST_PATHS = "host-paths"
+    PRIVILEGED = "privileged"
+    SECURITY_OPTIONS = "security-options"
+    HOST_NAMESPACES = "host-namespaces"
+    DEVICES = "devices"
+    NO_LIMITS = "no-limits"
+    HOST_NETWORKING = "host-networking"
+    DAEMON_REQUESTS = "daemon-requests"  # a daemon or manager connects where the user says
+    ALL_IMAGES = "all-images"
+
+
+class Quota(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """Limits for the sum of a scope's tasks; None is no limit. `Memory` is a size, as in `8g`."""
+
+    CPUs: float | None = None
+    Memory: str | None = None
+    Tasks: int | None = None
+
+
+class AccessScope(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A set of stacks, and everything outside them that they may use.
+
+    Stacks:      the stack with the scope's name if empty. A stack is in at most one scope.
+    Nodes:       placement constraints, which all must hold.
+    Managers:    whether its tasks, containers and builds may run on managers.
+    Hosts:       host names of the HTTP gateway; `*.DOMAIN` stands for the names below a domain.
+    Ports:       published ports and ranges, as in `8000-8099`.
+    VaultPaths:  paths in Vault; `PATH/*` stands for those below a path.
+    HostPaths:   exact sources of bind mounts; `PATH:ro` allows only reading.
+    Images:      repositories that it may tag, build and remove, besides those of its stacks' names.
+    Networks, Secrets, Configs, Volumes: the names of objects without an owner that it may use.
+    """
+
+    Name: str
+    Stacks: list[str] = field(default_factory=list)
+    Quota: Quota | None = None
+    Nodes: list[str] = field(default_factory=list)
+    Managers: bool = False
+    Hosts: list[str] = field(default_factory=list)
+    Ports: list[str] = field(default_factory=list)
+    VaultPaths: list[str] = field(default_factory=list)
+    HostPaths: list[str] = field(default_factory=list)
+    Images: list[str] = field(default_factory=list)
+    Networks: list[str] = field(default_factory=list)
+    Secrets: list[str] = field(default_factory=list)
+    Configs: list[str] = field(default_factory=list)
+    Volumes: list[str] = field(default_factory=list)
+
+    @property
+    def stacks(self) -> list[str]:
+        """The names of its stacks. The first owns new objects that name no stack."""
+        return self.Stacks or [self.Name]
+
+
+class RoleRule(Struct, frozen=True, kw_only=True):
+    """Allows each of the verbs on each of the kinds; `*` stands for all."""
+
+    Verbs: list[str]
+    Kinds: list[str]
+
+
+class AccessRole(Struct, frozen=True, kw_only=True):
+    """A named set of rights."""
+
+    Name: str
+    Rules: list[RoleRule]
+
+
+class Grant(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """Gives a user or a group a role in a scope, or in the whole cluster if the scope is `*`."""
+
+    User: str = ""
+    Group: str = ""
+    Role: str
+    Scope: str
+    Entitlements: list[Entitlement] = field(default_factory=list)
+
+
+class AccessPolicy(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The rights of all users. Access control is on while the cluster has a policy."""
+
+    Scopes: list[AccessScope] = field(default_factory=list)
+    Roles: list[AccessRole] = field(default_factory=list)
+    Grants: list[Grant] = field(default_factory=list)
+    Providers: list[Provider] = field(default_factory=list)
+
+
+class User(Struct, frozen=True, kw_only=True):
+    """A person or a program that can log in.
+
+    ID:      random, so that a later user with the same name has none of this user's credentials.
+    Name:    `NAME` if an administrator created the user, else `PROVIDER:NAME`.
+    Groups:  as an administrator set them, or as the provider reported them at the last login.
+    Issuer, Subject: identify a provider's user.
+    """
+
+    ID: str
+    Name: str
+    Groups: list[str] = field(default_factory=list)
+    Issuer: str = ""
+    Subject: str = ""
+
+
+class CredentialKind(StrEnum):
+    """The ways in which a user proves an identity."""
+
+    CERTIFICATE = "certificate"
+    TOKEN = "token"  # noqa: S105 - not a password
+    ONE_TIME_TOKEN = "one-time-token"  # noqa: S105 - only good for one login
+    SESSION = "session"  # a login's token, for a client that cannot use a certificate
+
+
+class Credential(Struct, frozen=True, kw_only=True):
+    """A certificate or token that the cluster has issued. Removing it revokes it.
+
+    ID:       the SHA-256 of the token, or of the certificate in DER, in hex.
+    Expires:  in seconds since the epoch, as is `Created`.
+    ParentID: the credential with which its user obtained it, and with which it is revoked.
+    """
+
+    ID: str
+    Kind: CredentialKind
+    UserID: str
+    Created: int
+    Expires: int
+    Description: str = ""
+    ParentID: str = ""

@@ -1,0 +1,95 @@
+"""Assignments from managers to a node: its tasks, with their secrets and configs.
+
+Only managers and agents use these types; they follow the API's spelling.
+"""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+from msgspec import Struct, field
+
+from skep.api.types.cluster_networks import PortConfig
+from skep.api.types.objects import Driver
+from skep.api.types.resources import GenericResource
+from skep.api.types.tasks import TaskSpec, TaskState, TaskStatus, VolumeAttachment
+
+
+class Confinement(StrEnum):
+    """The reach of the restricted users who wrote a service that is in no scope of a policy.
+
+    STACK is that of a limited socket in a cluster without a policy.
+    """
+
+    NONE = ""
+    CLUSTER = "cluster"
+    STACK = "stack"
+
+
+class AssignedNetwork(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A network of a task, and the task's addresses on it in CIDR form."""
+
+    NetworkID: str
+    Addresses: list[str] = field(default_factory=list)
+    Aliases: list[str] = field(default_factory=list)
+    DriverOpts: dict[str, str] = field(default_factory=dict)
+
+
+def _default_desired_state() -> TaskState:
+    return TaskState.RUNNING
+
+
+class AssignedTask(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A task assigned to a node. Slot is 0 for tasks of global services.
+
+    Status is the last status reported to the managers, for a node that has lost its local state.
+    Ports are the service's published ports. RegistryAuth holds the image's registry credentials in
+    the X-Registry-Auth format; nodes do not persist it. ReloadNumber changes when a running task is
+    to switch to the versions of secrets and configs that Spec now names. Owner is the stack that
+    owns the service.
+    """
+
+    ID: str
+    ServiceID: str = ""
+    ServiceName: str = ""
+    ServiceLabels: dict[str, str] = field(default_factory=dict)
+    Slot: int = 0
+    NodeID: str = ""
+    Spec: TaskSpec = field(default_factory=TaskSpec)
+    DesiredState: TaskState = field(default_factory=_default_desired_state)
+    Status: TaskStatus = field(default_factory=TaskStatus)
+    Networks: list[AssignedNetwork] = field(default_factory=list)
+    Ports: list[PortConfig] = field(default_factory=list)
+    LogDriver: Driver | None = None
+    GenericResources: list[GenericResource] = field(default_factory=list)
+    Volumes: list[VolumeAttachment] = field(default_factory=list)
+    JobIteration: int | None = None
+    RegistryAuth: str = ""
+    ReloadNumber: int = 0
+    Owner: str = ""
+    Confinement: Confinement = Confinement.NONE
+
+
+class AssignedSecret(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A secret with its data. If Templating is set, the data is a template to expand.
+
+    A leased secret has no data, but its `skep.vault.*` labels, by which the node fetches a value.
+    """
+
+    ID: str
+    Name: str = ""
+    Data: bytes = b""
+    Templating: Driver | None = None
+    LeaseLabels: dict[str, str] = field(default_factory=dict)
+
+    def __repr__(self) -> str:
+        return f"AssignedSecret(ID={self.ID!r}, Name={self.Name!r})"
+
+
+class AssignedConfig(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A config with its data. If Templating is set, the data is a template to expand."""
+
+    ID: str
+    Name: str = ""
+    Data: bytes = b""
+    Templating: Driver | None = None

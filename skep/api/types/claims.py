@@ -1,0 +1,100 @@
+"""Claims, which bind volumes and the slots of stateful services to nodes. Not in Docker's API."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from enum import StrEnum
+from typing import Final
+
+from msgspec import Struct, field
+
+from skep.api.types.containers import Mount
+from skep.api.types.services import ServiceSpec
+
+CLAIMED_VOLUMES_LABEL: Final = "internal.skep.claimed-volumes"
+"""A label of tasks with claims: the sources that must already exist, separated by commas."""
+
+CLAIMS_LABEL: Final = "internal.skep.claims"
+"""A label of tasks: `CLAIM=SOURCE` for each claimed source. Without it, the slot has the claim."""
+
+KEEPS_UNNAMED_LABEL: Final = "internal.skep.keeps-unnamed-volumes"
+"""A label of tasks whose unnamed volumes carry over to the next task of their slot."""
+
+VOLUME_LABEL: Final = "skep.volume"
+"""A label of volumes in a service's mounts; its value is a `VolumeUse`."""
+
+CLAIM_LABEL: Final = "skep.claim"
+"""A label of volumes: the name of the volume's claim. `docker volume prune` keeps the volume."""
+
+WARNING_HEADER: Final = "Skep-Warning"
+"""A header of the empty response to a move or a release: percent-encoded, one warning a line."""
+
+
+class VolumeUse(StrEnum):
+    """How a volume differs from the usual one, which has a home and one writer for each slot."""
+
+    CACHE = "cache"
+    """Every node may have its own."""
+    REMOTE = "remote"
+    """Every node reaches the same data."""
+    SHARED = "shared"
+    """It has a home, and the old and the new task of an update may write to it at once."""
+
+
+class ClaimState(StrEnum):
+    """Whether a claim's slot runs, should run but does not, or is not part of any service."""
+
+    RUNNING = "running"
+    WAITING = "waiting"
+    UNUSED = "unused"
+
+
+class ClaimStatus(Struct, frozen=True, kw_only=True):
+    """A claim. `Reason` says why its tasks do not run, or that they run on a down node.
+
+    Name: `<service>.<slot>` for a stateful slot, a volume's name, or `<stack>:<path>` for a folder.
+    Service: for a volume or folder, the first service that mounted it. Slot is 0 if all slots do.
+    """
+
+    Name: str
+    Service: str
+    Slot: int
+    NodeID: str
+    Hostname: str
+    Volumes: list[str] = field(default_factory=list)
+    State: ClaimState
+    Reason: str = ""
+
+
+def list_claimable_volumes(mounts: Iterable[Mount]) -> list[str]:
+    """Return the names of the named volumes that are mounted for writing."""
+    names = (mount.Source for mount in mounts if mount.Type == "volume" and not mount.ReadOnly)
+    return [*dict.fromkeys(name for name in names if name)]
+
+
+def get_volume_label(mount: Mount) -> str | None:
+    """Return the value of a mount's label `skep.volume`; None if it has none."""
+    return ((mount.VolumeOptions and mount.VolumeOptions.Labels) or {}).get(VOLUME_LABEL)
+
+
+def has_volume_label(spec: ServiceSpec) -> bool:
+    """Return whether a service mounts a volume with the label `skep.volume`."""
+    container = spec.TaskTemplate.ContainerSpec
+    return container is not None and any(get_volume_label(m) is not None for m in container.Mounts)
+
+
+def get_volume_use(mount: Mount) -> VolumeUse | None:
+    """Return a mount's `VolumeUse`; None without the label, or with an invalid value."""
+    value = get_volume_label(mount)
+    return None if value is None else next((use for use in VolumeUse if use == value), None)
+
+
+def format_claim_names(names: Mapping[str, str]) -> str:
+    """Return the value of `CLAIMS_LABEL` for the claims' names by source."""
+    return ",".join(f"{name}={source}" for source, name in names.items())
+
+
+def parse_claim_names(text: str) -> dict[str, str]:
+    """Return the claims' names by source, from the value of `CLAIMS_LABEL`."""
+    pairs = (item.partition("=") for item in text.split(",") if item)
+    return {source: name for name, _, source in pairs}

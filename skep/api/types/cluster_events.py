@@ -1,0 +1,49 @@
+"""The cluster's event stream, and the batches in which nodes deliver their containers' events."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec import Struct, field
+
+from skep.api.types.events import EventMessage
+
+KEEPALIVE_S: Final = 5.0
+"""The longest silence of both streams."""
+
+GAP: Final = "gap"
+"""The type of an event that reports missing events. It passes every filter."""
+
+BOOKMARK: Final = "bookmark"
+"""The type of a line that only carries a cursor. Its action is `progress`, or `end` in the last."""
+
+
+class ClusterEvent(Struct, frozen=True, kw_only=True):
+    """An event of an object, a task or a container; or a gap or a bookmark.
+
+    Cursor resumes the stream after this event. Node, Service and Stack are names; they and the ids
+    are empty where they do not apply.
+    """
+
+    Type: str
+    Action: str
+    ID: str = ""
+    Attributes: dict[str, str] = field(default_factory=dict)
+    Node: str = ""
+    NodeID: str = ""
+    Service: str = ""
+    ServiceID: str = ""
+    Stack: str = ""
+    TimeNano: int
+    Cursor: str = ""
+
+
+class ContainerEventBatch(Struct, frozen=True, kw_only=True):
+    """A node's container events since the previous batch, up to the time Until on its clock.
+
+    Unless LostUntil is 0, the node no longer has the events up to that time.
+    """
+
+    Events: list[EventMessage]
+    Until: int
+    LostUntil: int = 0

@@ -1,0 +1,114 @@
+"""Swarm-scoped networks, and the network and port settings of services (Engine API 1.56).
+
+Managers store this form, and tasks embed it. GET /networks uses `api.types.networks.Network`.
+"""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+from msgspec import Struct, field
+
+from skep.api.types.networks import ConfigReference
+from skep.api.types.objects import Annotations, ClusterObject, Driver, Uint
+
+
+class PublishMode(StrEnum):
+    """Whether all nodes publish a port, or only those with a task."""
+
+    INGRESS = "ingress"
+    HOST = "host"
+
+
+class ResolutionMode(StrEnum):
+    """Whether a service's name resolves to one virtual address, or to its tasks' addresses."""
+
+    VIP = "vip"
+    DNSRR = "dnsrr"
+
+
+class PortConfig(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A port that a service publishes; 0 lets the managers choose."""
+
+    Name: str = ""
+    Protocol: str = ""
+    TargetPort: Uint = 0
+    PublishedPort: Uint = 0
+    PublishMode: str = ""
+
+
+class EndpointSpec(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A service's settings for its ports and name."""
+
+    Mode: str = ""
+    Ports: list[PortConfig] = field(default_factory=list)
+
+
+class EndpointVirtualIP(Struct, frozen=True, omit_defaults=True):
+    """A service's address on one network, in CIDR form."""
+
+    NetworkID: str = ""
+    Addr: str = ""
+
+
+class Endpoint(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A service's allocated ports and addresses."""
+
+    Spec: EndpointSpec = field(default_factory=EndpointSpec)
+    Ports: list[PortConfig] = field(default_factory=list)
+    VirtualIPs: list[EndpointVirtualIP] = field(default_factory=list)
+
+
+class NetworkAttachmentConfig(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A network to attach tasks to; Target is its name or id."""
+
+    Target: str = ""
+    Aliases: list[str] = field(default_factory=list)
+    DriverOpts: dict[str, str] = field(default_factory=dict)
+
+
+class ClusterIPAMConfig(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """One address pool."""
+
+    Subnet: str = ""
+    Range: str = ""
+    Gateway: str = ""
+
+
+class IPAMOptions(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """Address settings of a cluster network."""
+
+    Driver: Driver = field(default_factory=Driver)
+    Configs: list[ClusterIPAMConfig] = field(default_factory=list)
+
+
+class NetworkSpec(Annotations, frozen=True, kw_only=True, omit_defaults=True):
+    """The user-defined configuration of a swarm network."""
+
+    DriverConfiguration: Driver | None = None
+    IPv6Enabled: bool = False
+    Internal: bool = False
+    Attachable: bool = False
+    Ingress: bool = False
+    IPAMOptions: IPAMOptions | None = None
+    ConfigFrom: ConfigReference | None = None
+    Scope: str = ""
+
+
+class ClusterNetwork(ClusterObject, frozen=True, kw_only=True, omit_defaults=True):
+    """A swarm network: its spec, and the state that the allocator has assigned.
+
+    Owner is the stack that owns it. Only nodes are told.
+    """
+
+    Spec: NetworkSpec = field(default_factory=NetworkSpec)
+    DriverState: Driver = field(default_factory=Driver)
+    IPAMOptions: IPAMOptions | None = None
+    Owner: str = ""
+
+
+class NetworkAttachment(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A task on a network, with its addresses there in CIDR form."""
+
+    Network: ClusterNetwork = field(default_factory=ClusterNetwork)
+    Addresses: list[str] = field(default_factory=list)

@@ -1,0 +1,148 @@
+"""Requests and responses of logins, users and tokens. Times are in seconds since the epoch."""
+
+from __future__ import annotations
+
+from msgspec import Struct, field
+
+from skep.api.types.access import CredentialKind
+
+
+class CertificateRequest(Struct, frozen=True, kw_only=True):
+    """The part of a login that asks for a certificate.
+
+    CSR:  a signing request in PEM, for a key on P-256.
+    TTL:  the certificate's lifetime in seconds; 0 for the default.
+    """
+
+    CSR: str
+    TTL: int = 0
+
+
+class TokenLoginRequest(CertificateRequest, frozen=True, kw_only=True):
+    """A login with a token or a one-time token."""
+
+    Token: str
+
+    def __repr__(self) -> str:
+        return "TokenLoginRequest()"  # omits the token
+
+
+class IdTokenLoginRequest(CertificateRequest, frozen=True, kw_only=True):
+    """A request for a certificate, with a provider's ID token as the proof of identity.
+
+    IDToken:   if it has a nonce, that must be the SHA-256 of `CSR`, in hex.
+    HasNonce:  the flow guarantees a nonce, so a token without one is refused.
+    AccessToken:  of the same login, for the claims that only the provider's `/userinfo` has.
+    """
+
+    Provider: str
+    IDToken: str
+    HasNonce: bool = False
+    AccessToken: str = ""
+
+    def __repr__(self) -> str:
+        return f"IdTokenLoginRequest(Provider={self.Provider!r})"  # omits the token
+
+
+class SessionRequest(Struct, frozen=True, kw_only=True):
+    """A request for a session, with a token or a one-time token as the proof of identity."""
+
+    Token: str
+
+    def __repr__(self) -> str:
+        return "SessionRequest()"  # omits the token
+
+
+class IdTokenSessionRequest(Struct, frozen=True, kw_only=True):
+    """A request for a session, with a person's ID token as the proof of identity.
+
+    IDToken:  its nonce must be the SHA-256 of `session:` and `Secret`, in hex.
+    Secret:   a random text that the client has chosen for this login.
+    AccessToken:  as in `IdTokenLoginRequest`.
+    """
+
+    Provider: str
+    IDToken: str
+    Secret: str
+    AccessToken: str = ""
+
+    def __repr__(self) -> str:
+        return f"IdTokenSessionRequest(Provider={self.Provider!r})"  # omits the token
+
+
+class LoginResponse(Struct, frozen=True, kw_only=True):
+    """A user's new certificate, in PEM."""
+
+    Certificate: str
+    User: str
+    Expires: int
+    Warnings: list[str] = field(default_factory=list)
+
+
+class UserSpec(Struct, frozen=True, kw_only=True):
+    """A new user."""
+
+    Name: str
+    Groups: list[str] = field(default_factory=list)
+
+
+class GroupChange(Struct, frozen=True, kw_only=True):
+    """The groups that a user joins and leaves."""
+
+    Add: list[str] = field(default_factory=list)
+    Remove: list[str] = field(default_factory=list)
+
+
+class UserStatus(Struct, frozen=True, kw_only=True):
+    """A user, with the number of valid credentials. `Issuer` is set for a provider's user."""
+
+    ID: str
+    Name: str
+    Groups: list[str]
+    Issuer: str
+    Created: int
+    Credentials: int
+
+
+class TokenSpec(Struct, frozen=True, kw_only=True):
+    """A new token.
+
+    User:  "" for the sender of the request.
+    TTL:   its lifetime in seconds; 0 for the default.
+    """
+
+    User: str = ""
+    OneTime: bool = False
+    TTL: int = 0
+    Description: str = ""
+
+
+class TokenResponse(Struct, frozen=True, kw_only=True):
+    """A new token. The cluster keeps only its digest, `ID`."""
+
+    ID: str
+    Token: str
+    User: str
+    Expires: int
+    Warnings: list[str] = field(default_factory=list)
+
+    def __repr__(self) -> str:
+        return f"TokenResponse(ID={self.ID!r})"  # omits the token
+
+
+class CredentialStatus(Struct, frozen=True, kw_only=True):
+    """A valid token, certificate or session."""
+
+    ID: str
+    Kind: CredentialKind
+    User: str
+    Created: int
+    Expires: int
+    Description: str
+    ParentID: str
+
+
+class AccessChangeResponse(Struct, frozen=True, kw_only=True):
+    """The result of a change. The warnings name the nodes that it has not reached."""
+
+    Warnings: list[str] = field(default_factory=list)

@@ -1,0 +1,119 @@
+"""What a node knows about its own health: its broken paths to other nodes, and its problems.
+
+A node sends a report to the leader whenever it changes. A healthy node's report is empty, so the
+cost for the leader grows with the faults, not with the cluster.
+"""
+
+from __future__ import annotations
+
+import re
+from enum import StrEnum
+from typing import Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from skep.process.printable import sanitize_line
+
+MAX_REPORT_BYTES: Final = 256 * 1024
+MIN_LINK_MTU: Final = 1000
+"""Overlay networks adapt to no narrower link, which limits the harm of a wrong measurement."""
+MAX_BROKEN_PATHS: Final = 64
+_MAX_NETWORKS: Final = 32
+_MAX_PROBLEMS: Final = 16
+_MAX_ID_LENGTH: Final = 64
+_MAX_MESSAGE_LENGTH: Final = 450
+_REASON: Final = re.compile(r"[a-z][a-z0-9-]{0,39}")
+
+
+class PathFault(StrEnum):
+    """How the probes of a path fail."""
+
+    SILENT = "silent"  # neither the tunnel nor the peer's machine answers
+    BLOCKED = "blocked"  # the machine answers, but the tunnel does not
+    LOSES_LARGE_PACKETS = "loses-large-packets"
+    LOSSY = "lossy"  # a quarter of the round trips fail, or more
+
+    @property
+    def is_closed(self) -> bool:
+        """Whether the path carries no packets at all."""
+        return self in (PathFault.SILENT, PathFault.BLOCKED)
+
+
+class BrokenPath(Struct, frozen=True, kw_only=True):
+    """A tunnel to another node that fails its probes.
+
+    address:     the peer's address for tunnels.
+    port:        the tunnel's UDP port. An encrypted path needs ESP instead.
+    network_ids: the networks that the reporting node shares with the peer over this path.
+    mtu_bytes:   the largest packet between the machines that arrives; 0 if it is not known.
+    """
+
+    node_id: str
+    address: str
+    fault: PathFault
+    port: int
+    is_encrypted: bool = False
+    network_ids: tuple[str, ...] = ()
+    mtu_bytes: int = 0
+
+
+class NodeProblem(Struct, frozen=True, kw_only=True):
+    """A fault of the node itself.
+
+    reason:  a fixed word for programs, such as "disk-full".
+    message: what is wrong, and its remedy. It has no number that changes all the time.
+    """
+
+    reason: str
+    message: str
+    is_error: bool = True
+
+
+class HealthReport(Struct, frozen=True, kw_only=True):
+    """All of a node's present faults. `has_more_paths`: too many are broken to list them all.
+
+    link_mtu_bytes is no fault: the node's narrowest link, if that is below 1500 bytes; else 0.
+    """
+
+    broken_paths: tuple[BrokenPath, ...] = ()
+    problems: tuple[NodeProblem, ...] = ()
+    has_more_paths: bool = False
+    link_mtu_bytes: int = 0
+
+
+def limit_report(report: HealthReport) -> HealthReport:
+    """Return a report of limited size, in a fixed order, whose text is safe for a terminal."""
+    paths = sorted(report.broken_paths, key=lambda path: (path.node_id, path.is_encrypted))
+    problems = sorted(set(report.problems), key=lambda p: (not p.is_error, p.reason, p.message))
+    if len(problems) > _MAX_PROBLEMS:
+        message = f"it has {len(problems)} problems, too many to list"
+        notice = NodeProblem(reason="incomplete", message=message, is_error=False)
+        problems = [*problems[: _MAX_PROBLEMS - 1], notice]
+    return replace(
+        report,
+        broken_paths=tuple(map(_limit_path, paths[:MAX_BROKEN_PATHS])),
+        problems=tuple(map(_limit_problem, problems)),
+        has_more_paths=report.has_more_paths or len(paths) > MAX_BROKEN_PATHS,
+    )
+
+
+def _limit_path(path: BrokenPath) -> BrokenPath:
+    return replace(
+        path,
+        node_id=_limit_id(path.node_id),
+        address=_limit_id(path.address),
+        network_ids=tuple(map(_limit_id, sorted(path.network_ids)[:_MAX_NETWORKS])),
+    )
+
+
+def _limit_id(text: str) -> str:
+    return text if len(text) <= _MAX_ID_LENGTH and text.isprintable() else "?"
+
+
+def _limit_problem(problem: NodeProblem) -> NodeProblem:
+    return replace(
+        problem,
+        reason=problem.reason if _REASON.fullmatch(problem.reason) else "node-problem",
+        message=sanitize_line(problem.message, _MAX_MESSAGE_LENGTH),
+    )

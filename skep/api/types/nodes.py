@@ -1,0 +1,184 @@
+"""Nodes (Engine API 1.56)."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+from msgspec import Struct, field
+
+from skep.api.types.objects import ClusterObject, empty_labels
+from skep.api.types.resources import ResourceObject
+
+ROLE_CHANGE_HEADER = "Skep-Role-Change"
+"""Holds the node's id in a manager's response to an update that promotes or demotes the node."""
+
+
+class NodeRole(StrEnum):
+    """A node's role."""
+
+    WORKER = "worker"
+    MANAGER = "manager"
+
+
+class NodeAvailability(StrEnum):
+    """Whether a node accepts new tasks (active), keeps only existing ones, or is drained."""
+
+    ACTIVE = "active"
+    PAUSE = "pause"
+    DRAIN = "drain"
+
+
+class NodeState(StrEnum):
+    """A node's state, as the managers see it."""
+
+    UNKNOWN = "unknown"
+    DOWN = "down"
+    READY = "ready"
+    DISCONNECTED = "disconnected"
+
+
+class Reachability(StrEnum):
+    """Whether the other managers can reach a manager."""
+
+    UNKNOWN = "unknown"
+    UNREACHABLE = "unreachable"
+    REACHABLE = "reachable"
+
+
+class NodeSpec(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The user-defined configuration of a node. Managers validate Role and Availability."""
+
+    Name: str = ""
+    Labels: dict[str, str] = field(default_factory=empty_labels)
+    Role: str = ""
+    Availability: str = ""
+
+
+class Platform(Struct, frozen=True, omit_defaults=True):
+    """A CPU architecture (as in `uname -m` or GOARCH) and an operating system."""
+
+    Architecture: str = ""
+    OS: str = ""
+
+
+class PluginDescription(Struct, frozen=True, omit_defaults=True):
+    """A plugin or built-in driver: Type is Network, Volume, Log or Authorization."""
+
+    Type: str = ""
+    Name: str = ""
+
+
+class EngineDescription(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A node's engine: its version, engine labels and plugins."""
+
+    EngineVersion: str = ""
+    Labels: dict[str, str] = field(default_factory=dict)
+    Plugins: list[PluginDescription] = field(default_factory=list)
+
+
+class TLSInfo(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A node's trusted root in PEM, and its issuer's raw subject and public key (base64)."""
+
+    TrustRoot: str = ""
+    CertIssuerSubject: bytes = b""
+    CertIssuerPublicKey: bytes = b""
+
+
+class NodeCSIInfo(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """Information about a node, as reported by a CSI plugin."""
+
+    PluginName: str = ""
+    NodeID: str = ""
+    MaxVolumesPerNode: int = 0
+    AccessibleTopology: Topology | None = None
+
+
+class Topology(Struct, frozen=True, omit_defaults=True):
+    """A CSI topology: maps domains such as region or zone to segments."""
+
+    Segments: dict[str, str] = field(default_factory=dict)
+
+
+class NodeDescription(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """An agent's description of its node."""
+
+    Hostname: str = ""
+    Platform: Platform = field(default_factory=Platform)
+    Resources: ResourceObject = field(default_factory=ResourceObject)
+    Engine: EngineDescription = field(default_factory=EngineDescription)
+    TLSInfo: TLSInfo = field(default_factory=TLSInfo)
+    CSIInfo: list[NodeCSIInfo] = field(default_factory=list)
+
+
+class NodeStatus(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A node's status, as the managers see it; State is a NodeState."""
+
+    State: str = ""
+    Message: str = ""
+    Addr: str = ""
+
+
+class ManagerStatus(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A manager's status, as the leader sees it; Addr is its host and port."""
+
+    Leader: bool = False
+    Reachability: str = ""
+    Addr: str = ""
+
+
+class DrainState(StrEnum):
+    """The progress of a node's drain. `forced` means that the deadline stopped tasks."""
+
+    MOVING = "moving"
+    STOPPING = "stopping"
+    COMPLETE = "complete"
+    FORCED = "forced"
+    CANCELLED = "cancelled"
+
+    @property
+    def is_active(self) -> bool:
+        """Whether the drain has not ended yet."""
+        return self in (DrainState.MOVING, DrainState.STOPPING)
+
+
+class DrainRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A request to drain a node. Deadline is in nanoseconds from now; by default five minutes."""
+
+    Deadline: int | None = None
+
+
+class DrainTask(Struct, frozen=True, kw_only=True):
+    """A task in a drain, and the reason why it waits."""
+
+    ID: str
+    Name: str
+    Reason: str
+
+
+class DrainStatus(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A node's last drain. State is a DrainState, or "" if the node is not drained.
+
+    Tasks are still on the node. PendingTasks replace stopped tasks, but find no node. ForcedTasks
+    are the names of up to 100 tasks that the deadline stopped. WaitingServices are down until the
+    node returns, because it is the home of their volumes.
+    """
+
+    State: str = ""
+    Message: str = ""
+    StartedAt: str = ""
+    Deadline: str = ""
+    EndedAt: str = ""
+    Tasks: list[DrainTask] = field(default_factory=list)
+    PendingTasks: list[DrainTask] = field(default_factory=list)
+    ForcedTasks: list[str] = field(default_factory=list)
+    WaitingServices: list[str] = field(default_factory=list)
+
+
+class Node(ClusterObject, frozen=True, kw_only=True, omit_defaults=True):
+    """A swarm node: its spec, its agent's description, and its status."""
+
+    Spec: NodeSpec = field(default_factory=NodeSpec)
+    Description: NodeDescription = field(default_factory=NodeDescription)
+    Status: NodeStatus = field(default_factory=NodeStatus)
+    ManagerStatus: ManagerStatus | None = None
+    Drain: DrainStatus | None = None

@@ -1,0 +1,136 @@
+"""Overlay networks as managers describe them to nodes: members, services, keys and updates.
+
+Only managers and agents use these types: `protos/overlay.py` has their messages.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from msgspec import Struct
+
+from skep.api.types.cluster_networks import ClusterNetwork, PortConfig
+from skep.api.types.gateway import HttpRoute
+
+
+def probe_partner_id(node_id: str) -> str:
+    """Return the id under which a node's ingress address is sent to the nodes that probe it."""
+    return f"{node_id}+probe"
+
+
+def canary_side_id(service_id: str) -> str:
+    """Return the id of the service that lists a rollout's canary tasks."""
+    return f"{service_id}+new"
+
+
+class Member(Struct, frozen=True, kw_only=True):
+    """An endpoint on an overlay network: a task, a standalone container, or a node itself.
+
+    `addresses` have no prefix length, IPv4 first; `node_address` is its node's tunnel endpoint.
+    """
+
+    id: str
+    names: tuple[str, ...] = ()
+    addresses: tuple[str, ...]
+    node_id: str = ""
+    node_address: str = ""
+
+
+class OverlayService(Struct, frozen=True, kw_only=True):
+    """A service on an overlay network.
+
+    names:         the service's name, followed by its aliases.
+    addresses:     its VIPs, without prefix length. If empty, the names use DNS round robin.
+    targets:       the weight of each member that may receive traffic.
+    ports:         the ports published on all nodes; set only on the ingress network.
+    port_subnets:  by (protocol, port), the subnets of ports that are not open on all addresses.
+    is_local_only: a node forwards its clients only to targets on the same node.
+    health_port:   the port on which each node reports its number of local targets; 0 for none.
+    http:          a route that the gateway serves; nodes without a gateway use the weights.
+    """
+
+    id: str
+    names: tuple[str, ...]
+    addresses: tuple[str, ...] = ()
+    targets: Mapping[str, int] = {}
+    ports: tuple[PortConfig, ...] = ()
+    port_subnets: Mapping[tuple[str, int], tuple[str, ...]] = {}
+    is_local_only: bool = False
+    health_port: int = 0
+    http: HttpRoute | None = None
+
+
+class TargetsChange(Struct, frozen=True, kw_only=True):
+    """An incremental change of a service's targets: new or reweighted, and removed."""
+
+    service_id: str
+    targets: Mapping[str, int] = {}
+    removed: tuple[str, ...] = ()
+
+    def apply_to(self, targets: Mapping[str, int]) -> dict[str, int]:
+        """Return the targets after the change."""
+        updated = {**targets, **self.targets}
+        for member_id in self.removed:
+            updated.pop(member_id, None)
+        return updated
+
+
+class NetworkUpdate(Struct, frozen=True, kw_only=True, weakref=True):
+    """An update of one network: full if `network` is set, a deletion if `is_gone` is set.
+
+    `targets` holds changes to otherwise unchanged services; apply it after `services`.
+    """
+
+    network_id: str
+    is_gone: bool = False
+    network: ClusterNetwork | None = None
+    members: tuple[Member, ...] = ()
+    removed_members: tuple[str, ...] = ()
+    services: tuple[OverlayService, ...] = ()
+    removed_services: tuple[str, ...] = ()
+    targets: tuple[TargetsChange, ...] = ()
+
+    def __bool__(self) -> bool:
+        return self != NetworkUpdate(network_id=self.network_id)
+
+
+class OverlayKey(Struct, frozen=True):
+    """An encryption key for overlay networks. `clock` is a Lamport time: higher is newer."""
+
+    clock: int
+    secret: bytes
+
+    def __repr__(self) -> str:
+        return f"OverlayKey(clock={self.clock})"
+
+
+class OverlayUpdate(Struct, frozen=True, kw_only=True):
+    """An update of a node's overlay networks.
+
+    is_complete: this is a full snapshot, so the node removes all other networks.
+    keys:        replaces all encryption keys, unless it is None.
+    sequence:    the number with which the node acknowledges the update.
+    """
+
+    is_complete: bool = False
+    networks: tuple[NetworkUpdate, ...] = ()
+    keys: tuple[OverlayKey, ...] | None = None
+    sequence: int = 0
+
+
+class PropagationStatus(Struct, frozen=True):
+    """The result of waiting for overlay updates to propagate.
+
+    is_settled: all nodes have applied the current state.
+    is_draining: the task that is about to stop must keep running to finish its requests.
+    """
+
+    is_settled: bool
+    is_draining: bool = False
+
+
+class AttachmentAddresses(Struct, frozen=True):
+    """A standalone container's attachment: the network, and its addresses there in CIDR form."""
+
+    network: ClusterNetwork
+    addresses: tuple[str, ...]

@@ -1,0 +1,66 @@
+"""The response to GET /cluster/overview: what is wrong, and what is changing."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import Final
+
+from msgspec import Struct, field
+
+from skep.api.types.hazards import Hazard
+
+MANAGER_SILENT: Final = "manager-silent"
+"""The reason of a node whose own manager runs, but does not answer."""
+
+
+class FindingLevel(StrEnum):
+    """How much attention a finding needs, most first."""
+
+    ERROR = "error"
+    """Something does not work now."""
+    WARNING = "warning"
+    """A risk, or a recent failure that has been undone."""
+    WAITING = "waiting"
+    """A change waits for a person's decision."""
+    PROGRESS = "progress"
+    """A change proceeds by itself."""
+
+
+class Finding(Struct, frozen=True, kw_only=True):
+    """A problem or a change.
+
+    Reason:   a stable word for programs, such as `crash-loop`.
+    Kind:     `cluster`, `node`, `network`, `service`, `stack`, `secret`, `config` or `gateway`.
+    Name:     the object's name; "" for the cluster and the gateway.
+    Command:  the command to run next.
+    """
+
+    Level: FindingLevel
+    Reason: str
+    Kind: str
+    Name: str = ""
+    Message: str
+    Command: str
+
+
+class Overview(Struct, frozen=True, kw_only=True):
+    """The cluster's problems (errors and warnings) and changes, the most urgent first.
+
+    IsStale:  there is no leader, so the findings come from a state that may be outdated.
+    Counts:   the number of findings of each level, including those beyond the lists' limit.
+    Hazards:  volumes that a drain or a lost node would separate from their services.
+    """
+
+    IsStale: bool
+    Nodes: int
+    Services: int
+    Counts: dict[FindingLevel, int]
+    Problems: list[Finding]
+    Changes: list[Finding]
+    Hazards: list[Hazard] = field(default_factory=list)
+
+
+class NodeDiagnosis(Struct, frozen=True):
+    """The response to GET /skep/health: the problems that one node sees without any manager."""
+
+    Problems: list[Finding]

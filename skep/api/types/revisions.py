@@ -1,0 +1,26 @@
+"""Revisions of services, as `skep service history` shows them."""
+
+from __future__ import annotations
+
+from msgspec import Struct, field
+
+from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import StackChange
+
+
+class ServiceRevision(Struct, frozen=True, kw_only=True):
+    """A past or current spec of a service. Author is "" if unknown."""
+
+    Number: int
+    CreatedAt: str
+    Author: str
+    IsCurrent: bool
+    Spec: ServiceSpec = field(default_factory=ServiceSpec)
+
+
+class RevisionDiff(Struct, frozen=True, kw_only=True):
+    """The services that differ between two revisions. From is 0 if no earlier revision is kept."""
+
+    From: int
+    To: int
+    Changes: list[StackChange]

@@ -1,0 +1,82 @@
+"""One-off tasks, and runs of jobs on request: the types of `skep run`. Not in Docker's API."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import Final
+
+from msgspec import Struct, field
+
+from skep.api.types.objects import Uint
+from skep.api.types.tasks import TaskState
+
+ONE_OFF_LABEL: Final = "internal.skep.one-off"
+"""A label of one-off tasks: the first size of the terminal as `ROWS,COLUMNS`, or ""."""
+
+LEASE_S: Final = 20.0
+"""The managers remove a one-off task that no client has renewed for this long."""
+
+
+class OneOffRequest(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The differences between a one-off task and the tasks of its service.
+
+    Slot:         the slot or the node whose volumes the task gets.
+    Entrypoint:   replaces the service's; [""] removes it.
+    Env:          `NAME=VALUE`, without placeholders.
+    ConsoleSize:  the terminal's rows and columns.
+    """
+
+    Cmd: list[str] = field(default_factory=list)
+    Slot: str = ""
+    Entrypoint: list[str] = field(default_factory=list)
+    Env: list[str] = field(default_factory=list)
+    User: str = ""
+    WorkingDir: str = ""
+    Tty: bool = False
+    OpenStdin: bool = False
+    ConsoleSize: tuple[Uint, Uint] | None = None
+
+
+class RunTask(Struct, frozen=True, kw_only=True):
+    """A one-off task, or a task of a job's run.
+
+    ExitCode:  None unless the command has run and ended by itself.
+    Err:       why the task waits, or why it has no exit code.
+    """
+
+    ID: str
+    Name: str
+    Node: str = ""
+    State: TaskState
+    ContainerID: str = ""
+    Tty: bool = False
+    ExitCode: int | None = None
+    Err: str = ""
+
+
+class JobRunState(StrEnum):
+    """The progress of a job's run. RETRYING: a task has failed, and is restarted without limit."""
+
+    RUNNING = "running"
+    RETRYING = "retrying"
+    COMPLETE = "complete"
+    FAILED = "failed"
+    REPLACED = "replaced"
+
+
+class JobRunStatus(Struct, frozen=True, kw_only=True):
+    """A run of a job, with its tasks from the oldest."""
+
+    Iteration: int
+    State: JobRunState
+    Tasks: list[RunTask] = field(default_factory=list)
+
+
+class JobRunResponse(Struct, frozen=True, kw_only=True):
+    """The run that a request has started.
+
+    MustWait:  none has started, since the job still runs and its overlap policy is `wait`.
+    """
+
+    Iteration: int = 0
+    MustWait: bool = False

@@ -1,0 +1,321 @@
+"""Stacks: services, networks, secrets and configs that are deployed as one."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+from msgspec import Struct, field
+
+from skep.api.types.configs import ConfigSpec
+from skep.api.types.hazards import Hazard
+from skep.api.types.networks import NetworkCreateRequest
+from skep.api.types.projects import StackProject
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.services import ServiceSpec
+
+NAMESPACE_LABEL = "com.docker.stack.namespace"
+"""The label with which Docker marks the objects of a stack."""
+
+IMAGE_LABEL = "com.docker.stack.image"
+"""The label of a service with its image as the stack file names it, without a resolved digest."""
+
+DEFAULT_DEADLINE_NS = 600 * 10**9
+"""How long a deploy may go without progress, unless its request sets another time."""
+
+MAX_MESSAGE_LENGTH = 4000
+MAX_COMMIT_LENGTH = 100
+DIRTY_SUFFIX = "-dirty"
+"""The end of a revision's commit if its checkout had other changes."""
+
+ABORTED_BY = "aborted by "
+"""The start of a revision's reason if a user rolled back its deploy. The user's name follows."""
+
+
+class StackDefaults(StrEnum):
+    """The release whose defaults a stack has. A stack keeps those that it was created with."""
+
+    V0_3 = "0.3.0"
+    """Swarm's behaviour. A stack that `docker stack deploy` has created has it too."""
+    V0_4 = "0.4.0"
+    """Compose's behaviour, such as volumes that stay with their services."""
+
+
+class StackSpec(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """All objects of a stack, as `docker stack deploy` would send them one by one.
+
+    Objects have their full names (`shop_web`) and Docker's stack labels. Services refer to
+    networks, secrets and configs by name alone, and the manager fills in the ids. The external
+    objects must exist already, and the stack never changes or removes them.
+    """
+
+    Name: str
+    Services: list[ServiceSpec] = field(default_factory=list)
+    Networks: list[NetworkCreateRequest] = field(default_factory=list)
+    Secrets: list[SecretSpec] = field(default_factory=list)
+    Configs: list[ConfigSpec] = field(default_factory=list)
+    ExternalNetworks: list[str] = field(default_factory=list)
+    ExternalSecrets: list[str] = field(default_factory=list)
+    ExternalConfigs: list[str] = field(default_factory=list)
+
+
+class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The body of a request for a plan or a deploy.
+
+    Prune: remove the stack's objects that Spec lacks, once the deploy has succeeded.
+    RegistryAuth: credentials by service name, encoded as in X-Registry-Auth. Other services keep
+    their stored credentials.
+    Deadline: nanoseconds without progress after which the deploy is rolled back.
+    Replace: end a deploy in progress, and undo it too if this deploy fails.
+    SkipCanary: update services without their rollouts.
+    Message, Commit: notes for the history. CheckoutCommit stands in for an empty Commit, unless the
+    stack has the defaults 0.3.0.
+    PlanID: deploy only if the changes are still those of this plan.
+    Defaults: switch the stack to these defaults. Without it, a new stack gets the newest.
+    RestoreSecrets: whether a secret may return to a value that a rotation has replaced. Without
+    it, the stack's defaults decide. If false, even a failed deploy keeps the values that it brings.
+    DeniedServices: those whose image's registry has refused the client for lack of a login.
+    Project: what later clients need in order to read the files alike; null keeps the stored one.
+    """
+
+    Spec: StackSpec
+    Prune: bool = False
+    RegistryAuth: dict[str, str] = field(default_factory=dict)
+    Deadline: int = DEFAULT_DEADLINE_NS
+    Message: str = ""
+    Commit: str = ""
+    CheckoutCommit: str = ""
+    Replace: bool = False
+    SkipCanary: bool = False
+    PlanID: str = ""
+    Defaults: StackDefaults | None = None
+    RestoreSecrets: bool | None = None
+    DeniedServices: list[str] = field(default_factory=list)
+    Project: StackProject | None = None
+
+
+class StackSettings(Struct, frozen=True, kw_only=True):
+    """What a client must know before it reads a stack's files, also if the stack IsNew."""
+
+    Defaults: StackDefaults = StackDefaults.V0_3
+    IsNew: bool = False
+    Project: StackProject = field(default_factory=StackProject)
+
+
+class StackRollbackRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The body of a rollback. Revision 0 means the previous revision that was deployed.
+
+    RestoreSecrets: whether secrets go back too. Without it, the stack's defaults decide.
+    Immediate: replace all tasks at once, and wait for no delay or stream of the old ones.
+    """
+
+    Revision: int = 0
+    Immediate: bool = False
+    Message: str = ""
+    Deadline: int = DEFAULT_DEADLINE_NS
+    RestoreSecrets: bool | None = None
+
+
+class FieldChange(Struct, frozen=True):
+    """A changed field of a spec. Old or New is null if the field is absent."""
+
+    Path: str
+    Old: str | None
+    New: str | None
+
+
+class TaskForecast(Struct, frozen=True, kw_only=True):
+    """The effect of a change on a service's tasks.
+
+    Unplaced: the number of tasks that would find no node, by the scheduler's reason.
+    """
+
+    Started: int = 0
+    Replaced: int = 0
+    Reloaded: int = 0
+    Stopped: int = 0
+    Unplaced: dict[str, int] = field(default_factory=dict)
+
+
+class StackChange(Struct, frozen=True, kw_only=True):
+    """A change of one `service`, `network`, `secret` or `config`: `create`, `update` or `remove`.
+
+    Strategy: `canary` or `blue-green` if the update is a rollout.
+    """
+
+    Kind: str
+    Name: str
+    Action: str
+    Fields: list[FieldChange] = field(default_factory=list)
+    Strategy: str = ""
+    Tasks: TaskForecast | None = None
+
+
+class DeployPhase(StrEnum):
+    """A part of a deploy. With a chain of jobs, `dependencies` and `jobs` come several times."""
+
+    IMAGES = "images"
+    """The nodes pull the new images, and nothing has changed yet."""
+    DEPENDENCIES = "dependencies"
+    """The services that the next jobs depend on are created or updated."""
+    JOBS = "jobs"
+    """Jobs that other services depend on run, while the old release serves."""
+    SERVICES = "services"
+    """All other changes are made."""
+
+
+class PlannedPhase(Struct, frozen=True, kw_only=True):
+    """A phase of a deploy, with its services, the Jobs among them that run, and Images to pull."""
+
+    Phase: DeployPhase
+    Services: list[str]
+    Jobs: list[str] = field(default_factory=list)
+    Images: list[str] = field(default_factory=list)
+
+
+class StackPlan(Struct, frozen=True, kw_only=True):
+    """The changes that a deploy would make. It would be refused if there are any Errors."""
+
+    Stack: str
+    ID: str
+    Changes: list[StackChange]
+    Warnings: list[str]
+    Errors: list[str]
+    Hazards: list[Hazard] = field(default_factory=list)
+    Phases: list[PlannedPhase] = field(default_factory=list)
+    Defaults: StackDefaults | None = None
+
+
+class StackRollbackPlan(Struct, frozen=True, kw_only=True):
+    """The changes of a rollback to `Revision`. The rollback is refused if there are `Errors`.
+
+    IsAborted: the rollback would undo `Revision`, which is still being deployed.
+    """
+
+    Stack: str
+    Revision: int
+    IsAborted: bool = False
+    Changes: list[StackChange] = field(default_factory=list)
+    Warnings: list[str] = field(default_factory=list)
+    Errors: list[str] = field(default_factory=list)
+    Hazards: list[Hazard] = field(default_factory=list)
+    Defaults: StackDefaults = StackDefaults.V0_3
+
+
+class StackDeployResponse(Struct, frozen=True, kw_only=True):
+    """The revision that has started, or the current one if the stack IsUnchanged.
+
+    IsAborted: the request has made the deploy of this revision roll back.
+    """
+
+    Revision: int
+    IsUnchanged: bool = False
+    IsAborted: bool = False
+    Changes: list[StackChange] = field(default_factory=list)
+    Warnings: list[str] = field(default_factory=list)
+    Hazards: list[Hazard] = field(default_factory=list)
+    Defaults: StackDefaults = StackDefaults.V0_3
+    Phases: list[PlannedPhase] = field(default_factory=list)
+
+
+class DeployState(StrEnum):
+    """The state of a revision's deploy."""
+
+    DEPLOYING = "deploying"
+    PAUSED = "paused"
+    """A rollout waits for a user's decision, and nothing else is left to do."""
+    ROLLING_BACK = "rolling_back"
+    DEPLOYED = "deployed"
+    ROLLED_BACK = "rolled_back"
+    ROLLBACK_FAILED = "rollback_failed"
+    SUPERSEDED = "superseded"
+    """Another command replaced or removed a service during the deploy, or replaced the deploy."""
+
+    @property
+    def is_final(self) -> bool:
+        """Whether a deploy ends with this state."""
+        return self not in (DeployState.DEPLOYING, DeployState.PAUSED, DeployState.ROLLING_BACK)
+
+
+class ServiceState(StrEnum):
+    """The state of a service that a deploy waits for."""
+
+    READY = "ready"
+    STARTING = "starting"
+    STOPPING = "stopping"
+    WAITING = "waiting"
+    """Its tasks wait for the services in `skep.depends_on`, or its change for a later phase."""
+    CRASHING = "crashing"
+    ROLLING_OUT = "rolling_out"
+    PAUSED = "paused"
+    """Its rollout is at a gate, or a user has paused it."""
+    HALTED = "halted"
+    """Its rollout was paused by a failure or by missing data."""
+    FAILED = "failed"
+    SUPERSEDED = "superseded"
+
+
+class StackHistoryEntry(Struct, frozen=True, kw_only=True):
+    """A revision of a stack, and the result of its deploy.
+
+    Summary: the changed objects, or the revision that a rollback restored.
+    Errors: the errors of the tasks that made the deploy fail.
+    Commit: a rollback has that of the revision that it restored.
+    Images: by service; none if the deploy has failed.
+    Phase: the phase that the deploy is in, or ended in; null if it has only one.
+    """
+
+    Number: int
+    State: DeployState
+    Reason: str
+    Summary: str
+    Author: str
+    CreatedAt: str
+    EndedAt: str | None
+    Errors: list[str]
+    Message: str = ""
+    Commit: str = ""
+    Images: dict[str, str] = field(default_factory=dict)
+    Phase: DeployPhase | None = None
+
+
+class FailedTask(Struct, frozen=True, kw_only=True):
+    """A task that made a deploy fail, as it was just before the rollback.
+
+    Log: its last lines, cut, and with the values of its secrets masked.
+    HealthOutput: the same for its last health check, if that has failed.
+    Note: why output is missing.
+    """
+
+    Name: str
+    Node: str
+    Error: str = ""
+    Log: str = ""
+    HealthOutput: str = ""
+    Note: str = ""
+
+
+class StackServiceStatus(Struct, frozen=True, kw_only=True):
+    """A service of a stack. State is null unless a deploy in progress has changed the service.
+
+    A job has no DesiredTasks beyond those that run, so that it does not look like an outage.
+    """
+
+    Name: str
+    Image: str
+    RunningTasks: int
+    DesiredTasks: int
+    State: ServiceState | None = None
+    Message: str = ""
+
+
+class StackStatus(Struct, frozen=True, kw_only=True):
+    """A stack. Revision is null if only `docker stack deploy` has deployed it.
+
+    FailedTasks: those of the revision; a list of stacks leaves them out.
+    """
+
+    Name: str
+    Revision: StackHistoryEntry | None
+    Services: list[StackServiceStatus]
+    Defaults: StackDefaults = StackDefaults.V0_3
+    FailedTasks: list[FailedTask] = field(default_factory=list)

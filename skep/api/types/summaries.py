@@ -1,0 +1,156 @@
+"""The responses under /cluster/summary: short rows for tables, searched and paged by a manager.
+
+In each row, `Stack` is the stack that owns the object, and so decides who may change it.
+The `RunningTasks` of a stack and of the cluster count at most each service's desired tasks.
+"""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import Generic, TypeVar
+
+from msgspec import Struct
+
+from skep.api.types.cluster_stats import ResourceAmount
+from skep.api.types.stacks import StackHistoryEntry
+
+RowT = TypeVar("RowT")
+
+
+class TaskSelection(StrEnum):
+    """The values of `state` in a list of tasks."""
+
+    ALL = "all"
+    CURRENT = "current"
+    PROBLEMS = "problems"
+
+
+class NodeSelection(StrEnum):
+    """The values of `state` in a list of nodes."""
+
+    ALL = "all"
+    PROBLEMS = "problems"
+
+
+class SummaryPage(Struct, Generic[RowT], frozen=True, kw_only=True):
+    """One page of the `Total` rows that match."""
+
+    Items: list[RowT]
+    Total: int
+
+
+class StackSummary(Struct, frozen=True, kw_only=True):
+    """A stack. Revision is null if only `docker stack deploy` has deployed it."""
+
+    Name: str
+    Services: int
+    RunningTasks: int
+    DesiredTasks: int
+    Revision: StackHistoryEntry | None
+
+
+class ServiceSummary(Struct, frozen=True, kw_only=True):
+    """A service.
+
+    Mode:          `replicated`, `global`, `replicated-job` or `global-job`.
+    DesiredTasks:  equal to RunningTasks for a job.
+    UpdateState:   as in `UpdateStatus`; "" before the first update.
+    RolloutState:  the state of the last rollout; "" without one, or if it is outdated.
+    IsHalted:      a failure or missing data has paused the rollout.
+    """
+
+    ID: str
+    Name: str
+    Stack: str
+    Image: str
+    Mode: str
+    RunningTasks: int
+    DesiredTasks: int
+    Revision: int
+    UpdateState: str
+    RolloutState: str
+    IsHalted: bool
+    UpdatedAt: str
+
+
+class TaskSummary(Struct, frozen=True, kw_only=True):
+    """A task.
+
+    Name:           `SERVICE.SLOT`; `SERVICE.NODE_ID` in a global service.
+    Side:           `stable` or `canary` during a rollout; otherwise "".
+    Since:          when the task entered its state.
+    SecretVersion:  its version of the secret that the request names; otherwise 0.
+    """
+
+    ID: str
+    Name: str
+    Service: str
+    Stack: str
+    Node: str
+    NodeID: str
+    Image: str
+    Side: str
+    State: str
+    DesiredState: str
+    Message: str
+    Error: str
+    Since: str
+    SecretVersion: int = 0
+
+
+class NodeSummary(Struct, frozen=True, kw_only=True):
+    """A node. ManagerStatus is `leader`, `reachable`, `unreachable`, `unknown`, or else ""."""
+
+    ID: str
+    Name: str
+    State: str
+    Availability: str
+    ManagerStatus: str
+    Address: str
+    Version: str
+    RunningTasks: int
+
+
+class SecretSummary(Struct, frozen=True, kw_only=True):
+    """The current version of a secret's name.
+
+    Source:    `generated`, `vault`, `lease` or `driver`; "" if users supply the value.
+    Services:  the number of services that use any version.
+    """
+
+    ID: str
+    Name: str
+    Stack: str
+    Version: int
+    Source: str
+    Services: int
+    CreatedAt: str
+    ExpiresAt: str
+
+
+class CertificateExpiry(Struct, frozen=True, kw_only=True):
+    """A certificate of the kind `root` (the swarm's CA), `node`, `gateway` or `secret`."""
+
+    Kind: str
+    Name: str
+    ExpiresAt: str
+
+
+class ClusterSummary(Struct, frozen=True, kw_only=True):
+    """The totals of the cluster.
+
+    ReadyNodes:    nodes that are up, including UnavailableNodes, which are drained or paused.
+    Capacity:      of the nodes that are up. Usage is null without the leader's samples.
+    Certificates:  the five that expire first; of the nodes' certificates, only the first.
+    """
+
+    Nodes: int
+    ReadyNodes: int
+    UnavailableNodes: int
+    Services: int
+    RunningTasks: int
+    DesiredTasks: int
+    Capacity: ResourceAmount
+    Reservation: ResourceAmount
+    Usage: ResourceAmount | None
+    Certificates: list[CertificateExpiry]

@@ -1,0 +1,238 @@
+"""Tasks (Engine API 1.56)."""
+
+from __future__ import annotations
+
+from enum import Enum, StrEnum
+
+from msgspec import Struct, field
+
+from skep.api.types.cluster_networks import NetworkAttachment, NetworkAttachmentConfig, PortConfig
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.nodes import Platform
+from skep.api.types.objects import (
+    ClusterObject,
+    Driver,
+    ObjectVersion,
+    Uint,
+    always_null,
+    empty_labels,
+)
+from skep.api.types.resources import GenericResource, ResourceRequirements
+from skep.process.times import ZERO_TIME
+
+
+class TaskState(Enum):
+    """The states of a task, in order: observed states only move forward.
+
+    The API also lists `allocated`, an old name of `pending`, which no task ever has.
+    """
+
+    NEW = "new"
+    PENDING = "pending"
+    ASSIGNED = "assigned"
+    ACCEPTED = "accepted"
+    PREPARING = "preparing"
+    READY = "ready"
+    STARTING = "starting"
+    RUNNING = "running"
+    COMPLETE = "complete"
+    SHUTDOWN = "shutdown"
+    FAILED = "failed"
+    REJECTED = "rejected"
+    REMOVE = "remove"
+    ORPHANED = "orphaned"
+
+    rank: int
+
+    def __init__(self, _name: str) -> None:
+        self.rank = len(type(self).__members__)
+
+    __hash__ = object.__hash__  # `Enum` hashes in Python, which is several times slower
+
+    def __lt__(self, other: TaskState) -> bool:
+        return self.rank < other.rank
+
+    def __le__(self, other: TaskState) -> bool:
+        return self.rank <= other.rank
+
+    def __gt__(self, other: TaskState) -> bool:
+        return self.rank > other.rank
+
+    def __ge__(self, other: TaskState) -> bool:
+        return self.rank >= other.rank
+
+
+class RestartCondition(StrEnum):
+    """The condition under which a terminated task is restarted."""
+
+    NONE = "none"
+    ON_FAILURE = "on-failure"
+    ANY = "any"
+
+
+class RuntimeType(StrEnum):
+    """The kind of a task: a container, a plugin, or a container's attachment to a network."""
+
+    CONTAINER = "container"
+    PLUGIN = "plugin"
+    ATTACHMENT = "attachment"
+
+
+class RestartPolicy(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """When and how often a terminated task is restarted. MaxAttempts: 0 for no limit."""
+
+    Condition: str = ""
+    Delay: int | None = None
+    MaxAttempts: Uint | None = None
+    Window: int | None = None
+
+
+class SpreadOver(Struct, frozen=True):
+    """The label over whose values tasks are spread: node.labels.x or engine.labels.x."""
+
+    SpreadDescriptor: str = ""
+
+
+class PlacementPreference(Struct, frozen=True):
+    """A preference that the scheduler applies before its other criteria."""
+
+    Spread: SpreadOver | None = None
+
+
+class Placement(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """Where tasks may run; MaxReplicas is per node, 0 for no limit."""
+
+    Constraints: list[str] = field(default_factory=list)
+    Preferences: list[PlacementPreference] = field(default_factory=list)
+    MaxReplicas: Uint = 0
+    Platforms: list[Platform] = field(default_factory=list)
+
+
+class PluginPrivilegeSpec(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A privilege of a plugin. Go spells the fields in lower case."""
+
+    name: str = ""
+    description: str = ""
+    value: list[str] = field(default_factory=list)
+
+
+class PluginSpec(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A plugin as a service. Go spells the fields in lower case."""
+
+    name: str = ""
+    remote: str = ""
+    privileges: list[PluginPrivilegeSpec] = field(default_factory=list)
+    disabled: bool = False
+    env: list[str] = field(default_factory=list)
+
+
+class NetworkAttachmentSpec(Struct, frozen=True, omit_defaults=True):
+    """A standalone container's attachment to a swarm network, with any requested addresses."""
+
+    ContainerID: str = ""
+    Addresses: list[str] = field(default_factory=list)
+
+
+class TaskSpec(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The spec of a service's tasks. Runtime selects which of the first three fields applies."""
+
+    ContainerSpec: ContainerSpec | None = None
+    PluginSpec: PluginSpec | None = None
+    NetworkAttachmentSpec: NetworkAttachmentSpec | None = None
+    Resources: ResourceRequirements | None = None
+    RestartPolicy: RestartPolicy | None = None
+    Placement: Placement | None = None
+    Networks: list[NetworkAttachmentConfig] = field(default_factory=list)
+    LogDriver: Driver | None = None
+    ForceUpdate: Uint = field(default_factory=int)
+    Runtime: str = ""
+
+
+class ContainerStatus(Struct, frozen=True, kw_only=True, gc=False):
+    """A task's container, as reported by the agent."""
+
+    ContainerID: str = ""
+    PID: int = 0
+    ExitCode: int = 0
+
+
+class PortStatus(Struct, frozen=True, omit_defaults=True, gc=False):
+    """Ports of a task on its host."""
+
+    Ports: list[PortConfig] = field(default_factory=list)
+
+
+def _initial_state() -> TaskState:
+    return TaskState.NEW
+
+
+UNHEALTHY = "unhealthy container"
+"""The error of a running task whose health check fails, and which will be stopped."""
+
+WAITS_FOR_REGISTRY = "waits for its image: the registry"
+"""The start of the error of a task whose pull hangs."""
+
+LEASE_ENDING = "a leased secret expires soon"
+"""The message of a running task that must be replaced to get new credentials."""
+
+CREDENTIALS_EXPIRED = "the credentials have expired"
+"""A part of the error of a running task whose leased secret no longer works."""
+
+PORT_TIMEOUT_LABEL = "internal.skep.port-timeout"
+"""A label of canaries and moved tasks: how long the node waits for the task's ports to open."""
+
+READY_PORT_LABEL = "internal.skep.ready-port"
+"""A label with the port to which a proxy sends requests as soon as the task is running."""
+
+NODE_RESTARTED = "the container ended while its node's daemon was down"
+"""Suffix of the error of a task that died with its node. Rollouts do not count it as a failure."""
+
+
+class ReloadStatus(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
+    """The last switch of a running task to new secrets or configs; an extension of Skep.
+
+    Without Err, the task has been told. IsHealthy is set once it has stayed healthy afterwards.
+    """
+
+    Number: int = 0
+    IsHealthy: bool = False
+    Err: str = ""
+
+
+class TaskStatus(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
+    """A task's last report; Err is the failed step's error, Message describes the last step."""
+
+    Timestamp: str = field(default_factory=lambda: ZERO_TIME)
+    State: TaskState = field(default_factory=_initial_state)
+    Message: str = ""
+    Err: str = ""
+    ContainerStatus: ContainerStatus | None = None
+    PortStatus: PortStatus = field(default_factory=PortStatus)
+    Reload: ReloadStatus | None = None
+    UnnamedVolumes: list[str] | None = None
+    """The names of the container's unnamed volumes, if its slot keeps them."""
+
+
+class VolumeAttachment(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A cluster volume for one of the task's mounts."""
+
+    ID: str = ""
+    Source: str = ""
+    Target: str = ""
+
+
+class Task(ClusterObject, frozen=True, kw_only=True, omit_defaults=True):
+    """One attempt to run a service, in its slot or on its node."""
+
+    Name: str = ""
+    Labels: dict[str, str] = field(default_factory=empty_labels)
+    Spec: TaskSpec = field(default_factory=TaskSpec)
+    ServiceID: str = ""
+    Slot: int = 0
+    NodeID: str = ""
+    Status: TaskStatus = field(default_factory=TaskStatus)
+    DesiredState: TaskState = field(default_factory=_initial_state)
+    NetworksAttachments: list[NetworkAttachment] = field(default_factory=list)
+    GenericResources: list[GenericResource] = field(default_factory=list)
+    JobIteration: ObjectVersion | None = None
+    Volumes: list[VolumeAttachment] | None = field(default_factory=always_null)

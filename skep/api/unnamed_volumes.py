@@ -1,0 +1,53 @@
+"""Names for the unnamed volumes of a slot, by which they carry over from task to task.
+
+Managers name those of the spec, so that older nodes keep them too. Nodes name those of the image.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Iterable, Sequence
+from hashlib import sha256
+from typing import Final
+
+from skep.api.mount_targets import clean_target, is_runtime_target
+from skep.api.types.containers import Mount
+
+MAX_UNNAMED_VOLUMES: Final = 32
+"""The number of an image's volumes that a slot keeps."""
+
+# Many images declare these only to make them writable.
+_SCRATCH_DIRECTORIES: Final = frozenset(
+    {"/tmp", "/var/tmp", "/run", "/var/run", "/dev/shm"}  # noqa: S108 - in the container
+)
+_SUFFIX: Final = re.compile(r"[A-Za-z0-9_]{0,24}-[0-9a-f]{8}")
+
+
+def name_unnamed_volume(service_name: str, slot: int, target: str) -> str:
+    """Return the name of a slot's volume at a path, such as `shop_db.1.data-bd47413b`."""
+    path = clean_target(target)
+    word = re.sub("[^A-Za-z0-9_]", "", posixpath.basename(path))[:24]
+    return f"{service_name}.{slot}.{word}-{sha256(path.encode()).hexdigest()[:8]}"
+
+
+def is_unnamed_volume(service_name: str, slot: int, volume: str) -> bool:
+    """Return whether a volume has a name of `name_unnamed_volume` for this slot."""
+    prefix = f"{service_name}.{slot}."
+    return volume.startswith(prefix) and bool(_SUFFIX.fullmatch(volume, len(prefix)))
+
+
+def build_image_mounts(
+    service_name: str, slot: int, image_volumes: Iterable[str], mounts: Sequence[Mount]
+) -> list[Mount]:
+    """Return a named mount for each volume of an image that no other mount replaces.
+
+    A path that needs an entitlement stays anonymous, so that the node's admission judges it.
+    """
+    taken = _SCRATCH_DIRECTORIES | {clean_target(mount.Target) for mount in mounts}
+    targets = sorted({*map(clean_target, image_volumes)} - taken)
+    return [
+        Mount(Type="volume", Source=name_unnamed_volume(service_name, slot, target), Target=target)
+        for target in targets[:MAX_UNNAMED_VOLUMES]
+        if not is_runtime_target(target)
+    ]

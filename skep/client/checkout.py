@@ -1,0 +1,103 @@
+"""Find the commit of a Git checkout, and whether its files have changed. Git may be missing."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import re
+import stat
+import struct
+import subprocess
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from skep.api.types.stacks import DIRTY_SUFFIX
+from skep.process.version import find_git_dir, read_head
+
+_TIMEOUT_S: Final = 10
+_COMMIT: Final = re.compile(r"[0-9a-f]{40}(?:[0-9a-f]{24})?")
+_INDEX_HEADER: Final = struct.Struct(">4sII")
+# Of an entry's ten numbers: the seconds and nanoseconds of the last change, the mode, and the size.
+_INDEX_ENTRY: Final = struct.Struct(">8xII8xI8xI20sH")
+_EXTENDED_FLAG: Final = 0x4000
+_SUBMODULE_MODE: Final = 0o160000
+
+
+def describe_checkout(directory: Path) -> str:
+    """Return the commit of the checkout that has a directory; "" outside of one.
+
+    It ends with DIRTY_SUFFIX if tracked files have changed, or if that cannot be ruled out.
+    """
+    with suppress(OSError, ValueError):
+        directory = directory.resolve()
+        for root in (directory, *directory.parents):
+            if (root / ".git").exists():
+                git_dir = find_git_dir(root / ".git")
+                commit = _run_git(root, "rev-parse", "HEAD") or read_head(git_dir)
+                if not _COMMIT.fullmatch(commit):
+                    return ""
+                changes = _run_git(root, "status", "--porcelain", "--untracked-files=no")
+                is_clean = _matches_index(root, git_dir) if changes is None else not changes
+                return commit if is_clean else commit + DIRTY_SUFFIX
+    return ""
+
+
+def _run_git(root: Path, *arguments: str) -> str | None:
+    """Return git's output; None if git is missing, or refuses the checkout of another user."""
+    # A hook's variables would point git at another repository.
+    environment = {name: text for name, text in os.environ.items() if not name.startswith("GIT_")}
+    try:
+        return (
+            subprocess.run(
+                ["git", "--no-optional-locks", "-c", "core.fsmonitor=", "-C", root, *arguments],
+                env=environment,
+                stdin=subprocess.DEVNULL,
+                capture_output=True,
+                timeout=_TIMEOUT_S,
+                check=True,
+            )
+            .stdout.decode(errors="replace")
+            .strip()
+        )
+    except (OSError, subprocess.SubprocessError):
+        return None
+
+
+def _matches_index(root: Path, git_dir: Path) -> bool:
+    """Return whether no file is changed or staged, by an index in Git's default format."""
+    try:
+        index = (git_dir / "index").read_bytes()
+        signature, version, count = _INDEX_HEADER.unpack_from(index)
+        if signature != b"DIRC" or version not in (2, 3):
+            return False
+        offset = _INDEX_HEADER.size
+        for _ in range(count):
+            time_s, time_ns, mode, size, digest, flags = _INDEX_ENTRY.unpack_from(index, offset)
+            start = offset + _INDEX_ENTRY.size + (2 if flags & _EXTENDED_FLAG else 0)
+            end = index.index(b"\0", start)
+            offset += (end - offset) // 8 * 8 + 8
+            path = root / os.fsdecode(index[start:end])
+            if mode != _SUBMODULE_MODE and _has_changed(
+                path, time_s * 10**9 + time_ns, size, digest
+            ):
+                return False
+    except (OSError, ValueError, struct.error):
+        return False
+    # `git add` invalidates the root of the cached tree, and a commit restores it.
+    return not (index.startswith(b"TREE", offset) and index.startswith(b"\0-1 ", offset + 8))
+
+
+def _has_changed(path: Path, time_ns: int, size: int, digest: bytes) -> bool:
+    status = path.lstat()
+    if (status.st_mtime_ns, status.st_size) == (time_ns, size):
+        return False
+    if stat.S_ISLNK(status.st_mode):
+        data = os.fsencode(path.readlink())
+    elif stat.S_ISREG(status.st_mode) and status.st_size == size:
+        data = path.read_bytes()
+    else:
+        return True
+    return (
+        hashlib.sha1(b"blob %d\0%b" % (len(data), data), usedforsecurity=False).digest() != digest
+    )

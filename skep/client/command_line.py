@@ -1,0 +1,88 @@
+"""Find the command in a command line, and build the parser for the command's arguments."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Sequence
+from functools import partial
+from typing import NoReturn
+
+from skep.client.command import Command, UsageError
+from skep.client.command_table import ROOT, Entry, list_children
+from skep.client.connection.flags import SWITCHES, VALUE_FLAGS, add_connection_flags
+
+# Docker passes all its global flags on to a plugin. These two kinds concern only its own log.
+_DOCKER_SWITCHES = ("-D", "--debug")
+_DOCKER_VALUE_FLAGS = ("-l", "--log-level")
+# After the command, -c is left to the command, as in `docker stack deploy -c FILE`.
+_LONG_NAMES = {"-c": "--context", "-H": "--host"}
+
+
+class CommandParser(argparse.ArgumentParser):
+    """The parser of one command."""
+
+    def __init__(self, entry: Entry, command: Command) -> None:
+        # With a width, argparse does not import shutil to measure the terminal.
+        formatter = partial(argparse.HelpFormatter, width=100)
+        super().__init__(prog=f"skep {entry.name}", add_help=False, formatter_class=formatter)
+        self.command = command
+        self.set_defaults(prog=self.prog)
+        if command.add_arguments is not None:
+            command.add_arguments(self)
+        self.add_argument("-h", "--help", action="help", help="show this help, and exit")
+        if command.has_connection_flags:
+            add_connection_flags(self)
+
+    @property
+    def arguments(self) -> Sequence[argparse.Action]:
+        """The flags and positional arguments, except hidden ones."""
+        return [action for action in self._actions if action.help != argparse.SUPPRESS]
+
+    def parse_words(self, words: Sequence[str]) -> argparse.Namespace:
+        """Parse the command's words. As for docker, flags may stand between the arguments."""
+        args, unknown = self.parse_known_args(words)
+        if unknown and any(action.nargs == argparse.REMAINDER for action in self._actions):
+            self.error(f"unrecognized arguments: {' '.join(unknown)}")  # it cannot be intermixed
+        # Only a second attempt: it formats the usage, and some Pythons let it ignore `--`.
+        return self.parse_intermixed_args(words) if unknown else args
+
+    def format_help(self) -> str:
+        """Return the command's help."""
+        from skep.client.help import format_command_help  # noqa: PLC0415 - only --help needs it
+
+        return format_command_help(self)
+
+    def error(self, message: str) -> NoReturn:
+        """Raise a UsageError, instead of exiting."""
+        raise UsageError(message)
+
+
+def find_command(words: Sequence[str]) -> tuple[Entry, list[str], list[str]]:
+    """Follow the words through the table, until a command or an unknown word.
+
+    Returns the last entry, the connection flags that came before it, and the remaining words.
+    """
+    entry, flags, remaining = ROOT, [], list(words)
+    while remaining and not entry.target:
+        name, value = _split_flag(remaining[0])
+        if child := list_children(entry).get(remaining[0]):
+            entry = child
+        elif name in SWITCHES:
+            flags.append(remaining[0])
+        elif name in VALUE_FLAGS or name in _DOCKER_VALUE_FLAGS:
+            if value is None and len(remaining) == 1:
+                break
+            value = remaining.pop(1) if value is None else value
+            flags += [f"{name}={value}"] if name in VALUE_FLAGS else []
+        elif name not in _DOCKER_SWITCHES:
+            break
+        del remaining[0]
+    return entry, flags, remaining
+
+
+def _split_flag(word: str) -> tuple[str, str | None]:
+    """Return a flag's name and attached value, as in `--host=x`, `-H=x` and `-Hx`."""
+    if word.startswith("--"):
+        name, equals, value = word.partition("=")
+        return name, value if equals else None
+    return _LONG_NAMES.get(word[:2], word[:2]), word[2:].removeprefix("=") if word[2:] else None

@@ -1,0 +1,222 @@
+"""The table of all commands, from which help and completion are made.
+
+A command's module is imported only when the command is used, which keeps the start fast, and lets
+`skep` run on systems that cannot import the node's code.
+"""
+
+from __future__ import annotations
+
+import importlib
+import sys
+from collections.abc import Mapping, Sequence, Set
+from types import ModuleType
+
+from msgspec import Struct
+
+from skep.api.errors import Unsupported
+from skep.client.command import Command
+
+
+class Entry(Struct, frozen=True):
+    """A command, or a group of commands."""
+
+    name: str
+    """The words after `skep`, such as `rollout ls`."""
+    target: str
+    """`MODULE:NAME` of the Command; "" for a group."""
+    summary: str
+
+    @property
+    def needs_linux(self) -> bool:
+        """Whether the command is part of the node."""
+        return not self.target.startswith("client.") and bool(self.target)
+
+
+# fmt: off
+# ruff: noqa: E501 - one line for each command
+SECTIONS: Mapping[str, Sequence[Entry]] = {
+    "Deploy": (
+        Entry("stack", "", "plan, deploy and roll back whole stacks"),
+        Entry("stack plan", "skep.client.commands.stack_deploy:PLAN", "show what a deploy would change"),
+        Entry("stack deploy", "skep.client.commands.stack_deploy:DEPLOY", "deploy a stack, wait for it, and roll it back if it fails"),
+        Entry("stack rollback", "skep.client.commands.stack_deploy:ROLLBACK", "return to an earlier revision, or undo the deploy in progress"),
+        Entry("stack ls", "skep.client.commands.stack:LS", "list the stacks"),
+        Entry("stack status", "skep.client.commands.stack:STATUS", "show the state of a deploy, or wait for its result"),
+        Entry("stack logs", "skep.client.commands.stack_logs:LOGS", "show the logs of a stack's services in order of time"),
+        Entry("stack history", "skep.client.commands.stack:HISTORY", "show a stack's revisions, and who deployed them"),
+        Entry("stack config", "skep.client.commands.stack_files:CONFIG", "check compose files, and print their specs"),
+
+        Entry("rollout", "", "control canaries and blue-green rollouts"),
+        Entry("rollout ls", "skep.client.commands.rollout:LS", "list the rollouts in progress"),
+        Entry("rollout status", "skep.client.commands.rollout:STATUS", "show the state of a rollout, or wait for its result"),
+        Entry("rollout history", "skep.client.commands.rollout:HISTORY", "show a service's revisions and past rollouts"),
+        Entry("rollout promote", "skep.client.commands.rollout_actions:PROMOTE", "advance to the next step"),
+        Entry("rollout promote-full", "skep.client.commands.rollout_actions:PROMOTE_FULL", "skip to the last step"),
+        Entry("rollout complete", "skep.client.commands.rollout_actions:COMPLETE", "stop the old tasks now, instead of keeping them for a rollback"),
+        Entry("rollout pause", "skep.client.commands.rollout_actions:PAUSE", "pause at this step"),
+        Entry("rollout resume", "skep.client.commands.rollout_actions:RESUME", "continue after a pause"),
+        Entry("rollout abort", "skep.client.commands.rollout_actions:ABORT", "return all traffic to the old tasks, and stop the new ones"),
+        Entry("rollout retry", "skep.client.commands.rollout_actions:RETRY", "repeat an aborted rollout from the first step"),
+
+        Entry("service", "", "show a service's history or schedule, and roll back to an earlier revision"),
+        Entry("service history", "skep.client.commands.service:HISTORY", "show the service's revisions, and who requested them"),
+        Entry("service schedules", "skep.client.commands.service:SCHEDULES", "list the scheduled jobs, with their next runs"),
+        Entry("service rollback", "skep.client.commands.service:ROLLBACK", "roll back to an earlier revision"),
+
+        Entry("autoscale", "", "show the load and the decisions of autoscaled services"),
+        Entry("autoscale ls", "skep.client.commands.autoscale:LS", "list the autoscaled services"),
+        Entry("autoscale status", "skep.client.commands.autoscale:STATUS", "show a service's metrics and last decisions"),
+
+        Entry("secret", "", "rotate secrets, and show and roll back their versions"),
+        Entry("secret rotate", "skep.client.commands.rotate:SECRET", "create a new version, and update the services that use it"),
+        Entry("secret rollback", "skep.client.commands.rotate:SECRET_ROLLBACK", "return to an earlier version, and update the services"),
+        Entry("secret history", "skep.client.commands.versions:SECRET_HISTORY", "show the versions, and who made them"),
+        Entry("secret usage", "skep.client.commands.versions:SECRET_USAGE", "show which task runs with which version"),
+        Entry("config", "", "rotate configs, and show and roll back their versions"),
+        Entry("config rotate", "skep.client.commands.rotate:CONFIG", "create a new version, and update the services that use it"),
+        Entry("config rollback", "skep.client.commands.rotate:CONFIG_ROLLBACK", "return to an earlier version, and update the services"),
+        Entry("config history", "skep.client.commands.versions:CONFIG_HISTORY", "show the versions, and who made them"),
+        Entry("config usage", "skep.client.commands.versions:CONFIG_USAGE", "show which task runs with which version"),
+    ),
+    "Observe and debug": (
+        Entry("dashboard", "skep.client.commands.dashboard:DASHBOARD", "open the dashboard in a browser"),
+        Entry("events", "skep.client.commands.events:EVENTS", "print the events of objects, tasks and containers on all nodes"),
+        Entry("audit", "skep.client.commands.audit:AUDIT", "show who changed, entered or read what, and who was refused"),
+        Entry("status", "skep.client.commands.status:STATUS", "show what is wrong, and what is changing"),
+        Entry("top", "skep.client.commands.top:TOP", "show the CPU, memory and network usage of nodes, services and tasks"),
+
+        Entry("gateway", "", "show HTTP routes and their certificates"),
+        Entry("gateway status", "skep.client.commands.gateway:STATUS", "show routes, certificates and problems"),
+
+        Entry("run", "skep.client.commands.run:RUN", "run a command in a one-off task of a service, or start a job now"),
+        Entry("port-forward", "skep.client.commands.port_forward:PORT_FORWARD", "forward local ports to a task on any node"),
+
+        Entry("doctor", "skep.client.commands.doctor:DOCTOR", "diagnose a node"),
+
+        Entry("network", "", "diagnose overlay networks"),
+        Entry("network doctor", "skep.client.commands.doctor:NETWORK_DOCTOR", "compare a node's overlay networks with the managers' state"),
+    ),
+    "Share the swarm": (
+        Entry("login", "skep.client.commands.login:LOGIN", "log in to a cluster, and write a Docker context"),
+        Entry("logout", "skep.client.commands.login:LOGOUT", "revoke a login, and remove its context"),
+
+        Entry("user", "", "manage the users who log in"),
+        Entry("user create", "skep.client.commands.user:CREATE", "create a user"),
+        Entry("user ls", "skep.client.commands.user:LS", "list the users"),
+        Entry("user update", "skep.client.commands.user:UPDATE", "change a user's groups"),
+        Entry("user revoke", "skep.client.commands.user:REVOKE", "revoke all tokens and certificates of users"),
+        Entry("user rm", "skep.client.commands.user:RM", "remove users, with their credentials and grants"),
+
+        Entry("token", "", "manage tokens, and the certificates of logins"),
+        Entry("token create", "skep.client.commands.token:CREATE", "create a token that expires"),
+        Entry("token ls", "skep.client.commands.token:LS", "list the valid tokens and certificates"),
+        Entry("token rm", "skep.client.commands.token:RM", "revoke tokens or certificates"),
+
+        Entry("auth", "", "show who you are, and what you may do"),
+        Entry("auth whoami", "skep.client.commands.auth:WHOAMI", "show your name, groups and grants"),
+        Entry("auth can-i", "skep.client.commands.auth:CAN_I", "tell whether you have a right"),
+        Entry("access", "", "set the policy of scopes, roles and grants"),
+        Entry("access apply", "skep.client.commands.access:APPLY", "set the access policy from a file"),
+        Entry("access show", "skep.client.commands.access:SHOW", "show the access policy"),
+        Entry("access rm", "skep.client.commands.access:RM", "turn access control off"),
+        Entry("scope", "", "show what your stacks may use"),
+        Entry("scope ls", "skep.client.commands.scope:LS", "list your scopes, with their limits and their use"),
+        Entry("grant", "", "give users and groups a role in a scope"),
+        Entry("grant add", "skep.client.commands.access:GRANT_ADD", "add a grant"),
+        Entry("grant ls", "skep.client.commands.access:GRANT_LS", "list the grants"),
+        Entry("grant rm", "skep.client.commands.access:GRANT_RM", "remove a grant"),
+    ),
+    "Maintain the swarm": (
+        Entry("node", "", "take nodes out of service"),
+        Entry("node drain", "skep.client.commands.node:DRAIN", "move the tasks of nodes away, and wait"),
+        Entry("node activate", "skep.client.commands.node:ACTIVATE", "let nodes get tasks again"),
+
+        Entry("claim", "", "manage the home nodes of volumes and stateful services"),
+        Entry("claim ls", "skep.client.commands.claim:LS", "list the volumes and slots with their nodes"),
+        Entry("claim adopt", "skep.client.commands.claim:ADOPT", "keep a service with the volume that has its data"),
+        Entry("claim move", "skep.client.commands.claim:MOVE", "bind a volume or slot to another node"),
+        Entry("claim release", "skep.client.commands.claim:RELEASE", "let tasks start without their data"),
+
+        Entry("identity", "", "manage the keys that sign the tokens for Vault and cloud providers"),
+        Entry("identity keys", "skep.client.commands.identity:KEYS", "list the public keys, or print them as PEM or JWKS"),
+        Entry("identity rotate", "skep.client.commands.identity:ROTATE", "publish the next signing key"),
+
+        Entry("trust", "", "let only signed images run"),
+        Entry("trust apply", "skep.client.commands.trust:APPLY", "set the trust policy from a file"),
+        Entry("trust show", "skep.client.commands.trust:SHOW", "show the rules of the trust policy"),
+        Entry("trust verify", "skep.client.commands.trust:VERIFY", "verify an image, and explain the verdict"),
+        Entry("trust rm", "skep.client.commands.trust:RM", "remove the trust policy"),
+
+        Entry("compatibility", "", "keep the behaviour of an earlier release, or leave it"),
+        Entry("compatibility show", "skep.client.commands.compatibility:SHOW", "show the compatibility level, and what a newer one changes"),
+        Entry("compatibility set", "skep.client.commands.compatibility:SET", "set the compatibility level"),
+
+        Entry("cluster", "", "show the managers, and back up their state"),
+        Entry("cluster status", "skep.client.commands.cluster:STATUS", "show the managers' Raft roles and replication progress"),
+        Entry("cluster label", "skep.client.commands.cluster:LABEL", "set labels of the cluster, such as skep.rebalance=auto"),
+        Entry("cluster update", "skep.client.commands.cluster:UPDATE", "set the managers' election time-out and heartbeat interval"),
+        Entry("cluster backup", "skep.client.commands.backup:BACKUP", "write the cluster's whole state to a file"),
+        Entry("cluster verify", "agent.cli.verify_command:COMMAND", "verify a backup by reading all of it"),
+        Entry("cluster restore", "skep.client.commands.backup:RESTORE", "create a cluster from a backup"),
+        Entry("backup", "skep.client.commands.backup:BACKUP", "short for `skep cluster backup`"),
+    ),
+    "Run a node (Linux)": (
+        Entry("daemon", "agent.cli.daemon_command:COMMAND", "run a node: the engine and its API"),
+        Entry("manager", "agent.cli.manager_command:COMMAND", "run a standalone manager, without an engine"),
+        Entry("check", "agent.cli.check_command:COMMAND", "check this system for Skep's requirements"),
+        Entry("install", "agent.cli.install_command:COMMAND", "set up the systemd service, or replace Docker's"),
+        Entry("rootless", "", "manage a daemon that runs without root"),
+        Entry("rootless install", "agent.cli.rootless_command:INSTALL", "set up and start the systemd user unit"),
+        Entry("rootless uninstall", "agent.cli.rootless_command:UNINSTALL", "stop and remove the systemd user unit"),
+        Entry("rootless reset", "agent.cli.rootless_command:RESET", "delete all data of the rootless daemon"),
+        Entry("migrate", "agent.cli.migrate_command:COMMAND", "transfer everything from a Docker daemon"),
+        Entry("upgrade", "agent.cli.upgrade_command:COMMAND", "check whether this node is ready for an upgrade"),
+    ),
+    "Other": (
+        Entry("completion", "skep.client.commands.completion:COMPLETION", "print a completion script for bash, zsh or fish"),
+        Entry("dial-stdio", "skep.client.commands.dial_stdio:DIAL_STDIO", "connect standard input and output to the daemon, for ssh"),
+        Entry("version", "skep.client.commands.version:VERSION", "show the version"),
+        Entry("help", "client.help:HELP", "show the help of a command"),
+    ),
+}
+# fmt: on
+ENTRIES: Mapping[str, Entry] = {
+    entry.name: entry for entries in SECTIONS.values() for entry in entries
+}
+# The commands that used the API in 0.2.0, where they knew no contexts.
+COMMANDS_OF_0_2: Set[str] = {
+    *(name for name in ENTRIES if name.startswith(("rollout ", "service "))),
+    *("secret rotate", "config rotate", "doctor", "network doctor", "backup"),
+    *("cluster status", "cluster label", "cluster backup", "cluster restore"),
+}
+ROOT = Entry("", "", "run containers and swarms, and operate them from any machine")
+
+
+def list_children(group: Entry) -> dict[str, Entry]:
+    """Return the commands and groups directly below a group, by their last word."""
+    return {
+        name.rpartition(" ")[2]: entry
+        for name, entry in ENTRIES.items()
+        if name.rpartition(" ")[0] == group.name
+    }
+
+
+def load_command(entry: Entry) -> Command:
+    """Import a command. Errors: Unsupported if it needs Linux, and this is another system."""
+    module_name, _, attribute = entry.target.partition(":")
+    if entry.needs_linux:
+        module = import_node_module(module_name, "this command")
+    else:
+        module = importlib.import_module(module_name)
+    command: Command = getattr(module, attribute)
+    return command
+
+
+def import_node_module(name: str, feature: str) -> ModuleType:
+    """Import a module of the node for a feature. Errors: Unsupported on other systems."""
+    if sys.platform != "linux":
+        raise Unsupported(
+            f"{feature} needs Linux: run it on a node. The commands that use the API work here; "
+            "see `skep help`"
+        )
+    return importlib.import_module(name)

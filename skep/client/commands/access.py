@@ -1,0 +1,184 @@
+"""`skep access` and `skep grant`: set and show the access policy, and change single grants."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Iterator
+from functools import partial
+
+from skep.api.types.access import AccessPolicy, Entitlement, Grant
+from skep.api.types.access_status import AccessChange
+from skep.client.command import Command
+from skep.client.connection.api_client import connect
+from skep.client.exit_codes import ExitCode
+from skep.client.output.formats import add_format_flags, print_listing, print_object
+from skep.client.output.table import format_table
+from skep.client.output.terminal import print_lines, print_warning
+
+_PATH = "/cluster/access"
+GRANT_HEADINGS = ("USER", "GROUP", "ROLE", "SCOPE", "ENTITLEMENTS")
+
+
+def format_grant(grant: Grant) -> tuple[str, ...]:
+    """Return a grant's cells, for `GRANT_HEADINGS`."""
+    entitlements = ",".join(grant.Entitlements) or "-"
+    return grant.User or "-", grant.Group or "-", grant.Role, grant.Scope, entitlements
+
+
+def _print_change(change: AccessChange) -> None:
+    print_lines(change.Changes or ["the access policy is unchanged"])
+    for warning in change.Warnings:
+        print_warning(warning)
+
+
+def add_force_flag(parser: argparse.ArgumentParser) -> None:
+    """Add the flag that lets administrators lock themselves out."""
+    parser.add_argument(
+        "--force", action="store_true", help="proceed even if you are no administrator afterwards"
+    )
+
+
+def _add_apply_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("file", metavar="FILE", help="the policy in YAML or JSON; - for stdin")
+    parser.add_argument("--dry-run", action="store_true", help="only show changes and warnings")
+    add_force_flag(parser)
+
+
+def _apply(args: argparse.Namespace) -> int:
+    from skep.client.policy_file import read_policy_file  # noqa: PLC0415 - slow to import
+
+    policy = read_policy_file(args.file, AccessPolicy)
+    query = {"dry-run": int(args.dry_run), "force": int(args.force)}
+    _print_change(connect(args).post(_PATH, AccessChange, body=policy, query=query))
+    return ExitCode.OK
+
+
+def _show(args: argparse.Namespace) -> int:
+    policy = connect(args).get(_PATH, AccessPolicy)
+    print_object(args, policy, _format_policy(policy))
+    return ExitCode.OK
+
+
+def _format_policy(policy: AccessPolicy) -> Iterator[str]:
+    rules = [
+        (role.Name, ",".join(rule.Verbs), ",".join(rule.Kinds))
+        for role in policy.Roles
+        for rule in role.Rules
+    ]
+    tables = (
+        (("SCOPE", "STACKS"), [(scope.Name, ",".join(scope.stacks)) for scope in policy.Scopes]),
+        (("ROLE", "VERBS", "KINDS"), rules),
+        (("PROVIDER", "ISSUER"), [(p.Name, p.Issuer) for p in policy.Providers]),
+    )
+    for headings, rows in tables:
+        if rows:
+            yield from (*format_table([headings, *rows]), "")
+    yield from format_table([GRANT_HEADINGS, *map(format_grant, policy.Grants)])
+
+
+def _remove(args: argparse.Namespace) -> int:
+    _print_change(connect(args).delete(_PATH, AccessChange, query={"force": int(args.force)}))
+    return ExitCode.OK
+
+
+def _add_grant_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "role", metavar="ROLE", help="viewer, operator, deployer, admin, or your own"
+    )
+    subject = parser.add_mutually_exclusive_group(required=True)
+    subject.add_argument("--user", default="", help="a user, such as alice or corp:alice")
+    subject.add_argument("--group", default="", help="a group, such as ops or unix:docker")
+    parser.add_argument("--scope", required=True, help="a scope, or '*' for the whole cluster")
+
+
+def _add_new_grant_arguments(parser: argparse.ArgumentParser) -> None:
+    _add_grant_arguments(parser)
+    parser.add_argument(
+        "--entitlement",
+        action="append",
+        default=[],
+        choices=[entitlement.value for entitlement in Entitlement],
+        metavar="NAME",
+        help=f"also give an entitlement (repeatable): {', '.join(Entitlement)}",
+    )
+
+
+def _add_grant(args: argparse.Namespace) -> int:
+    grant = _parse_grant(args, list(map(Entitlement, dict.fromkeys(args.entitlement))))
+    _print_change(connect(args).post(f"{_PATH}/grants/create", AccessChange, body=grant))
+    return ExitCode.OK
+
+
+def _add_removal_arguments(parser: argparse.ArgumentParser) -> None:
+    _add_grant_arguments(parser)
+    add_force_flag(parser)
+
+
+def _remove_grant(args: argparse.Namespace) -> int:
+    grant, query = _parse_grant(args, []), {"force": int(args.force)}
+    _print_change(
+        connect(args).post(f"{_PATH}/grants/remove", AccessChange, body=grant, query=query)
+    )
+    return ExitCode.OK
+
+
+def _parse_grant(args: argparse.Namespace, entitlements: list[Entitlement]) -> Grant:
+    return Grant(
+        User=args.user,
+        Group=args.group,
+        Role=args.role,
+        Scope=args.scope,
+        Entitlements=entitlements,
+    )
+
+
+def _list_grants(args: argparse.Namespace) -> int:
+    grants = connect(args).get(f"{_PATH}/grants", list[Grant])
+    print_listing(args, grants, GRANT_HEADINGS, format_grant, key=lambda g: g.User or g.Group)
+    return ExitCode.OK
+
+
+APPLY = Command(
+    description="Replace the swarm's access policy: its scopes, roles, grants and providers. The "
+    "first policy turns access control on. Prints what changes, including grants that were added "
+    "with `skep grant add` and are not in the file.",
+    examples=("skep access apply --dry-run access.yaml", "skep access apply access.yaml"),
+    add_arguments=_add_apply_arguments,
+    run=_apply,
+)
+SHOW = Command(
+    description="Show the access policy. The format json has all of it, and `skep access apply` "
+    "reads it.",
+    examples=("skep access show", "skep access show --format json > access.json"),
+    add_arguments=add_format_flags,
+    run=_show,
+)
+RM = Command(
+    description="Remove the access policy. Everybody who can use a node's socket, or has a "
+    "certificate of `tlscacert`, is then an administrator again. Logins and tokens stop working.",
+    examples=("skep access rm",),
+    add_arguments=add_force_flag,
+    run=_remove,
+)
+GRANT_ADD = Command(
+    description="Give a user or a group a role in a scope. An admin of a scope can pass on only "
+    "rights and entitlements that they have there.",
+    examples=(
+        "skep grant add deployer --user alice --scope shop",
+        "skep grant add viewer --group corp:support --scope '*'",
+    ),
+    add_arguments=_add_new_grant_arguments,
+    run=_add_grant,
+)
+GRANT_LS = Command(
+    description="List the grants in the scopes that you manage. `skep auth whoami` shows your own.",
+    examples=("skep grant ls",),
+    add_arguments=partial(add_format_flags, quiet_help="print only the users and groups"),
+    run=_list_grants,
+)
+GRANT_RM = Command(
+    description="Remove a grant. Open streams that depend on it end.",
+    examples=("skep grant rm deployer --user alice --scope shop",),
+    add_arguments=_add_removal_arguments,
+    run=_remove_grant,
+)

@@ -1,0 +1,109 @@
+"""`skep claim`: list, adopt, move and release the claims that keep tasks with their data."""
+
+from __future__ import annotations
+
+import argparse
+from urllib.parse import unquote
+
+from skep.api.types.claims import WARNING_HEADER, ClaimStatus
+from skep.client.command import Command
+from skep.client.connection.api_client import ApiClient, api_path, connect
+from skep.client.exit_codes import ExitCode
+from skep.client.output.formats import add_format_flags, print_listing
+from skep.client.output.terminal import print_lines, print_warnings
+
+_HEADINGS = ("NAME", "NODE", "VOLUMES", "STATE")
+_CLAIM_HELP = "a name from `skep claim ls`, or SERVICE.SLOT for all data of a slot"
+
+
+def _add_list_arguments(parser: argparse.ArgumentParser) -> None:
+    add_format_flags(parser, quiet_help="print only the claims' names")
+
+
+def _list(args: argparse.Namespace) -> int:
+    claims = connect(args).get("/cluster/claims", list[ClaimStatus])
+    print_listing(args, claims, _HEADINGS, _format_row)
+    return ExitCode.OK
+
+
+def _format_row(claim: ClaimStatus) -> tuple[str, ...]:
+    state = f"{claim.State}: {claim.Reason}" if claim.Reason else claim.State
+    return claim.Name, claim.Hostname, ",".join(claim.Volumes) or "-", state
+
+
+def _add_adopt_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("service", metavar="SERVICE", help="a service, or the name of one volume")
+    parser.add_argument(
+        "node",
+        metavar="NODE",
+        nargs="?",
+        default="",
+        help="the node that has the data (default: the only node that has the volume)",
+    )
+
+
+def _adopt(args: argparse.Namespace) -> int:
+    query = {"name": args.service, "node": args.node}
+    claims = connect(args).post("/cluster/claims/adopt", list[ClaimStatus], query=query)
+    print_lines([f"{claim.Name} stays on {claim.Hostname}" for claim in claims])
+    return ExitCode.OK
+
+
+def _add_move_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("claims", metavar="CLAIM", nargs="+", help=_CLAIM_HELP)
+    parser.add_argument("node", metavar="NODE", help="the node that now has the volumes")
+
+
+def _move(args: argparse.Namespace) -> int:
+    api = connect(args)
+    for name in args.claims:
+        _change(api, "POST", api_path("cluster", "claims", name, "move"), node=args.node)
+        print_lines([name])
+    return ExitCode.OK
+
+
+def _add_release_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("claims", metavar="CLAIM", nargs="+", help=_CLAIM_HELP)
+
+
+def _release(args: argparse.Namespace) -> int:
+    api = connect(args)
+    for name in args.claims:
+        _change(api, "DELETE", api_path("cluster", "claims", name))
+        print_lines([name])
+    return ExitCode.OK
+
+
+def _change(api: ApiClient, method: str, path: str, **query: str) -> None:
+    with api.open(method, path, query=query) as response:
+        response.read()
+        print_warnings(unquote(response.getheader(WARNING_HEADER, "")).splitlines())
+
+
+LS = Command(
+    description="List the volumes and the stateful slots that have a home node, and what their "
+    "tasks wait for.",
+    examples=("skep claim ls", "skep claim ls --format '{{.Name}} {{.Hostname}}'"),
+    add_arguments=_add_list_arguments,
+    run=_list,
+)
+ADOPT = Command(
+    description="Make the node that has a service's volumes their home. All services that mount "
+    "them then run there; tasks on other nodes are replaced.",
+    examples=("skep claim adopt shop_db", "skep claim adopt shop_db node2"),
+    add_arguments=_add_adopt_arguments,
+    run=_adopt,
+)
+MOVE = Command(
+    description="Bind volumes or slots to another node. No data is copied: their tasks start only "
+    "once the volumes exist on that node.",
+    examples=("skep claim move db.1 node3",),
+    add_arguments=_add_move_arguments,
+    run=_move,
+)
+RELEASE = Command(
+    description="Let a claim's tasks start on any node, with empty volumes. No volume is deleted.",
+    examples=("skep claim release db.2",),
+    add_arguments=_add_release_arguments,
+    run=_release,
+)

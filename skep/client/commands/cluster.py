@@ -1,0 +1,126 @@
+"""`skep cluster status`, `label` and `update`."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Sequence
+from typing import Any
+
+from skep.api.errors import Conflict, InvalidArgument
+from skep.api.raft_timing import TIMING_SCHEMA, list_tick_violations
+from skep.client.command import Command
+from skep.client.connection.api_client import connect
+from skep.client.exit_codes import ExitCode
+from skep.client.output.formats import add_format_flags, format_items, print_listing
+from skep.client.output.terminal import colored, print_lines, print_warning
+
+_HEADINGS = ("NODE", "HOSTNAME", "ADDRESS", "STATE", "COMMIT", "APPLIED", "LAG", "VERSION")
+
+
+def _add_status_arguments(parser: argparse.ArgumentParser) -> None:
+    add_format_flags(
+        parser,
+        quiet_help="print only the managers' node ids",
+        json_help="print the full status as one JSON object",
+    )
+
+
+def _show_status(args: argparse.Namespace) -> int:
+    status = connect(args).get("/cluster/status", dict[str, Any])
+    if args.json:
+        print_lines(format_items("json", [status]))
+        return ExitCode.OK
+    if not (args.format or args.quiet):
+        quorum = "has a quorum" if status["HasQuorum"] else colored("HAS NO QUORUM", "red")
+        print_lines([f"Cluster {status['ClusterID']}: {quorum}, term {status['Term']}"])
+    elif not status["HasQuorum"]:
+        print_warning("the cluster has no quorum")
+    print_listing(args, status["Members"], _HEADINGS, _format_row)
+    return ExitCode.OK
+
+
+def _format_row(member: dict[str, Any]) -> Sequence[str]:
+    state = "leader" if member["IsLeader"] else "voter" if member["IsVoter"] else "learner"
+    if not member["IsReachable"]:
+        state = colored(f"{state}, unreachable", "red")
+    elif member.get("IsOverloaded"):
+        state = colored(f"{state}, overloaded", "yellow")
+    columns = ("CommitIndex", "AppliedIndex", "Lag", "Version")
+    cells = [str(member[name]) if member["IsReachable"] else "-" for name in columns]
+    return (member["NodeID"], member["Hostname"], member["Address"], state, *cells)
+
+
+def _add_label_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("labels", nargs="+", metavar="KEY=VALUE", help="a label to add or replace")
+
+
+def _set_labels(args: argparse.Namespace) -> int:
+    for label in args.labels:
+        if not label.partition("=")[0] or "=" not in label:
+            raise InvalidArgument(f"{label} is not KEY=VALUE")
+    api = connect(args)
+    swarm = api.get("/swarm", dict[str, Any])
+    spec = swarm["Spec"]
+    labels = {**(spec.get("Labels") or {}), **dict(label.split("=", 1) for label in args.labels)}
+    query = {"version": swarm["Version"]["Index"]}
+    api.call("POST", "/swarm/update", query=query, body={**spec, "Labels": labels})
+    return ExitCode.OK
+
+
+def _add_update_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--election-tick",
+        type=int,
+        metavar="N",
+        help="the election time-out, in ticks of 70 ms: from 10 (the swarm's default) to 1000",
+    )
+    parser.add_argument(
+        "--heartbeat-tick",
+        type=int,
+        metavar="N",
+        help="the time between the leader's heartbeats, in ticks of 100 ms: from 1 (the swarm's "
+        "default) to 10, and at most a fifth of the election ticks",
+    )
+
+
+def _update_ticks(args: argparse.Namespace) -> int:
+    given = {"ElectionTick": args.election_tick, "HeartbeatTick": args.heartbeat_tick}
+    ticks = {name: value for name, value in given.items() if value is not None}
+    if not ticks:
+        raise InvalidArgument("nothing to update: give --election-tick or --heartbeat-tick")
+    api = connect(args)
+    swarm = api.get("/swarm", dict[str, Any])
+    raft = {**swarm["Spec"]["Raft"], **ticks}
+    # The API would take 0 as "unchanged".
+    for name, _, rule in list_tick_violations(*(raft[name] or -1 for name in given)):
+        raise InvalidArgument(f"{name} cannot be {raft[name]}: {rule}")
+    if api.get("/cluster/status", dict[str, Any]).get("Schema", 0) < TIMING_SCHEMA:
+        raise Conflict(
+            "Raft's ticks need a newer version of Skep on all managers: upgrade the managers that "
+            "run an older version first (docker node ls shows their versions)"
+        )
+    query = {"version": swarm["Version"]["Index"]}
+    api.call("POST", "/swarm/update", query=query, body={**swarm["Spec"], "Raft": raft})
+    return ExitCode.OK
+
+
+STATUS = Command(
+    description="List the managers with their Raft roles, their versions, and how many log entries "
+    "each lags behind the leader.",
+    examples=("skep cluster status", "skep cluster status --format '{{.Hostname}} {{.Lag}}'"),
+    add_arguments=_add_status_arguments,
+    run=_show_status,
+)
+LABEL = Command(
+    description="Add labels to the cluster's spec, and replace existing labels with the same keys.",
+    examples=("skep cluster label skep.rebalance=auto",),
+    add_arguments=_add_label_arguments,
+    run=_set_labels,
+)
+UPDATE = Command(
+    description="Set Raft's timing, for which `docker swarm update` has no flags. A longer "
+    "election time-out keeps the leader on a poor link, and delays the failover from a dead one.",
+    examples=("skep cluster update --election-tick 50",),
+    add_arguments=_add_update_arguments,
+    run=_update_ticks,
+)

@@ -1,0 +1,205 @@
+"""`skep doctor` and `skep network doctor`: find the problems of a node."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+from collections.abc import Callable, Sequence
+from typing import ParamSpec
+
+from msgspec import Struct
+
+from skep.api.compatibility import DOCTOR_EXPIRY
+from skep.api.errors import SkepError
+from skep.api.types.gateway_status import GatewayStatus
+from skep.api.types.overview import Finding, FindingLevel, Overview
+from skep.api.types.swarm import MANAGER_TIMEOUT_MESSAGE
+from skep.client.command import Command
+from skep.client.command_table import import_node_module
+from skep.client.connection.api_client import ApiClient, ErrorResponse, connect
+from skep.client.connection.compatibility import is_withheld
+from skep.client.connection.node_health import fetch_node_problems
+from skep.client.core.diagnosis import (
+    ClusterStatusView,
+    SystemInfoView,
+    diagnose_managers,
+    diagnose_node,
+    diagnose_secrets,
+    explain_disk_problem,
+    format_node_problem,
+    is_about_path,
+    is_known,
+)
+from skep.client.exit_codes import ExitCode
+from skep.client.output.formats import add_format_flags, print_object
+from skep.client.output.terminal import colored, print_lines, print_warning, print_warnings
+
+P = ParamSpec("P")
+
+
+class DoctorReport(Struct, frozen=True):
+    """The output of --format."""
+
+    Problems: Sequence[str]
+
+
+def _add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_format_flags(parser, quiet_help="print only the problems")
+
+
+def _run_doctor(args: argparse.Namespace) -> int:
+    api = connect(args)
+    try:
+        problems = _diagnose(api)
+    except SkepError as error:
+        problems = [f"daemon: {error.message}"]
+    return _print_problems(args, problems, "This node has no known faults.")
+
+
+def _run_network_doctor(args: argparse.Namespace) -> int:
+    api = connect(args)
+    try:
+        problems = _get_network_differences(api)
+    except ErrorResponse as error:
+        if error.http_status < 500:
+            raise
+        problems = [f"the comparison failed: {error.message}"]
+    problems += _probe("paths", _diagnose_paths, api)
+    return _print_problems(args, problems, "The networks match the managers' state.")
+
+
+def _print_problems(args: argparse.Namespace, problems: Sequence[str], all_clear: str) -> int:
+    if args.quiet:
+        print_lines(problems)
+    else:
+        lines = [colored(problem, "red") for problem in problems] or [colored(all_clear, "green")]
+        print_object(args, DoctorReport(problems), lines)
+    return ExitCode.FAILED if problems else ExitCode.OK
+
+
+def _diagnose(api: ApiClient) -> list[str]:
+    """Run all probes. Errors: SkepError if the daemon cannot be reached at all."""
+    try:
+        info = api.get("/info", SystemInfoView)
+    except ErrorResponse as error:
+        if error.http_status in (401, 403):
+            raise
+        problems = [f"daemon: {error.message}"]
+    else:
+        problems = _probe("disk", _diagnose_data_root, api, info.DockerRootDir)
+        problems += diagnose_node(info.Swarm)
+        if info.Swarm.ControlAvailable and info.Swarm.Error != MANAGER_TIMEOUT_MESSAGE:
+            problems += _probe("managers", _diagnose_cluster, api)
+    problems += _probe("network", _diagnose_networks, api)
+    try:
+        return _add_health(api, problems)
+    except (SkepError, OSError) as error:
+        return [*problems, f"node: the check failed: {error}"]
+
+
+def _probe(
+    subject: str, diagnose: Callable[P, list[str]], *args: P.args, **kwargs: P.kwargs
+) -> list[str]:
+    """Return the problems that a probe finds. Its own failure is one, and hides no others."""
+    try:
+        return diagnose(*args, **kwargs)
+    except (SkepError, OSError) as error:
+        return [f"{subject}: the check failed: {error}"]
+
+
+def _diagnose_cluster(api: ApiClient) -> list[str]:
+    cluster = api.get("/cluster/status", ClusterStatusView)
+    problems = diagnose_managers(cluster)
+    if cluster.HasQuorum:
+        problems += _probe("gateway", _diagnose_gateway, api)
+        problems += _probe("secrets", _diagnose_secrets, api)
+    return problems
+
+
+def _diagnose_data_root(api: ApiClient, data_root: str) -> list[str]:
+    # A unix socket may be forwarded from another machine, which has the directory.
+    if api.endpoint.scheme != "unix" or sys.platform != "linux" or not os.path.isdir(data_root):
+        print_warning("the disk and the certificate are checked only by `skep doctor` on the node")
+        return []
+    checks = import_node_module("agent.cli.data_root_checks", "checking the disk")
+    return list(checks.diagnose_data_root(data_root))
+
+
+def _diagnose_gateway(api: ApiClient) -> list[str]:
+    try:
+        problems = api.get("/cluster/gateway", GatewayStatus).Problems
+    except ErrorResponse as error:
+        # A leader of an older version has no gateway.
+        problems = [] if error.http_status == 404 else [error.message]
+    return [f"gateway: {problem}" for problem in problems]
+
+
+def _diagnose_secrets(api: ApiClient) -> list[str]:
+    try:
+        problems = diagnose_secrets(api.get("/cluster/overview", Overview))
+    except ErrorResponse as error:
+        # A manager of an older version has no overview.
+        return [] if error.http_status == 404 else [f"secrets: {error.message}"]
+    if problems and is_withheld(api, DOCTOR_EXPIRY):
+        print_warnings(problems)
+        return []
+    return problems
+
+
+def _diagnose_networks(api: ApiClient) -> list[str]:
+    try:
+        return [f"network: {difference}" for difference in _get_network_differences(api)]
+    except ErrorResponse as error:
+        if error.http_status != 403:
+            raise
+        print_warning(f"the networks are not checked: {error.message}")
+        return []
+
+
+def _add_health(api: ApiClient, problems: Sequence[str]) -> list[str]:
+    """Return the problems with the errors that the daemon finds itself, each only once."""
+    findings = _fetch_permitted_problems(api)
+    known = [explain_disk_problem(problem, findings) for problem in problems]
+    findings = [finding for finding in findings if not is_known(finding, known)]
+    for finding in findings:
+        if finding.Level is not FindingLevel.ERROR:
+            print_warning(format_node_problem(finding))
+    return known + [format_node_problem(f) for f in findings if f.Level is FindingLevel.ERROR]
+
+
+def _fetch_permitted_problems(api: ApiClient) -> list[Finding]:
+    try:
+        return fetch_node_problems(api, probes_paths=True)
+    except ErrorResponse as error:
+        if error.http_status != 403:
+            raise
+        print_warning(f"the paths to other nodes are not checked: {error.message}")
+        return []
+
+
+def _diagnose_paths(api: ApiClient) -> list[str]:
+    return [f.Message for f in _fetch_permitted_problems(api) if is_about_path(f)]
+
+
+def _get_network_differences(api: ApiClient) -> list[str]:
+    return api.get("/skep/networks/differences", list[str])
+
+
+DOCTOR = Command(
+    description="Check a running node: its swarm session, managers, HTTP gateway, secrets and "
+    "networks; on the node itself, also its disk and certificate. It sends packets to the managers "
+    "and through the tunnels, and works without managers. Print a line for each problem, "
+    "and exit with 1 if there is any.",
+    examples=("skep doctor", "skep doctor -H ssh://admin@node2 --format json"),
+    add_arguments=_add_arguments,
+    run=_run_doctor,
+)
+NETWORK_DOCTOR = Command(
+    description="Compare a node's tunnels, neighbour tables, virtual IPs and DNS names with the "
+    "managers' state, and send packets through the tunnels. Print a line for each difference and "
+    "broken path, and exit with 1 if there is any.",
+    examples=("skep network doctor", "skep network doctor -H ssh://admin@node2"),
+    add_arguments=_add_arguments,
+    run=_run_network_doctor,
+)

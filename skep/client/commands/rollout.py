@@ -1,0 +1,127 @@
+"""`skep rollout ls`, `status` and `history`: show canaries and blue-green rollouts."""
+
+from __future__ import annotations
+
+import argparse
+
+from skep.api.compatibility import HISTORIES, ROLLOUT_STATUS
+from skep.api.types.rollouts import RolloutResult, RolloutStatus
+from skep.client.command import Command
+from skep.client.commands.rollout_format import format_metrics, format_result, format_summary
+from skep.client.commands.rollout_watch import (
+    NO_LEADER_MESSAGE,
+    add_wait_flags,
+    is_waiting,
+    print_status_lines,
+    watch_rollout,
+)
+from skep.client.commands.service import add_service_argument, print_revisions
+from skep.client.connection.api_client import api_path, connect
+from skep.client.connection.compatibility import is_withheld
+from skep.client.exit_codes import ExitCode
+from skep.client.output.formats import add_format_flags, format_items, print_listing, print_object
+from skep.client.output.terminal import Color, colored, print_lines, print_warning
+
+_HEADINGS = ("SERVICE", "STRATEGY", "STATE", "STEP", "SHARE", "OLD", "NEW")
+
+
+def _add_ls_arguments(parser: argparse.ArgumentParser) -> None:
+    add_format_flags(parser, quiet_help="print only the services' names")
+
+
+def _list_rollouts(args: argparse.Namespace) -> int:
+    rollouts = connect(args).get("/cluster/rollouts", list[RolloutStatus])
+    print_listing(args, rollouts, _HEADINGS, _format_row)
+    return ExitCode.OK
+
+
+def _format_row(rollout: RolloutStatus) -> tuple[str, ...]:
+    color: Color = "yellow" if rollout.State == "paused" else "green"
+    state = colored(
+        rollout.State, "red" if rollout.IsHalted or rollout.State == "aborted" else color
+    )
+    step, canary_weight = f"{rollout.Step}/{len(rollout.Steps)}", f"{rollout.Share} %"
+    task_counts = str(rollout.StableTasks), str(rollout.NewTasks)
+    return (rollout.Service, rollout.Strategy, state, step, canary_weight, *task_counts)
+
+
+def _add_status_arguments(parser: argparse.ArgumentParser) -> None:
+    add_service_argument(parser)
+    add_wait_flags(parser)
+    parser.add_argument(
+        "--until-paused", action="store_true", help="watch, and also succeed at a planned pause"
+    )
+    add_format_flags(
+        parser,
+        quiet_help="print only the state; with --watch, print no progress",
+        json_help="same as --format json",
+    )
+
+
+def _show_status(args: argparse.Namespace) -> int:
+    api = connect(args)
+    if args.json:
+        args.format = "json"
+    has_new_flags = args.format or args.quiet or args.until_paused or args.timeout is not None
+    if not has_new_flags and is_withheld(api, ROLLOUT_STATUS):
+        return print_status_lines(api, args.service, should_watch=args.watch)
+    if is_waiting(args) or args.until_paused:
+        return watch_rollout(api, args)
+    status = api.get(api_path("services", args.service, "rollout"), RolloutStatus)
+    if status.IsStale:
+        print_warning(f"{NO_LEADER_MESSAGE}; this is the last known state")
+    details = [format_summary(status), *format_metrics(status.Sides, status.Checks)]
+    print_object(args, status, [status.State] if args.quiet else details)
+    return ExitCode.OK
+
+
+def _add_history_arguments(parser: argparse.ArgumentParser) -> None:
+    add_service_argument(parser)
+    add_format_flags(
+        parser,
+        quiet_help="print only the new revision of each past rollout",
+        json_help="print the past rollouts as one JSON array",
+    )
+
+
+def _show_history(args: argparse.Namespace) -> int:
+    api = connect(args)
+    if not (args.json or args.format or args.quiet):
+        print_revisions(api, args)
+        if is_withheld(api, HISTORIES):
+            return ExitCode.OK
+    results = api.get(api_path("services", args.service, "rollouts"), list[RolloutResult])
+    if args.json:
+        print_lines(format_items("json", [results]))
+    elif args.format:
+        print_lines(format_items(args.format, results))
+    elif args.quiet:
+        print_lines(str(result.NewRevision) for result in results)
+    else:
+        print_lines(line for result in results for line in ("", *format_result(result)))
+    return ExitCode.OK
+
+
+LS = Command(
+    description="List the rollouts in progress, with the new tasks' share of the traffic, and the "
+    "numbers of old and new tasks.",
+    examples=("skep rollout ls", "skep rollout ls --format '{{.Service}} {{.State}}'"),
+    add_arguments=_add_ls_arguments,
+    run=_list_rollouts,
+)
+STATUS = Command(
+    description="Show the state of a service's rollout, the traffic of its old and new tasks, and "
+    "the results of its checks.\n\n"
+    "Exit codes of --watch: 0: completed; 1: aborted or replaced; 3: paused by a failure or by "
+    "missing data; 4: timed out; 5: no such service, or no response from the daemon.",
+    examples=("skep rollout status web", "skep rollout status web --until-paused --timeout 10m"),
+    add_arguments=_add_status_arguments,
+    run=_show_status,
+)
+HISTORY = Command(
+    description="Show a service's revisions, and then its past rollouts with their results, newest "
+    "first. --format and -q show only the rollouts.",
+    examples=("skep rollout history web", "skep rollout history web --format json"),
+    add_arguments=_add_history_arguments,
+    run=_show_history,
+)

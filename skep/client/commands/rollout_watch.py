@@ -1,0 +1,149 @@
+"""`--watch`: wait for the result of a service's last update."""
+
+from __future__ import annotations
+
+import argparse
+import time
+from collections.abc import Mapping
+from functools import partial
+
+from skep.api.errors import SkepError, Unavailable
+from skep.api.types.rollouts import RolloutStatus
+from skep.api.types.services import Service, UpdateState, UpdateStatus
+from skep.api.types.tasks import Task, TaskState
+from skep.client.commands.rollout_format import format_metrics, format_state, format_summary
+from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
+from skep.client.exit_codes import ExitCode
+from skep.client.output.progress import Progress
+from skep.client.output.terminal import print_lines, print_warning
+from skep.client.waiting import add_timeout_flag, wait
+
+NO_LEADER_MESSAGE = "the swarm does not have a leader"
+_LINE_POLL_S = 1.0
+_IN_PROGRESS_STATES = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
+_UPDATE_FAILURES: Mapping[str, ExitCode] = {
+    UpdateState.PAUSED: ExitCode.HALTED,
+    UpdateState.ROLLBACK_PAUSED: ExitCode.FAILED,
+    UpdateState.ROLLBACK_COMPLETED: ExitCode.FAILED,
+}
+_ROLLBACK_FAILURES: Mapping[str, ExitCode] = {
+    UpdateState.PAUSED: ExitCode.HALTED,
+    UpdateState.ROLLBACK_PAUSED: ExitCode.HALTED,
+}
+
+
+def add_wait_flags(parser: argparse.ArgumentParser) -> None:
+    """Add the flags that start a watch."""
+    parser.add_argument("-w", "--watch", action="store_true", help="wait until the update ends")
+    add_timeout_flag(parser, "watch for at most this long, such as 90s or 5m")
+
+
+def is_waiting(args: argparse.Namespace) -> bool:
+    """Return whether the flags ask for a watch."""
+    return bool(args.watch or args.timeout is not None)
+
+
+def watch_rollout(api: ApiClient, args: argparse.Namespace) -> ExitCode:
+    """Show the progress of the update of `args.service`, and return its result."""
+    return wait(args, _RolloutWatch(api, args).poll, on_timeout="the update continues")
+
+
+def print_status_lines(api: ApiClient, service: str, *, should_watch: bool) -> ExitCode:
+    """Print a rollout's state as 0.2.0 did: one line, and with a watch one for each change."""
+    last_line = ""
+    while True:
+        status = api.get(api_path("services", service, "rollout"), RolloutStatus)
+        if (line := format_state(status)) != last_line:
+            if status.IsStale:
+                print_warning(f"{NO_LEADER_MESSAGE}; this is the last known state")
+            print_lines([last_line := line])
+        if not should_watch or status.State == "completed":
+            return ExitCode.OK
+        if status.State == "aborted":
+            return ExitCode.FAILED
+        time.sleep(_LINE_POLL_S)
+
+
+def watch_rollback(api: ApiClient, args: argparse.Namespace) -> ExitCode:
+    """Show the progress of a rollback that the user has requested, and return its result."""
+    poll = partial(_poll_rollback, api, api_path("services", args.service))
+    return wait(args, poll, on_timeout="the rollback continues")
+
+
+class _RolloutWatch:
+    """Follows the revision that it sees first, and ends if an update replaces it."""
+
+    def __init__(self, api: ApiClient, args: argparse.Namespace) -> None:
+        self._api = api
+        self._path = api_path("services", args.service)
+        self._is_formatted = bool(args.format)
+        self._until_paused = args.until_paused
+        self._revision: int | None = None
+
+    def poll(self, progress: Progress) -> ExitCode | None:
+        try:
+            status = self._api.get(f"{self._path}/rollout", RolloutStatus)
+        except ErrorResponse as error:
+            if error.http_status != 404 or self._revision is not None:
+                raise
+            return _poll_service(self._api, self._path, progress, error)
+        if status.IsStale:
+            raise Unavailable(NO_LEADER_MESSAGE)
+        if self._revision is None and status.IsOutdated:
+            job_error = SkepError("the last update started no rollout")
+            return _poll_service(self._api, self._path, progress, job_error)
+        self._revision = self._revision or status.NewRevision
+        if status.NewRevision != self._revision:
+            progress.warn(f"an update to revision {status.NewRevision} replaced the rollout")
+            return ExitCode.OK if status.StableRevision == self._revision else ExitCode.FAILED
+        exit_code = self._get_exit_code(status)
+        # The metrics change all the time, so only the last state has them.
+        has_metrics = exit_code is not None and not self._is_formatted
+        metrics = format_metrics(status.Sides, status.Checks) if has_metrics else ()
+        progress.report(status, format_summary(status), *metrics)
+        return exit_code
+
+    def _get_exit_code(self, status: RolloutStatus) -> ExitCode | None:
+        if status.IsHalted:
+            return ExitCode.HALTED
+        if status.State == "completed" or (status.State == "paused" and self._until_paused):
+            return ExitCode.OK
+        return ExitCode.FAILED if status.State == "aborted" else None
+
+
+def _poll_rollback(api: ApiClient, path: str, progress: Progress) -> ExitCode | None:
+    job_error = SkepError("the rollback of a job cannot be watched: see `docker service ps`")
+    return _poll_service(api, path, progress, job_error, _ROLLBACK_FAILURES)
+
+
+def _poll_service(
+    api: ApiClient,
+    path: str,
+    progress: Progress,
+    job_error: SkepError,
+    failures: Mapping[str, ExitCode] = _UPDATE_FAILURES,
+) -> ExitCode | None:
+    """Poll a service that changed without a rollout; return None until all its tasks run."""
+    service = api.get(path, Service)
+    filters = {"service": [service.ID], "desired-state": ["running"]}
+    if service.Spec.Mode.Replicated is not None:
+        wanted = service.Spec.Mode.Replicated.Replicas or 0
+    elif service.Spec.Mode.Global is not None:
+        # A new service has no tasks yet, which must not count as success.
+        wanted = len({task.NodeID for task in _list_tasks(api, filters)}) or 1
+    else:
+        raise job_error
+    tasks = _list_tasks(api, {**filters, "_up-to-date": ["true"]})
+    running = sum(task.Status.State is TaskState.RUNNING for task in tasks)
+    update = service.UpdateStatus or UpdateStatus()
+    summary = f"{running} of {wanted} tasks are up to date"
+    message = "; ".join(filter(None, ("no rollout", update.Message, summary)))
+    progress.report({"Service": service.Spec.Name, "Message": message}, message)
+    if update.State in failures:
+        return failures[update.State]
+    is_done = update.State not in _IN_PROGRESS_STATES and running >= wanted
+    return ExitCode.OK if is_done else None
+
+
+def _list_tasks(api: ApiClient, filters: Mapping[str, list[str]]) -> list[Task]:
+    return api.get("/tasks", list[Task], query={"filters": filters})

@@ -1,0 +1,199 @@
+"""`rotate` and `rollback` of `skep secret` and `skep config`: change the current version."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from functools import partial
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from skep.api.compatibility import ROTATION_WAITS
+from skep.api.errors import InvalidArgument
+from skep.api.types.contents import (
+    ContentVersion,
+    PlannedUpdate,
+    RollbackRequest,
+    RotateResponse,
+    RotationPlan,
+    UpdateAction,
+)
+from skep.client.command import Command
+from skep.client.commands.rotation_watch import WAIT_HELP, add_wait_flags, watch_rotation
+from skep.client.connection.api_client import ApiClient, api_path, connect
+from skep.client.connection.compatibility import is_withheld
+from skep.client.exit_codes import ExitCode
+from skep.client.output.formats import add_format_flags, print_object
+from skep.client.output.terminal import print_lines, print_warning
+
+_MAX_DATA_BYTES = 1000 * 1024
+_EFFECTS = {
+    UpdateAction.RESTART: "{tasks} would be restarted",
+    UpdateAction.SIGNAL: "{tasks} would get the new file and a signal",
+    UpdateAction.SWITCH: "{tasks} would get the new file, without a signal",
+    UpdateAction.NEXT_RUN: "the job would not run again; its next tasks would get this version",
+    UpdateAction.REREAD: "a label names it; no task would be restarted",
+}
+
+
+def _add_common_arguments(kind: str, parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("name", metavar=kind.upper(), help=f"name of the {kind}")
+    add_wait_flags(parser)
+    add_format_flags(parser, quiet_help="print only the services that get the version")
+
+
+def _add_rotate_arguments(kind: str, parser: argparse.ArgumentParser) -> None:
+    _add_common_arguments(kind, parser)
+    parser.add_argument(
+        "file",
+        metavar="FILE",
+        nargs="?" if kind == "secret" else None,
+        help="the new content; - for standard input",
+    )
+    parser.add_argument(
+        "--wait", action="store_true", help="wait for the services at any compatibility level"
+    )
+    parser.add_argument(
+        "--dry-run", action="store_true", help="validate, and show the effects; change nothing"
+    )
+    parser.add_argument(
+        "--expires",
+        default="",
+        metavar="WHEN",
+        help="set the label skep.expires: a date (2030-01-31), a duration (90d) or never",
+    )
+
+
+def _rotate(kind: str, args: argparse.Namespace) -> int:
+    api = connect(args)
+    data = None if args.file is None else _read_data(args.file)
+    body = ContentVersion(Data=data, Expires=args.expires)
+    if args.dry_run:
+        _print_plan(
+            args, api.post(api_path(f"{kind}s", args.name, "plan"), RotationPlan, body=body)
+        )
+        return ExitCode.OK
+    if args.file is None:  # fails clearly on release 0.2, which would complain of empty content
+        api.call("GET", api_path(f"{kind}s", args.name, "versions"))
+    result = api.post(api_path(f"{kind}s", args.name, "rotate"), RotateResponse, body=body)
+    if args.expires and not result.Version:
+        print_warning("--expires was ignored, because the leader runs a release before 0.3.0")
+    outcome = "already has this content" if result.Unchanged else "has a new version"
+    if not args.wait and args.timeout is None and is_withheld(api, ROTATION_WAITS):
+        args.detach = True
+        if not args.format:  # scripts read the one line of the standard output
+            result = replace(result, Jobs=[], Warnings=[*result.Warnings, *_describe_jobs(result)])
+    return _finish(api, args, kind, result, outcome)
+
+
+def _add_rollback_arguments(kind: str, parser: argparse.ArgumentParser) -> None:
+    _add_common_arguments(kind, parser)
+    parser.add_argument(
+        "--to",
+        type=_parse_number,
+        default=0,
+        metavar="VERSION",
+        help=f"a number from `skep {kind} history`; by default the version before the current one",
+    )
+
+
+def _parse_number(text: str) -> int:
+    if not text.isdecimal() or not 0 < int(text) < 2**63:
+        raise argparse.ArgumentTypeError(f"{text!r} is not the number of a version")
+    return int(text)
+
+
+def _roll_back(kind: str, args: argparse.Namespace) -> int:
+    api, path = connect(args), api_path(f"{kind}s", args.name, "rollback")
+    result = api.post(path, RotateResponse, body=RollbackRequest(To=args.to))
+    outcome = (
+        f"is back at the content of version {result.RestoredVersion}, as version {result.Version}"
+    )
+    return _finish(
+        api, args, kind, result, "already has this content" if result.Unchanged else outcome
+    )
+
+
+def _finish(
+    api: ApiClient, args: argparse.Namespace, kind: str, result: RotateResponse, outcome: str
+) -> int:
+    """Print the services that get the version, and wait for them."""
+    lines = [f"{args.name} {outcome}; it goes to {', '.join(result.Services) or 'no service'}."]
+    lines += _describe_jobs(result)
+    if args.quiet:
+        print_lines(result.Services)
+    else:
+        print_object(args, result, lines)
+    for warning in result.Warnings:
+        print_warning(warning)
+    return watch_rotation(api, args, kind, result)
+
+
+def _describe_jobs(result: RotateResponse) -> list[str]:
+    return [
+        f"The job {job} does not run again; its next tasks get this version." for job in result.Jobs
+    ]
+
+
+def _print_plan(args: argparse.Namespace, plan: RotationPlan) -> None:
+    outcome = "already has this content, as" if plan.Unchanged else "would get"
+    lines = [f"{args.name} {outcome} version {plan.Version}."]
+    lines += [*map(_format_update, plan.Updates)] or ["No service would be updated."]
+    if args.quiet:
+        print_lines(update.Service for update in plan.Updates)
+    else:
+        print_object(args, plan, lines)
+    for warning in plan.Warnings:
+        print_warning(warning)
+
+
+def _format_update(update: PlannedUpdate) -> str:
+    tasks = f"{update.Tasks} task{'' if update.Tasks == 1 else 's'}"
+    rollout = f", in a {update.Strategy} rollout" if update.Strategy else ""
+    return f"{update.Service}: {_EFFECTS[update.Action].format(tasks=tasks)}{rollout}"
+
+
+def _read_data(name: str) -> bytes:
+    try:
+        with sys.stdin.buffer if name == "-" else Path(name).open("rb") as file:
+            data = file.read(_MAX_DATA_BYTES + 1)
+    except OSError as error:
+        raise InvalidArgument(f"cannot read {name}: {error.strerror}") from error
+    if len(data) > _MAX_DATA_BYTES:
+        raise InvalidArgument(f"{name} is larger than {_MAX_DATA_BYTES} bytes")
+    return data
+
+
+def _define_rotate(kind: str, details: str, *examples: str) -> Command:
+    return Command(
+        description=f"Create a new version of a {kind} under the same name, and wait while each "
+        f"service that uses the {kind} is updated by its own update settings.{details}\n\n"
+        f"{WAIT_HELP}",
+        examples=examples,
+        add_arguments=partial(_add_rotate_arguments, kind),
+        run=partial(_rotate, kind),
+    )
+
+
+def _define_rollback(kind: str, name: str) -> Command:
+    return Command(
+        description=f"Make an earlier version of a {kind} current again, under a new number, and "
+        f"wait while the services are updated.\n\n{WAIT_HELP}",
+        examples=(f"skep {kind} rollback {name}", f"skep {kind} rollback {name} --to 3"),
+        add_arguments=partial(_add_rollback_arguments, kind),
+        run=partial(_roll_back, kind),
+    )
+
+
+SECRET = _define_rotate(
+    "secret",
+    " Without FILE, a generated secret is generated anew, and a secret of Vault or of a driver is "
+    "fetched again.",
+    "skep secret rotate db-password password.txt",
+    "openssl rand -hex 32 | skep secret rotate session-key -",
+    "skep secret rotate --dry-run db-password password.txt",
+)
+CONFIG = _define_rotate("config", "", "skep config rotate nginx-conf nginx.conf")
+SECRET_ROLLBACK = _define_rollback("secret", "db-password")
+CONFIG_ROLLBACK = _define_rollback("config", "nginx-conf")

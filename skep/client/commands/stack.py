@@ -1,0 +1,138 @@
+"""`skep stack ls`, `status` and `history`."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Iterator, Sequence
+
+from skep.api.types.stacks import StackHistoryEntry, StackStatus
+from skep.client.command import Command, UsageError
+from skep.client.commands.stack_format import format_result, format_service_state
+from skep.client.commands.stack_notes import format_note_cells, format_notes
+from skep.client.commands.stack_watch import WAIT_HELP, add_wait_flags, watch_deploy
+from skep.client.connection.api_client import api_path, connect
+from skep.client.exit_codes import ExitCode
+from skep.client.output.formats import add_format_flags, print_listing, print_object
+from skep.client.output.table import format_table
+from skep.client.output.terminal import is_terminal
+from skep.client.times import format_time
+
+
+def add_stack_argument(parser: argparse.ArgumentParser) -> None:
+    """Add the argument that names a stack."""
+    parser.add_argument("stack", metavar="STACK", help="name of the stack")
+
+
+def _list_stacks(args: argparse.Namespace) -> int:
+    stacks = connect(args).get("/stacks", list[StackStatus])
+    headings = ("NAME", "SERVICES", "TASKS", "REVISION", "STATE", "CREATED", "BY")
+    print_listing(args, stacks, headings, _format_stack)
+    return ExitCode.OK
+
+
+def _format_stack(stack: StackStatus) -> Sequence[str]:
+    running = sum(service.RunningTasks for service in stack.Services)
+    desired = sum(service.DesiredTasks for service in stack.Services)
+    revision = ("-",) * 4 if stack.Revision is None else _format_revision(stack.Revision)[:4]
+    return stack.Name, str(len(stack.Services)), f"{running}/{desired}", *revision
+
+
+def _format_revision(revision: StackHistoryEntry) -> Sequence[str]:
+    return (
+        str(revision.Number),
+        revision.State.replace("_", " "),
+        format_time(revision.CreatedAt),
+        revision.Author or "-",
+        revision.Reason or revision.Summary,
+    )
+
+
+def _add_history_arguments(parser: argparse.ArgumentParser) -> None:
+    add_stack_argument(parser)
+    parser.add_argument(
+        "--wide",
+        action="store_true",
+        help="add commits, images and messages (default on a terminal, or if there is a note)",
+    )
+    add_format_flags(parser, quiet_help="print only revision numbers")
+
+
+def _show_history(args: argparse.Namespace) -> int:
+    path = api_path("stacks", args.stack, "revisions")
+    revisions = connect(args).get(path, list[StackHistoryEntry])
+    headings = ("REVISION", "STATE", "CREATED", "BY", "DESCRIPTION")
+    if args.wide or is_terminal() or any(r.Message or r.Commit for r in revisions):
+        print_listing(
+            args,
+            revisions,
+            (*headings, "COMMIT", "IMAGES", "MESSAGE"),
+            lambda revision: (*_format_revision(revision), *format_note_cells(revision, revisions)),
+        )
+    else:  # the columns that scripts of release 0.3.0 read
+        print_listing(args, revisions, headings, _format_revision)
+    return ExitCode.OK
+
+
+def _add_status_arguments(parser: argparse.ArgumentParser) -> None:
+    add_stack_argument(parser)
+    parser.add_argument("-w", "--watch", action="store_true", help="wait until the deploy ends")
+    parser.add_argument(
+        "--revision", type=int, metavar="N", help="show this revision instead of the newest"
+    )
+    add_wait_flags(parser)
+    add_format_flags(parser, quiet_help="print only the state; in a wait, only failures")
+
+
+def _show_status(args: argparse.Namespace) -> int:
+    if args.revision is not None and args.revision < 1:
+        raise UsageError("--revision needs a revision number: they count from 1")
+    api, number = connect(args), args.revision or 0
+    path, query = api_path("stacks", args.stack), {"revision": number} if number else {}
+    if args.watch or args.until_paused or args.timeout is not None:
+        if number:  # the wait would take a missing revision for a removed stack
+            api.get(path, StackStatus, query=query)
+        return watch_deploy(api, args, args.stack, number)
+    status = api.get(path, StackStatus, query=query)
+    state = "none" if status.Revision is None else status.Revision.State
+    print_object(args, status, [state] if args.quiet else _format_status(status))
+    return ExitCode.OK
+
+
+def _format_status(status: StackStatus) -> Iterator[str]:
+    if status.Revision is None:
+        yield f"Stack {status.Name} has no revisions: `skep stack deploy` takes it over."
+    else:
+        yield from format_result(status.Name, status.Revision, status.FailedTasks)
+        yield from format_notes(status.Revision)
+    rows = [
+        (
+            s.Name,
+            f"{s.RunningTasks}/{s.DesiredTasks}",
+            s.Image.partition("@")[0],
+            format_service_state(s),
+        )
+        for s in status.Services
+    ]
+    if rows:
+        yield from ("", *format_table([("SERVICE", "TASKS", "IMAGE", "PROGRESS"), *rows]))
+
+
+LS = Command(
+    description="List the stacks, with the result of each one's last deploy.",
+    examples=("skep stack ls", "skep stack ls --format json"),
+    add_arguments=lambda parser: add_format_flags(parser, quiet_help="print only names"),
+    run=_list_stacks,
+)
+STATUS = Command(
+    description="Show a stack's services, and the progress or the result of its last deploy.\n\n"
+    f"{WAIT_HELP}",
+    examples=("skep stack status shop", "skep stack status --watch --timeout 10m shop"),
+    add_arguments=_add_status_arguments,
+    run=_show_status,
+)
+HISTORY = Command(
+    description="List the revisions of a stack, newest first: who deployed each, and its result.",
+    examples=("skep stack history shop", "skep stack history shop --format json"),
+    add_arguments=_add_history_arguments,
+    run=_show_history,
+)

@@ -1,0 +1,344 @@
+"""`skep stack plan`, `deploy` and `rollback`."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
+
+from skep.api.errors import InvalidArgument, SkepError
+from skep.api.types.stacks import (
+    DEFAULT_DEADLINE_NS,
+    DeployState,
+    PlannedPhase,
+    StackDefaults,
+    StackDeployRequest,
+    StackDeployResponse,
+    StackPlan,
+    StackRollbackRequest,
+)
+from skep.client.command import Command, UsageError
+from skep.client.commands.stack import add_stack_argument
+from skep.client.commands.stack_files import add_file_arguments, fetch_settings, load_from_arguments
+from skep.client.commands.stack_format import (
+    format_changes,
+    format_phases,
+    format_plan,
+    format_rollback_plan,
+)
+from skep.client.commands.stack_hotfix import (
+    add_hotfix_flags,
+    allow_waiting,
+    send_in_turn,
+    with_hotfix_flags,
+)
+from skep.client.commands.stack_notes import add_commit_flag, add_message_flag, with_notes
+from skep.client.commands.stack_secrets import (
+    add_secret_flags,
+    add_values_flag,
+    check_keeps_secrets,
+    check_plan_keeps_secrets,
+    fetch_rollback_plan,
+    with_hidden_values,
+)
+from skep.client.commands.stack_watch import WAIT_HELP, add_wait_flags, watch_deploy
+from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path, connect
+from skep.client.connection.compatibility import require_newer_manager
+from skep.client.credentials import find_registry_auth
+from skep.client.exit_codes import ExitCode
+from skep.client.output.formats import add_format_flags, print_object
+from skep.client.output.hazards import merge_hazards, print_hazards
+from skep.client.output.terminal import print_error, print_lines, print_warning, print_warnings
+from skep.client.waiting import is_transient, parse_seconds
+
+if TYPE_CHECKING:
+    from skep.client.compose.load import LoadedStack
+
+_NEWER_FLAGS = ("message", "commit", "replace", "skip_canary", "now")
+
+
+def _add_spec_arguments(parser: argparse.ArgumentParser) -> None:
+    add_file_arguments(parser)
+    parser.add_argument(
+        "--prune",
+        action="store_true",
+        help="remove the stack's objects that the file lacks, once the deploy has succeeded",
+    )
+    parser.add_argument(
+        "--resolve-image",
+        choices=("always", "changed", "never"),
+        default="always",
+        help="when to ask the registry for an image's digest (default: always)",
+    )
+    parser.add_argument(
+        "--with-registry-auth",
+        action="store_true",
+        help="use the credentials of `docker login`, and send them to the nodes",
+    )
+    parser.add_argument(
+        "--defaults",
+        type=StackDefaults,
+        choices=[*StackDefaults],
+        help="switch the stack to the defaults of this release (default: a new stack gets the "
+        "newest, and another keeps its own)",
+    )
+    add_secret_flags(parser)
+    add_values_flag(parser)
+    add_hotfix_flags(parser)
+
+
+def _add_progress_arguments(parser: argparse.ArgumentParser) -> None:
+    add_message_flag(parser)
+    parser.add_argument(
+        "--deadline",
+        type=parse_seconds,
+        default=DEFAULT_DEADLINE_NS / 1e9,
+        metavar="DURATION",
+        help="roll back after this long without progress (default: 10m)",
+    )
+    parser.add_argument("-d", "--detach", action="store_true", help="do not wait for the result")
+    # Scripts for docker spell the flag in these ways.
+    for flag, action in (("--detach=true", "store_true"), ("--detach=false", "store_false")):
+        parser.add_argument(
+            flag, dest="detach", action=action, default=False, help=argparse.SUPPRESS
+        )
+    add_wait_flags(parser)
+    add_format_flags(parser, quiet_help="print only hazards, warnings and failures")
+
+
+def _build_request(
+    api: ApiClient, args: argparse.Namespace
+) -> tuple[StackDeployRequest, LoadedStack]:
+    """Return the request for the files, and their reading, with the hazards that it has found."""
+    from skep.client.commands.stack_images import get_image, pin_images  # noqa: PLC0415 - slow to import
+    from skep.client.compose.secret_commands import run_secret_commands  # noqa: PLC0415 - the same
+
+    loaded = load_from_arguments(args, partial(fetch_settings, api, args.defaults))
+    stack = run_secret_commands(loaded.spec, loaded.commands, print_error)
+    images = {s.Name: get_image(s) for s in stack.Services} if args.with_registry_auth else {}
+    auth = {name: find_registry_auth(args, image) for name, image in images.items() if image}
+    pinned, denied = pin_images(
+        api, stack, args.resolve_image, auth, partial(_advise_on_auth, args)
+    )
+    request = StackDeployRequest(
+        Spec=pinned,
+        Prune=args.prune,
+        RegistryAuth=auth,
+        Defaults=args.defaults,
+        RestoreSecrets=args.restore_secrets,
+        DeniedServices=denied,
+    )
+    return replace(request, Project=loaded.project), loaded
+
+
+def _advise_on_auth(args: argparse.Namespace, image: str) -> str:
+    """Name the flag that would send the credentials which `docker login` has stored."""
+    with suppress(InvalidArgument):  # a broken credential helper must not stop this deploy
+        if not args.with_registry_auth and find_registry_auth(args, image):
+            return (
+                f"`docker login` has credentials for {image}, but only --with-registry-auth sends "
+                "them: without it, nodes may be unable to pull the image"
+            )
+    return ""
+
+
+def _add_plan_arguments(parser: argparse.ArgumentParser) -> None:
+    _add_spec_arguments(parser)
+    parser.add_argument(
+        "--detailed-exitcode", action="store_true", help="exit with 7 if there are changes"
+    )
+    add_format_flags(parser, quiet_help="print only the plan's id, for `deploy --plan`")
+
+
+def _plan(args: argparse.Namespace) -> int:
+    api = connect(args)
+    request, loaded = _build_request(api, args)
+    request = with_hotfix_flags(request, args)
+    require_newer_manager(api, _list_newer_flags(args))
+    plan = api.post(api_path("stacks", request.Spec.Name, "plan"), StackPlan, body=request)
+    plan = allow_waiting(plan, args)
+    if args.restore_secrets is False:
+        check_plan_keeps_secrets(plan)
+    plan = replace(plan, Hazards=merge_hazards(plan.Hazards, loaded.hazards))
+    plan = with_hidden_values(plan, args, loaded)
+    print_hazards(plan.Hazards)
+    for warning in plan.Warnings:
+        print_warning(warning)
+    _print_phases(args, plan.Phases)
+    print_object(args, plan, [plan.ID] if args.quiet else format_plan(plan))
+    if plan.Errors:
+        raise SkepError(
+            "\n  ".join([f"a deploy of stack {plan.Stack} would be refused:", *plan.Errors])
+        )
+    return ExitCode.CHANGES if plan.Changes and args.detailed_exitcode else ExitCode.OK
+
+
+def _print_phases(args: argparse.Namespace, phases: Sequence[PlannedPhase]) -> None:
+    """Use the standard error: scripts of release 0.3.0 read the changes from the output."""
+    if not args.quiet and not args.format:
+        print_lines(format_phases(phases), sys.stderr)
+
+
+def _add_deploy_arguments(parser: argparse.ArgumentParser) -> None:
+    _add_spec_arguments(parser)
+    parser.add_argument(
+        "--plan", metavar="ID", help="deploy only if the changes are still those of this plan"
+    )
+    add_commit_flag(parser)
+    _add_progress_arguments(parser)
+
+
+def _deploy(args: argparse.Namespace) -> int:
+    if args.plan == "":  # an unset variable must not skip the check
+        raise UsageError("--plan needs the id that `skep stack plan -q` prints")
+    api = connect(args)
+    request, loaded = _build_request(api, args)
+    request = replace(request, Deadline=round(args.deadline * 1e9), PlanID=args.plan or "")
+    request = with_hotfix_flags(with_notes(request, args), args)
+    return _start(api, args, request.Spec.Name, "deploy", request, loaded=loaded)
+
+
+def _add_rollback_arguments(parser: argparse.ArgumentParser) -> None:
+    add_stack_argument(parser)
+    parser.add_argument(
+        "--to", type=int, metavar="REVISION", help="a revision number from `skep stack history`"
+    )
+    parser.add_argument(
+        "--dry-run", action="store_true", help="show the hazards and changes, and change nothing"
+    )
+    parser.add_argument(
+        "--now",
+        action="store_true",
+        help="replace all tasks at once, and wait for no delay or stream of the present ones",
+    )
+    add_secret_flags(parser)
+    add_values_flag(parser)
+    _add_progress_arguments(parser)
+
+
+def _roll_back(args: argparse.Namespace) -> int:
+    if args.to is not None and args.to < 1:
+        raise UsageError("--to needs a revision number: they count from 1")
+    request = StackRollbackRequest(Revision=args.to or 0, Deadline=round(args.deadline * 1e9))
+    request = replace(request, RestoreSecrets=args.restore_secrets, Message=args.message)
+    request = replace(request, Immediate=args.now)
+    if args.dry_run:
+        return _plan_rollback(args, request)
+    return _start(connect(args), args, args.stack, "rollback", request)
+
+
+def _plan_rollback(args: argparse.Namespace, request: StackRollbackRequest) -> int:
+    plan = with_hidden_values(fetch_rollback_plan(connect(args), args.stack, request), args)
+    print_hazards(plan.Hazards)
+    print_warnings(plan.Warnings)
+    print_object(args, plan, [] if args.quiet else format_rollback_plan(plan))
+    if plan.Errors:
+        raise SkepError(
+            "\n  ".join([f"a rollback of stack {plan.Stack} would be refused:", *plan.Errors])
+        )
+    return ExitCode.OK
+
+
+def _start(
+    api: ApiClient,
+    args: argparse.Namespace,
+    stack: str,
+    verb: str,
+    body: object,
+    *,
+    loaded: LoadedStack | None = None,
+) -> int:
+    """Start a deploy or a rollback, show its changes, and wait for its result."""
+    _check_reachable(api, stack)
+    if args.restore_secrets is False:
+        check_keeps_secrets(api, stack, body)
+    require_newer_manager(api, _list_newer_flags(args))
+    send = partial(api.post, api_path("stacks", stack, verb), StackDeployResponse, body=body)
+    try:
+        response = send_in_turn(api, args, stack, send)
+    except SkepError as error:
+        if not is_transient(error):
+            raise
+        print_error(
+            f"{args.prog}: {error.message}\n"
+            f"If the {verb} has started, it continues: see `skep stack status {stack}`."
+        )
+        return ExitCode.UNKNOWN
+    if isinstance(response, ExitCode):
+        return response
+    hazards = merge_hazards(response.Hazards, loaded.hazards if loaded else ())
+    response = with_hidden_values(replace(response, Hazards=hazards), args, loaded)
+    print_hazards(response.Hazards)
+    for warning in response.Warnings:
+        print_warning(warning)
+    _print_phases(args, response.Phases)
+    if response.IsUnchanged:
+        lines = [f"Stack {stack} has no changes, and stays at revision {response.Revision}."]
+    else:
+        action = "Undoing" if response.IsAborted else "Deploying"
+        lines = [
+            *format_changes(response.Changes),
+            f"{action} revision {response.Revision} of stack {stack}.",
+        ]
+    if response.IsUnchanged or args.detach:
+        print_object(args, response, [] if args.quiet else lines)
+        return ExitCode.OK
+    if not args.quiet and not args.format:
+        print_lines(lines)
+    goal = DeployState.ROLLED_BACK if response.IsAborted else DeployState.DEPLOYED
+    return watch_deploy(api, args, stack, response.Revision, goal)
+
+
+def _list_newer_flags(args: argparse.Namespace) -> list[str]:
+    """Return the given flags that a manager of release 0.3.0 would ignore."""
+    return [f"--{name.replace('_', '-')}" for name in _NEWER_FLAGS if getattr(args, name, None)]
+
+
+def _check_reachable(api: ApiClient, stack: str) -> None:
+    """Fail now if there is no manager or no leader. Later, that would leave the outcome unknown."""
+    try:
+        api.call("GET", api_path("stacks", stack, "revisions"))
+    except ErrorResponse as error:
+        if error.message != f"stack {stack} not found":
+            raise
+
+
+PLAN = Command(
+    description="Show what a deploy would change: objects, fields, and the tasks that would be "
+    "replaced or find no node. Nothing is changed.\n\nExit codes: 0: the stack can be deployed; "
+    "1: a deploy would be refused; with --detailed-exitcode, 7: there are changes.",
+    examples=(
+        "skep stack plan -c shop.yml shop",
+        "skep stack plan -c shop.yml --prune --detailed-exitcode shop",
+    ),
+    add_arguments=_add_plan_arguments,
+    run=_plan,
+)
+DEPLOY = Command(
+    description="Check a whole stack, deploy it, and wait for the result. If a service fails, the "
+    f"managers roll the whole stack back, even if this command was interrupted.\n\n{WAIT_HELP}",
+    examples=(
+        "skep stack deploy -c shop.yml shop",
+        "skep stack deploy -c shop.yml -c prod.yml --prune --with-registry-auth shop",
+        "skep stack deploy -c shop.yml --until-paused shop  # return at a canary's gate",
+        "skep stack deploy -c shop.yml --replace --skip-canary -m 'Fix the login' shop",
+    ),
+    add_arguments=_add_deploy_arguments,
+    run=_deploy,
+)
+ROLLBACK = Command(
+    description="Return a stack to an earlier revision, by default the previous one, without "
+    f"canaries. During a deploy, undo that deploy.\n\n{WAIT_HELP}",
+    examples=(
+        "skep stack rollback shop",
+        "skep stack rollback shop --to 3 --dry-run",
+        "skep stack rollback shop --restore-secrets  # also undo rotations",
+    ),
+    add_arguments=_add_rollback_arguments,
+    run=_roll_back,
+)

@@ -1,0 +1,138 @@
+"""The flags that name a stack's compose files, and `skep stack config`."""
+
+from __future__ import annotations
+
+import argparse
+import os
+from collections.abc import Callable, Iterator
+from http import HTTPStatus
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from skep.api.errors import SkepError
+from skep.api.types.stacks import StackDefaults, StackSettings, StackSpec
+from skep.client.command import Command
+from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
+from skep.client.exit_codes import ExitCode
+from skep.client.output.formats import add_format_flags, print_object
+from skep.client.output.hazards import print_hazards
+from skep.client.output.terminal import print_warning
+
+if TYPE_CHECKING:
+    from skep.client.compose.load import LoadedStack
+
+
+def add_file_arguments(parser: argparse.ArgumentParser) -> None:
+    """Add the optional STACK, and the flags that select files and profiles."""
+    parser.add_argument(
+        "stack",
+        nargs="?",
+        metavar="STACK",
+        help="the stack's name (default: the file's `name`, or else its folder's)",
+    )
+    for flags, metavar, text in (
+        (("-c", "--compose-file"), "FILE", "a compose file, or - (default: compose.yaml)"),
+        (("--env-file",), "FILE", "a file of variables (default: .env)"),
+        (("--profile",), "PROFILE", "also use the services of this profile"),
+    ):
+        parser.add_argument(
+            *flags,
+            action="extend",
+            type=lambda values: values.split(","),
+            default=[],
+            metavar=metavar,
+            help=f"{text}; may be repeated",
+        )
+
+
+def fetch_settings(api: ApiClient, wanted: StackDefaults | None, stack: str) -> StackSettings:
+    """Return a stack's settings, with the defaults of `--defaults`. Errors: SkepError."""
+    try:
+        settings = api.get(api_path("stacks", stack, "settings"), StackSettings)
+    except ErrorResponse as error:
+        # A manager that is newer than its leader answers with 409.
+        if error.http_status not in (HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT):
+            raise
+        if wanted is StackDefaults.V0_4:  # an older manager would ignore the request's field
+            raise SkepError(f"--defaults {wanted} needs Skep {wanted} on all managers") from error
+        settings = StackSettings(IsNew=_is_missing(api, stack))
+    if settings.IsNew and settings.Defaults is StackDefaults.V0_3 and wanted is None:
+        print_warning(
+            f"a manager runs a release before 0.4.0, so the new stack {stack} gets the defaults "
+            "0.3.0, and its volumes get no home: once all managers are upgraded, deploy it with "
+            "--defaults 0.4.0"
+        )
+    return msgspec.structs.replace(settings, Defaults=wanted or settings.Defaults)
+
+
+def _is_missing(api: ApiClient, stack: str) -> bool:
+    try:
+        api.call("GET", api_path("stacks", stack))
+    except ErrorResponse as error:
+        return error.message == f"stack {stack} not found"
+    return False
+
+
+def load_from_arguments(
+    args: argparse.Namespace, get_settings: Callable[[str], StackSettings]
+) -> LoadedStack:
+    """Read the stack that the arguments name, and print the warnings. Errors: ComposeError."""
+    from skep.client.compose.load import load_stack  # noqa: PLC0415 - slow to import
+
+    loaded = load_stack(
+        args.compose_file,
+        args.stack,
+        os.environ,
+        env_files=args.env_file,
+        profiles=args.profile,
+        fetch_settings=get_settings,
+    )
+    for warning in loaded.warnings:
+        print_warning(warning)
+    return loaded
+
+
+def _add_config_arguments(parser: argparse.ArgumentParser) -> None:
+    add_file_arguments(parser)
+    parser.add_argument(
+        "--defaults",
+        type=StackDefaults,
+        choices=[*StackDefaults],
+        default=StackDefaults.V0_3,
+        help="read the files for a stack with these defaults; a new one has 0.4.0 (default: 0.3.0)",
+    )
+    add_format_flags(parser, quiet_help="only check the files")
+
+
+def _print_config(args: argparse.Namespace) -> int:
+    loaded = load_from_arguments(args, lambda _: StackSettings(Defaults=args.defaults, IsNew=True))
+    print_hazards(loaded.hazards)
+    spec = loaded.spec
+    secrets = [msgspec.structs.replace(secret, Data=b"") for secret in spec.Secrets]
+    spec = msgspec.structs.replace(spec, Secrets=secrets)
+    if not args.quiet:
+        print_object(args, spec, _format_yaml(spec))
+    return ExitCode.OK
+
+
+def _format_yaml(spec: StackSpec) -> Iterator[str]:
+    import yaml  # noqa: PLC0415 - slow to import
+
+    fields = msgspec.to_builtins(spec)
+    dumper = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
+    yield from yaml.dump(fields, Dumper=dumper, sort_keys=False, allow_unicode=True).splitlines()
+
+
+CONFIG = Command(
+    description="Read a stack's compose files, and print the specs that a deploy would send, as "
+    "YAML and without the data of secrets. It needs no cluster.",
+    examples=(
+        "skep stack config",
+        "skep stack config -c base.yml -c prod.yml --env-file prod.env shop",
+        "skep stack config --defaults 0.4.0  # as for a new stack",
+        "skep stack config -q  # check the files",
+    ),
+    add_arguments=_add_config_arguments,
+    run=_print_config,
+)

@@ -1,0 +1,150 @@
+"""Format the plans, the progress and the results of stacks for people."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+
+from skep.api.types.stacks import (
+    ABORTED_BY,
+    IMAGE_LABEL,
+    DeployPhase,
+    DeployState,
+    FailedTask,
+    FieldChange,
+    PlannedPhase,
+    ServiceState,
+    StackChange,
+    StackHistoryEntry,
+    StackPlan,
+    StackRollbackPlan,
+    StackServiceStatus,
+    TaskForecast,
+)
+from skep.client.commands.stack_failures import format_failures
+from skep.client.output.terminal import Color, colored
+
+_MARKS: Mapping[str, tuple[str, Color]] = {
+    "create": ("+", "green"),
+    "update": ("~", "yellow"),
+    "remove": ("-", "red"),
+}
+_RESULTS = {
+    DeployState.DEPLOYING: "is being deployed",
+    DeployState.PAUSED: "is paused",
+    DeployState.ROLLING_BACK: "has failed, and the stack is being rolled back",
+    DeployState.DEPLOYED: "is deployed",
+    DeployState.ROLLED_BACK: "has failed, and the stack was rolled back",
+    DeployState.ROLLBACK_FAILED: "has failed, and so has its rollback",
+    DeployState.SUPERSEDED: "was superseded, and not rolled back",
+}
+_ABORTED_RESULTS = _RESULTS | {
+    DeployState.ROLLING_BACK: "is being rolled back",
+    DeployState.ROLLED_BACK: "was rolled back",
+    DeployState.ROLLBACK_FAILED: "could not be rolled back",
+}
+_COMMON_PREFIX = re.compile(r"^TaskTemplate\.(ContainerSpec\.)?|^Mode\.Replicated\.")
+_DIGEST = re.compile(r"(@sha256:[0-9a-f]{12})[0-9a-f]{52}$")
+_DURATION_PATH = re.compile(
+    r"(Config|Policy|Healthcheck)\.(Delay|Monitor|Window|\w*Interval|Timeout|StartPeriod)$"
+    r"|Spec\.StopGracePeriod$"
+)
+
+
+def format_plan(plan: StackPlan) -> Iterator[str]:
+    """Yield a plan's changes, and a line that sums them up."""
+    yield from format_changes(plan.Changes)
+    counts = Counter(change.Action for change in plan.Changes)
+    if plan.Errors:
+        return
+    totals = ", ".join(f"{counts[action]} to {action}" for action in _MARKS)
+    yield f"Plan {plan.ID}: {totals}." if counts else f"Stack {plan.Stack} has no changes."
+
+
+def format_rollback_plan(plan: StackRollbackPlan) -> Iterator[str]:
+    """Yield a rollback's changes, and a line that names its revision."""
+    yield from format_changes(plan.Changes)
+    if plan.Errors:
+        return
+    action = "undo the deploy of" if plan.IsAborted else "return to"
+    effect = "" if plan.Changes else ", which needs no changes"
+    yield f"A rollback would {action} revision {plan.Revision} of stack {plan.Stack}{effect}."
+
+
+def format_changes(changes: Sequence[StackChange]) -> Iterator[str]:
+    """Yield one line for each changed object, and one for each of its changed fields."""
+    for change in changes:
+        mark, color = _MARKS[change.Action]
+        effects = [*_describe_tasks(change.Tasks or TaskForecast())]
+        effects += [f"as a {change.Strategy} rollout"] if change.Strategy else []
+        suffix = f" ({', '.join(effects)})" if effects else ""
+        yield colored(f"{mark} {change.Kind} {change.Name}", color) + suffix
+        is_new_image = any(field.Path.endswith("Spec.Image") for field in change.Fields)
+        for field in change.Fields:
+            if not (is_new_image and field.Path == f"Labels.{IMAGE_LABEL}"):
+                yield f"    {_format_field(field)}"
+
+
+def format_phases(phases: Sequence[PlannedPhase]) -> Iterator[str]:
+    """Yield a line for each phase of a deploy, unless it only changes services."""
+    if all(phase.Phase is DeployPhase.SERVICES and not phase.Jobs for phase in phases):
+        return
+    for number, phase in enumerate(phases, 1):
+        names = {
+            "pull": [_DIGEST.sub(r"\1", image) for image in phase.Images],
+            "deploy": [] if phase.Images else [n for n in phase.Services if n not in phase.Jobs],
+            "run": phase.Jobs,
+        }
+        actions = "; ".join(f"{verb} {', '.join(items)}" for verb, items in names.items() if items)
+        yield f"Phase {number}, {phase.Phase}: {actions}"
+
+
+def format_state(stack: str, revision: StackHistoryEntry) -> str:
+    """Return the state of a revision, as the start of a sentence."""
+    results = _ABORTED_RESULTS if revision.Reason.startswith(ABORTED_BY) else _RESULTS
+    text = f"Revision {revision.Number} of stack {stack} {results[revision.State]}"
+    has_phase = revision.State is DeployState.DEPLOYING and revision.Phase
+    return f"{text} (phase {revision.Phase})" if has_phase else text
+
+
+def format_result(
+    stack: str, revision: StackHistoryEntry, tasks: Sequence[FailedTask]
+) -> list[str]:
+    """Return the state of a revision with its reason, and its failed tasks."""
+    text = format_state(stack, revision)
+    headline = f"{text}: {revision.Reason}" if revision.Reason else f"{text}."
+    return [headline, *format_failures(revision, tasks)]
+
+
+def format_service_state(service: StackServiceStatus) -> str:
+    """Return the state of a service in a deploy, with its reason; "" if it takes no part."""
+    state = (service.State or "").replace("_", " ")
+    needs_state = service.State in (ServiceState.FAILED, ServiceState.HALTED)
+    return f"{state}: {service.Message}" if needs_state else service.Message or state
+
+
+def _describe_tasks(tasks: TaskForecast) -> Iterator[str]:
+    counts = {
+        "started": tasks.Started,
+        "replaced": tasks.Replaced,
+        "reloaded": tasks.Reloaded,
+        "stopped": tasks.Stopped,
+        "without a node": sum(tasks.Unplaced.values()),
+    }
+    for effect, count in counts.items():
+        if count:
+            yield f"{count} {'task' if count == 1 else 'tasks'} {effect}"
+
+
+def _format_field(field: FieldChange) -> str:
+    old, new = (_format_value(field.Path, text) for text in (field.Old, field.New))
+    return f"{_COMMON_PREFIX.sub('', field.Path)}: {old} -> {new}"
+
+
+def _format_value(path: str, text: str | None) -> str:
+    if text is None:
+        return "(none)"
+    if text.isdecimal() and _DURATION_PATH.search(path):
+        return f"{int(text) / 1e9:g}s"
+    return _DIGEST.sub(r"\1", text) or '""'

@@ -1,0 +1,99 @@
+"""The flags of a deploy that meets another deploy, or is too urgent for a canary."""
+
+from __future__ import annotations
+
+import argparse
+import re
+import time
+from collections.abc import Callable
+from functools import partial
+
+from msgspec.structs import replace
+
+from skep.api.types.stacks import StackDeployRequest, StackDeployResponse, StackPlan, StackStatus
+from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
+from skep.client.exit_codes import ExitCode
+from skep.client.output.progress import Progress
+from skep.client.waiting import wait
+
+# Managers of release 0.3.0 use these words too.
+_IN_PROGRESS = re.compile(r"revision \d+ of stack \S+ is still [^:]+")
+_MIN_TIMEOUT_S = 0.001
+
+
+def add_hotfix_flags(parser: argparse.ArgumentParser) -> None:
+    """Add --replace, --queue and --skip-canary."""
+    group = parser.add_mutually_exclusive_group()
+    group.add_argument(
+        "--replace",
+        action="store_true",
+        help="take the place of a deploy in progress, once its running jobs have ended",
+    )
+    group.add_argument(
+        "--queue", action="store_true", help="wait until a deploy in progress has ended"
+    )
+    parser.add_argument(
+        "--skip-canary",
+        action="store_true",
+        help="this time, update services without their canary or blue-green rollouts",
+    )
+
+
+def with_hotfix_flags(request: StackDeployRequest, args: argparse.Namespace) -> StackDeployRequest:
+    """Return a request with the flags that the managers need to know."""
+    return replace(request, Replace=args.replace, SkipCanary=args.skip_canary)
+
+
+def allow_waiting(plan: StackPlan, args: argparse.Namespace) -> StackPlan:
+    """Return a plan in which a deploy that this one would wait for is a warning, not an error."""
+    busy = _IN_PROGRESS.match(plan.Errors[0]) if plan.Errors else None
+    if busy is None or not (args.queue or args.replace):
+        return plan
+    warning = f"{busy[0]}: the deploy would wait for that, and its changes may then be others"
+    return replace(plan, Errors=plan.Errors[1:], Warnings=[warning, *plan.Warnings])
+
+
+def send_in_turn(
+    api: ApiClient, args: argparse.Namespace, stack: str, send: Callable[[], StackDeployResponse]
+) -> StackDeployResponse | ExitCode:
+    """Send a request, again after each deploy that it may wait for; or return why the wait ended.
+
+    The time of the waits is taken from `args.timeout`. Errors: those of `send`.
+    """
+    may_wait = getattr(args, "queue", False) or getattr(args, "replace", False)
+    while True:
+        # Read first, so that no change between the refusal and the wait is missed.
+        before = _fetch_status(api, stack) if may_wait else None
+        try:
+            return send()
+        except ErrorResponse as error:
+            busy = _IN_PROGRESS.match(error.message)
+            if busy is None or not may_wait:
+                raise
+        started_s = time.monotonic()
+        poll = partial(_poll, api, stack, busy[0], before if args.replace else None)
+        exit_code = wait(args, poll, on_timeout="this deploy has not started, and will not")
+        if exit_code is not ExitCode.OK:
+            return exit_code
+        if args.timeout is not None:
+            args.timeout = max(args.timeout - (time.monotonic() - started_s), _MIN_TIMEOUT_S)
+
+
+def _poll(
+    api: ApiClient, stack: str, obstacle: str, before: StackStatus | None, progress: Progress
+) -> ExitCode | None:
+    """Succeed once the deploy has ended, or the stack's status differs from `before`."""
+    status = _fetch_status(api, stack)
+    if status is None or status.Revision is None or status.Revision.State.is_final:
+        return ExitCode.OK
+    progress.update(f"Waiting, because {obstacle}.")
+    return ExitCode.OK if before is not None and status != before else None
+
+
+def _fetch_status(api: ApiClient, stack: str) -> StackStatus | None:
+    try:
+        return api.get(api_path("stacks", stack), StackStatus)
+    except ErrorResponse as error:
+        if error.http_status != 404:
+            raise
+        return None

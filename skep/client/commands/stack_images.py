@@ -1,0 +1,143 @@
+"""Pin the images of a stack to digests, to the same specs as `docker stack deploy` does."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from functools import partial
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from skep.api.errors import SkepError, Unavailable
+from skep.api.references import InvalidReference, parse_normalized
+from skep.api.types.nodes import Platform
+from skep.api.types.services import Service, ServiceSpec
+from skep.api.types.stacks import IMAGE_LABEL, NAMESPACE_LABEL, StackSpec
+from skep.api.types.tasks import Placement
+from skep.client.connection.api_client import ApiClient, api_path
+from skep.client.output.terminal import print_warning
+
+_PARALLEL_LOOKUPS = 8
+# Docker's API has no status for a refused login: these are the words of its messages.
+_DENIAL = re.compile(r"no basic auth credentials|unauthorized|denied: |access denied|40[13] [UF]")
+
+
+class _ImageDescriptor(Struct, frozen=True):
+    digest: str
+
+
+class _ImagePlatform(Struct, frozen=True):
+    architecture: str = ""
+    os: str = ""
+
+
+class _RemoteImage(Struct, frozen=True):
+    Descriptor: _ImageDescriptor
+    Platforms: list[_ImagePlatform] | None = None
+
+
+def get_image(service: ServiceSpec) -> str:
+    """Return a service's image; "" if it is missing or invalid, which the manager reports."""
+    container = service.TaskTemplate.ContainerSpec
+    with suppress(InvalidReference):
+        if container is not None and parse_normalized(container.Image):
+            return container.Image
+    return ""
+
+
+def pin_images(
+    api: ApiClient,
+    stack: StackSpec,
+    policy: str,
+    auth_by_service: dict[str, str],
+    advise: Callable[[str], str] = lambda _image: "",
+) -> tuple[StackSpec, list[str]]:
+    """Return the stack with digests and platforms, and the services whose images need a login.
+
+    policy: `always`, `changed` or `never`. The manager keeps the stored digest of a tag that is
+    sent without one.
+    advise: returns advice for an image whose registry gave no digest, or "".
+    """
+    stack = replace(stack, Services=[*map(_with_default_tag, stack.Services)])
+    if policy == "never":
+        return stack, []
+    unchanged = _list_unchanged(api, stack) if policy == "changed" else set()
+    wanted = {s.Name: get_image(s) for s in stack.Services if s.Name not in unchanged}
+    auth_by_image = {
+        image: auth_by_service.get(name, "") for name, image in wanted.items() if image
+    }
+    with ThreadPoolExecutor(_PARALLEL_LOOKUPS) as pool:
+        results = pool.map(partial(_look_up, api), auth_by_image, auth_by_image.values())
+        remotes = dict(zip(auth_by_image, results, strict=True))
+    for image, remote in remotes.items():
+        if isinstance(remote, str):
+            print_warning(f"image {image} gets no new digest, so nodes may differ: {remote}")
+            if advice := advise(image):
+                print_warning(advice)
+    services = [
+        _pin(service, found)
+        if isinstance(found := remotes.get(wanted.get(service.Name, "")), _RemoteImage)
+        else service
+        for service in stack.Services
+    ]
+    denied = [
+        name
+        for name, image in wanted.items()
+        if isinstance(reason := remotes.get(image), str) and _DENIAL.search(reason)
+    ]
+    return replace(stack, Services=services), denied
+
+
+def _list_unchanged(api: ApiClient, stack: StackSpec) -> set[str]:
+    """Return the services whose image is written as at their last deploy."""
+    filters = {"label": [f"{NAMESPACE_LABEL}={stack.Name}"]}
+    stored = api.get("/services", list[Service], query={"filters": filters})
+    images = {service.Spec.Name: service.Spec.Labels.get(IMAGE_LABEL) for service in stored}
+    return {s.Name for s in stack.Services if images.get(s.Name) == s.Labels.get(IMAGE_LABEL, "")}
+
+
+def _look_up(api: ApiClient, image: str, auth: str) -> _RemoteImage | str:
+    """Return an image's description from its registry, or the reason why there is none."""
+    headers = {"X-Registry-Auth": auth} if auth else {}
+    try:
+        return api.get(
+            api_path("distribution", *image.split("/"), "json"), _RemoteImage, headers=headers
+        )
+    except Unavailable:  # the daemon itself cannot be reached
+        raise
+    except SkepError as error:
+        return error.message
+
+
+def _with_default_tag(service: ServiceSpec) -> ServiceSpec:
+    image = get_image(service)
+    return (
+        _with_image(service, parse_normalized(image).with_default_tag().familiar)
+        if image
+        else service
+    )
+
+
+def _with_image(service: ServiceSpec, image: str) -> ServiceSpec:
+    template = service.TaskTemplate
+    assert template.ContainerSpec is not None
+    container = replace(template.ContainerSpec, Image=image)
+    return replace(service, TaskTemplate=replace(template, ContainerSpec=container))
+
+
+def _pin(service: ServiceSpec, remote: _RemoteImage) -> ServiceSpec:
+    image = get_image(service)
+    if "@" not in image:
+        service = _with_image(service, f"{image}@{remote.Descriptor.digest}")
+    template = service.TaskTemplate
+    placement = template.Placement or Placement()
+    # Nodes report variants such as armv7l, which `arm` would not match.
+    platforms = placement.Platforms or [
+        Platform(Architecture="" if p.architecture == "arm" else p.architecture, OS=p.os)
+        for p in remote.Platforms or ()
+    ]
+    template = replace(template, Placement=replace(placement, Platforms=platforms))
+    return replace(service, TaskTemplate=template)

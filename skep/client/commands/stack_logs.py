@@ -1,0 +1,79 @@
+"""`skep stack logs`: the logs of a stack's services, in order of time."""
+
+from __future__ import annotations
+
+import argparse
+import re
+
+from skep.api.errors import SkepError, Unavailable
+from skep.api.ids import short_id
+from skep.api.types.logs import StackLogLine
+from skep.client.command import Command
+from skep.client.commands.stack import add_stack_argument
+from skep.client.connection.api_client import api_path, connect
+from skep.client.exit_codes import ExitCode
+from skep.client.output.formats import add_format_flags, print_item
+from skep.client.times import parse_since
+
+# Programs colour their logs; escaped, these sequences would only be noise.
+_COLOR_SEQUENCE = re.compile(r"\x1b\[[0-9;]*m")
+
+
+def _add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_stack_argument(parser)
+    parser.add_argument(
+        "services", nargs="*", metavar="SERVICE", help="only these services, such as web"
+    )
+    parser.add_argument("-f", "--follow", action="store_true", help="keep printing new lines")
+    parser.add_argument(
+        "-n",
+        "--tail",
+        type=_parse_tail,
+        default="all",
+        metavar="N",
+        help="only the last N lines of each task (default: all)",
+    )
+    parser.add_argument(
+        "--since",
+        type=parse_since,
+        default="",
+        metavar="TIME",
+        help="only lines since a time, such as 2026-01-02T13:23:37Z, or of the last 10m",
+    )
+    parser.add_argument("-t", "--timestamps", action="store_true", help="show each line's time")
+    add_format_flags(parser)
+
+
+def _parse_tail(text: str) -> str:
+    if not re.fullmatch(r"all|[0-9]{1,18}", text):
+        raise argparse.ArgumentTypeError(f"{text!r} is neither a number of lines nor `all`")
+    return text
+
+
+def _show_logs(args: argparse.Namespace) -> int:
+    query = {"follow": args.follow, "tail": args.tail, "since": args.since}
+    path = api_path("stacks", args.stack, "logs")
+    width = 0
+    for line in connect(args).stream(path, StackLogLine, query={**query, "service": args.services}):
+        if line.Error:
+            raise SkepError(line.Error)
+        origin = f"{line.Task}.{short_id(line.TaskID)}@{line.Node}"
+        width = max(width, len(origin))
+        text = f"{origin:{width}} | {_COLOR_SEQUENCE.sub('', line.Text)}"
+        print_item(args, line, f"{line.Time} {text}" if args.timestamps else text)
+    if args.follow:
+        raise Unavailable("the manager has ended the stream: run the command again with --since")
+    return ExitCode.OK
+
+
+LOGS = Command(
+    description="Print the logs of a stack's services in order of time, each line with its task "
+    "and node. Exit with 1 if a node's lines are missing, or the stream breaks.",
+    examples=(
+        "skep stack logs shop",
+        "skep stack logs -f --tail 10 shop web db",
+        "skep stack logs --since 10m --format json shop",
+    ),
+    add_arguments=_add_arguments,
+    run=_show_logs,
+)

@@ -1,0 +1,103 @@
+"""The message, the commit and the images of a revision: their flags, and how they are shown."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import re
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from skep.api.types.stacks import (
+    DIRTY_SUFFIX,
+    MAX_MESSAGE_LENGTH,
+    StackDeployRequest,
+    StackHistoryEntry,
+)
+
+_HASH = re.compile(rf"([0-9a-f]{{12}})[0-9a-f]{{28,52}}({DIRTY_SUFFIX})?")
+_MAX_SUBJECT_LENGTH = 72
+_MAX_IMAGES = 3
+
+
+def add_message_flag(parser: argparse.ArgumentParser) -> None:
+    """Add -m."""
+    parser.add_argument(
+        "-m",
+        "--message",
+        type=_parse_text,
+        default="",
+        metavar="TEXT",
+        help=f"a note for `skep stack history`, of at most {MAX_MESSAGE_LENGTH} characters",
+    )
+
+
+def add_commit_flag(parser: argparse.ArgumentParser) -> None:
+    """Add --commit."""
+    parser.add_argument(
+        "--commit",
+        type=_parse_text,
+        help='the commit to record, or "" for none (default: that of the compose file\'s checkout)',
+    )
+
+
+def _parse_text(text: str) -> str:
+    try:
+        text.encode()
+    except UnicodeEncodeError:
+        raise argparse.ArgumentTypeError("it is not valid UTF-8") from None
+    return text.strip()
+
+
+def with_notes(request: StackDeployRequest, args: argparse.Namespace) -> StackDeployRequest:
+    """Return a request with its message, and with --commit or else the commit of its checkout."""
+    from skep.client.checkout import describe_checkout  # noqa: PLC0415 - slow to import
+
+    if args.commit is not None:
+        return replace(request, Message=args.message, Commit=args.commit)
+    separator = os.environ.get("COMPOSE_PATH_SEPARATOR") or os.pathsep
+    first = (args.compose_file or os.environ.get("COMPOSE_FILE", "").split(separator))[0]
+    commit = "" if first == "-" else describe_checkout(Path(first).parent)
+    return replace(request, Message=args.message, CheckoutCommit=commit)
+
+
+def format_notes(revision: StackHistoryEntry) -> Iterator[str]:
+    """Yield the lines with a revision's commit and its whole message."""
+    if revision.Commit:
+        yield f"Commit: {revision.Commit}"
+    for number, line in enumerate(revision.Message.splitlines()):
+        yield f"{'' if number else 'Message:':8} {line}".rstrip()
+
+
+def format_note_cells(
+    revision: StackHistoryEntry, history: Sequence[StackHistoryEntry]
+) -> tuple[str, str, str]:
+    """Return a revision's short commit, the images that tell it from others, and its subject."""
+    match = _HASH.fullmatch(revision.Commit)
+    commit = match.expand(r"\1\2") if match else revision.Commit
+    subject = revision.Message.partition("\n")[0].rstrip()[:_MAX_SUBJECT_LENGTH]
+    subject += "..." if subject != revision.Message else ""
+    return commit or "-", _format_images(revision, history) or "-", subject or "-"
+
+
+def _format_images(revision: StackHistoryEntry, history: Sequence[StackHistoryEntry]) -> str:
+    releases = [entry.Images for entry in history if entry.Images]
+    images = [
+        image
+        for service, image in revision.Images.items()
+        if any(release.get(service, image) != image for release in releases)
+    ]
+    known = {image for release in releases for image in release.values()}
+    names = [_shorten(image, known) for image in dict.fromkeys(images or revision.Images.values())]
+    more = f" and {len(names) - _MAX_IMAGES} more" if len(names) > _MAX_IMAGES else ""
+    return ", ".join(names[:_MAX_IMAGES]) + more
+
+
+def _shorten(image: str, known: set[str]) -> str:
+    """Leave out the registry, and the digest unless the tag has stood for several."""
+    tag, _, digest = image.partition("@")
+    has_moved = any(other != image and other.partition("@")[0] == tag for other in known)
+    suffix = f"@{digest.partition(':')[2][:12]}" if digest and has_moved else ""
+    return tag.rpartition("/")[2] + suffix

@@ -1,0 +1,73 @@
+"""The flags for credentials in a deploy or a rollback: which go back, and which are printed."""
+
+from __future__ import annotations
+
+import argparse
+from typing import TYPE_CHECKING, TypeVar
+
+from msgspec.structs import replace
+
+from skep.api.errors import SkepError
+from skep.api.types.stacks import (
+    StackDefaults,
+    StackDeployRequest,
+    StackDeployResponse,
+    StackPlan,
+    StackRollbackPlan,
+)
+from skep.client.compose.core.private_values import hide_values
+from skep.client.connection.api_client import ApiClient, api_path
+
+if TYPE_CHECKING:
+    from skep.client.compose.load import LoadedStack
+
+_Result = TypeVar("_Result", StackPlan, StackRollbackPlan, StackDeployResponse)
+
+
+def add_secret_flags(parser: argparse.ArgumentParser) -> None:
+    """Add --keep-secrets and --restore-secrets, which set `restore_secrets`."""
+    group = parser.add_mutually_exclusive_group()
+    for flag, value, text in (
+        ("--keep-secrets", False, "return no secret to an earlier value"),
+        ("--restore-secrets", True, "let secrets return to values that rotations have replaced"),
+    ):
+        group.add_argument(
+            flag, dest="restore_secrets", action="store_const", const=value, help=text
+        )
+
+
+def add_values_flag(parser: argparse.ArgumentParser) -> None:
+    """Add --show-values."""
+    parser.add_argument(
+        "--show-values",
+        action="store_true",
+        help="also print the values that may come from .env or env_file, but none of secrets",
+    )
+
+
+def with_hidden_values(
+    result: _Result, args: argparse.Namespace, loaded: LoadedStack | None = None
+) -> _Result:
+    """Return a result for printing. Scripts for stacks of release 0.3.0 may read their values."""
+    if args.show_values or result.Defaults in (None, StackDefaults.V0_3):
+        return result
+    return replace(result, Changes=hide_values(result.Changes, loaded.private if loaded else None))
+
+
+def fetch_rollback_plan(api: ApiClient, stack: str, request: object) -> StackRollbackPlan:
+    """Return the plan of a rollback. Managers of release 0.3.0 lack its route."""
+    return api.post(api_path("stacks", stack, "rollback", "plan"), StackRollbackPlan, body=request)
+
+
+def check_keeps_secrets(api: ApiClient, stack: str, request: object) -> None:
+    """Fail if the leader would ignore --keep-secrets, as that of release 0.3.0 does."""
+    if not isinstance(request, StackDeployRequest):
+        fetch_rollback_plan(api, stack, request)
+        return
+    check_plan_keeps_secrets(api.post(api_path("stacks", stack, "plan"), StackPlan, body=request))
+
+
+def check_plan_keeps_secrets(plan: StackPlan) -> None:
+    """Fail if a plan comes from a leader that has ignored --keep-secrets."""
+    if plan.Defaults is None:
+        raise SkepError("--keep-secrets needs release 0.4.0: upgrade the managers first")

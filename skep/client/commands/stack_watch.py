@@ -1,0 +1,115 @@
+"""Wait for the result of a stack's deploy."""
+
+from __future__ import annotations
+
+import argparse
+import re
+
+from skep.api.errors import NotFound
+from skep.api.types.stacks import DeployState, ServiceState, StackServiceStatus, StackStatus
+from skep.client.commands.stack_format import format_result, format_service_state, format_state
+from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
+from skep.client.exit_codes import ExitCode
+from skep.client.output.progress import Progress
+from skep.client.output.terminal import print_error, print_lines
+from skep.client.waiting import add_timeout_flag, wait
+
+WAIT_HELP = (
+    "Exit codes of the wait: 0: deployed, or paused at a gate with --until-paused; 1: refused, "
+    "rolled back or superseded; 3: a rollout was paused by a failure or by missing data; 4: timed "
+    "out, while the deploy continues; 5: no response from the daemon."
+)
+_PULL_DENIED = re.compile("no basic auth credentials|pull access denied|authentication required")
+_AUTH_HINT = "For a private registry, run `docker login`, and deploy with --with-registry-auth."
+
+
+def add_wait_flags(parser: argparse.ArgumentParser) -> None:
+    """Add the flags that end a wait early."""
+    parser.add_argument(
+        "--until-paused",
+        action="store_true",
+        help="also succeed once only rollouts that wait to be promoted are left",
+    )
+    add_timeout_flag(parser)
+
+
+def watch_deploy(
+    api: ApiClient,
+    args: argparse.Namespace,
+    stack: str,
+    number: int = 0,
+    goal: DeployState = DeployState.DEPLOYED,
+) -> ExitCode:
+    """Show the progress of a revision, by default the newest; succeed if it ends in `goal`."""
+    watch = _DeployWatch(api, args, stack, number, goal)
+    on_timeout = f"the deploy continues: see `skep stack status --watch {stack}`"
+    exit_code = wait(args, watch.poll, on_timeout=on_timeout)
+    if watch.result and exit_code is not ExitCode.OK:
+        print_error("\n".join(watch.result))
+    elif not args.quiet and not args.format:
+        print_lines(watch.result)
+    return exit_code
+
+
+class _DeployWatch:
+    """Follows the revision that it sees first. `result` has the lines to print at the end."""
+
+    def __init__(
+        self, api: ApiClient, args: argparse.Namespace, stack: str, number: int, goal: DeployState
+    ) -> None:
+        self.result: list[str] = []
+        self._api = api
+        self._stack = stack
+        self._number = number
+        self._goal = goal
+        self._until_paused = args.until_paused
+        self._is_formatted = bool(args.format)
+
+    def poll(self, progress: Progress) -> ExitCode | None:
+        try:
+            path, query = api_path("stacks", self._stack), {"revision": self._number}
+            status = self._api.get(path, StackStatus, query=query)
+        except ErrorResponse as error:
+            if error.http_status != 404 or not self._number:
+                raise
+            self.result = [f"Stack {self._stack} was removed during its deploy."]
+            return ExitCode.FAILED
+        revision = status.Revision
+        if revision is None:
+            raise NotFound(f"stack {self._stack} has no revisions: use `skep stack deploy`")
+        self._number = revision.Number
+        summary = format_result(self._stack, revision, status.FailedTasks)
+        lines = [_format_progress(service) for service in status.Services if service.State]
+        hints = [
+            f"Run `skep rollout {'promote' if s.State is ServiceState.PAUSED else 'resume'} "
+            f"{s.Name}` to continue, or `skep stack rollback {self._stack}`."
+            for s in status.Services
+            if s.State in (ServiceState.PAUSED, ServiceState.HALTED)
+        ]
+        exit_code = self._get_exit_code(status, revision.State)
+        if exit_code is not None:
+            errors = [revision.Reason, *revision.Errors]
+            is_denied = exit_code is ExitCode.FAILED and any(map(_PULL_DENIED.search, errors))
+            self.result = [*summary, *hints, *([_AUTH_HINT] if is_denied else [])]
+        elif revision.State is DeployState.ROLLING_BACK:
+            self.result = summary  # for a wait that ends before the rollback does
+            lines.insert(0, f"{format_state(self._stack, revision)}.")
+        elif revision.State is DeployState.PAUSED:
+            lines += hints
+        elif revision.Phase:
+            lines.insert(0, f"Phase: {revision.Phase}")
+        progress.report(status, *([revision.State] if self._is_formatted else []), *lines)
+        return exit_code
+
+    def _get_exit_code(self, status: StackStatus, state: DeployState) -> ExitCode | None:
+        if state.is_final:
+            return ExitCode.OK if state is self._goal else ExitCode.FAILED
+        if any(service.State is ServiceState.HALTED for service in status.Services):
+            return ExitCode.HALTED
+        return ExitCode.OK if state is DeployState.PAUSED and self._until_paused else None
+
+
+def _format_progress(service: StackServiceStatus) -> str:
+    """Return a service's line. The reason of a failure is left to the result."""
+    has_failed = service.State in (ServiceState.FAILED, ServiceState.CRASHING)
+    return f"{service.Name}: {service.State if has_failed else format_service_state(service)}"

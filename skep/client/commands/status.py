@@ -1,0 +1,151 @@
+"""`skep status`: what is wrong in the cluster, and what is changing."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import FIRST_COMPLETED, Future, wait
+from contextvars import copy_context
+from functools import partial
+from http import HTTPStatus
+from threading import Thread
+from typing import Any, TypeVar
+
+from skep.api.errors import SkepError
+from skep.api.types.overview import MANAGER_SILENT, Finding, Overview
+from skep.api.types.overview import FindingLevel as Level
+from skep.client.command import Command
+from skep.client.connection.api_client import ApiClient, ErrorResponse, connect
+from skep.client.connection.node_health import fetch_node_problems
+from skep.client.core.diagnosis import add_node_problems
+from skep.client.exit_codes import ExitCode
+from skep.client.output.formats import add_format_flags, print_object
+from skep.client.output.hazards import print_hazards
+from skep.client.output.terminal import Color, colored, print_error
+
+T = TypeVar("T")
+
+_COLORS: Mapping[Level, Color] = {
+    Level.ERROR: "red",
+    Level.WARNING: "yellow",
+    Level.WAITING: "yellow",
+    Level.PROGRESS: "green",
+}
+_MAX_HAZARDS = 5
+_LEVEL_WIDTH = max(map(len, Level))
+_SLOW_ANSWER_S = 1.0
+_HANGING_MANAGER_S = 3.0  # more, after the daemon has found its manager silent
+_NO_OVERVIEW = Overview(
+    IsStale=True, Nodes=0, Services=0, Counts=dict.fromkeys(Level, 0), Problems=[], Changes=[]
+)
+
+
+def _add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--strict", action="store_true", help="count warnings as errors")
+    add_format_flags(parser, quiet_help="print only the objects with errors, such as service/web")
+
+
+def _show_status(args: argparse.Namespace) -> int:
+    overview = _fetch_overview(connect(args))
+    failing = (Level.ERROR, Level.WARNING) if args.strict else (Level.ERROR,)
+    names = dict.fromkeys(_format_object(f) for f in overview.Problems if f.Level in failing)
+    if not args.quiet and not args.format:
+        print_hazards(overview.Hazards[:_MAX_HAZARDS])
+        if len(overview.Hazards) > _MAX_HAZARDS:
+            print_error("There are more hazards: see `skep status --format json`.")
+    print_object(args, overview, names if args.quiet else _format_overview(overview))
+    if names:
+        return ExitCode.FAILED
+    return ExitCode.HALTED if overview.Counts[Level.WAITING] else ExitCode.OK
+
+
+def _fetch_overview(api: ApiClient) -> Overview:
+    """Return the managers' overview. Without a leader, add the node's own view, or return that."""
+    request = _start_in_thread(partial(api.get, "/cluster/overview", Overview))
+    get_own: Callable[[], list[Finding]] = partial(_fetch_own_problems, api)
+    if not wait([request], _SLOW_ANSWER_S).done:
+        diagnosis = _start_in_thread(partial(_fetch_own_problems, api))
+        get_own = diagnosis.result
+        both: list[Future[Any]] = [request, diagnosis]
+        wait(both, return_when=FIRST_COMPLETED)
+        is_hanging = not request.done() and any(f.Reason == MANAGER_SILENT for f in get_own())
+        if is_hanging and not wait([request], _HANGING_MANAGER_S).done:
+            return add_node_problems(_NO_OVERVIEW, get_own())
+    try:
+        overview = request.result()
+    except ErrorResponse as error:
+        if error.http_status != HTTPStatus.SERVICE_UNAVAILABLE:
+            raise
+        own = get_own()
+        if not any(finding.Level is Level.ERROR for finding in own):
+            raise
+        print_error(f"skep status: {error.message}")
+        return add_node_problems(_NO_OVERVIEW, own)
+    if not overview.IsStale:
+        return overview
+    return add_node_problems(overview, get_own())
+
+
+def _fetch_own_problems(api: ApiClient) -> list[Finding]:
+    try:
+        return fetch_node_problems(api, probes_paths=False)
+    except SkepError:
+        return []  # the user may lack the right; the managers' answer stands by itself
+
+
+def _start_in_thread(fetch: Callable[[], T]) -> Future[T]:
+    """Call `fetch` in a thread that, unlike an executor's, does not delay the exit."""
+    future: Future[T] = Future()
+
+    def run() -> None:
+        try:
+            future.set_result(fetch())
+        except BaseException as error:
+            future.set_exception(error)
+
+    Thread(target=copy_context().run, args=(run,), daemon=True).start()
+    return future
+
+
+def _format_overview(overview: Overview) -> Iterator[str]:
+    if overview.IsStale and not overview.Nodes:
+        yield colored("No manager answers here, so this is only the node's own view.", "red")
+        yield from _format_section("wrong", overview.Problems, len(overview.Problems))
+        return
+    yield f"Nodes: {overview.Nodes}. Services: {overview.Services}."
+    if any(problem.Reason == "leader-unreachable" for problem in overview.Problems):
+        yield colored("This manager does not reach the leader, so the rest may be stale.", "red")
+    elif overview.IsStale:
+        yield colored("There is no leader, so the rest may be stale.", "red")
+    counts = overview.Counts
+    yield from _format_section(
+        "wrong", overview.Problems, counts[Level.ERROR] + counts[Level.WARNING]
+    )
+    yield from _format_section(
+        "changing", overview.Changes, counts[Level.WAITING] + counts[Level.PROGRESS]
+    )
+
+
+def _format_section(title: str, findings: Sequence[Finding], total: int) -> Iterator[str]:
+    yield ""
+    yield colored(f"{title.capitalize()}:", "bold") if findings else f"Nothing is {title}."
+    for finding in findings:
+        level = colored(f"{finding.Level:{_LEVEL_WIDTH}}", _COLORS[finding.Level])
+        yield f"  {level}  {_format_object(finding)}: {finding.Message}"
+        yield f"  {'':{_LEVEL_WIDTH}}  {colored(f'$ {finding.Command}', 'dim')}"
+    if total > len(findings):
+        yield f"  and {total - len(findings)} more"
+
+
+def _format_object(finding: Finding) -> str:
+    return f"{finding.Kind}/{finding.Name}" if finding.Name else finding.Kind
+
+
+STATUS = Command(
+    description="Show what is wrong in the cluster and what is changing, each with the command to "
+    "run next. Without a leader, and on a worker, it shows the problems that the node sees.\n\n"
+    "Exit with 1 if there is an error; otherwise with 3 if a change waits for your decision.",
+    examples=("skep status", "skep status -q --strict", "skep status --format json"),
+    add_arguments=_add_arguments,
+    run=_show_status,
+)

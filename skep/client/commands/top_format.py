@@ -1,0 +1,152 @@
+"""Format the tables of `skep top`: current usage beside limits, or with graphs of its history."""
+
+from __future__ import annotations
+
+import math
+import sys
+from collections.abc import Callable, Iterator, Sequence
+
+from skep.api.ids import short_id
+from skep.api.types.cluster_stats import (
+    NodeStats,
+    ResourceUsage,
+    ServiceStats,
+    TaskStats,
+    UsageHistory,
+)
+from skep.client.output.table import format_table
+from skep.client.output.terminal import colored
+
+Stats = NodeStats | ServiceStats | TaskStats
+
+_NAME_HEADINGS = {
+    "nodes": ("NODE", "TASKS"),
+    "services": ("SERVICE", "TASKS"),
+    "tasks": ("TASK", "ID", "NODE"),
+}
+_HISTORY_HEADINGS = (
+    *("CPU", "HISTORY", "PEAK"),
+    *("MEMORY", "HISTORY", "PEAK"),
+    *("NET", "HISTORY", "PEAK"),
+)
+_HIGH_SHARE = 0.9
+_GRAPH_WIDTH = 16
+_BARS, _ASCII_BARS = "▁▂▃▄▅▆▇█", "_.-=+*#@"
+# The least values that fill a graph, so that an idle task's noise stays flat.
+_MIN_CPU_SCALE, _MIN_BYTES_SCALE = 50_000_000, 1024
+
+
+def format_stats(kind: str, items: Sequence[Stats], *, has_history: bool) -> Iterator[str]:
+    """Yield the lines of a table of nodes, services or tasks."""
+    limit = "CAPACITY" if kind == "nodes" else "LIMIT"
+    current = ("CPU", "RESERVED", limit, "MEMORY", "RESERVED", limit, "NET IN", "NET OUT")
+    note = "NOTE" if any(item.Reason for item in items) else ""
+    headings = (*_NAME_HEADINGS[kind], *(_HISTORY_HEADINGS if has_history else current), note)
+    return format_table([headings, *map(_format_row, items)])
+
+
+def format_cores(nano_cpus: int) -> str:
+    """Format CPU in cores, as `--limit-cpu` takes it."""
+    return f"{nano_cpus / 1e9:.3f}"
+
+
+def format_bytes(count: int) -> str:
+    """Format a size in binary units, as `docker stats` does."""
+    value = float(count)
+    for unit in ("B", "KiB", "MiB", "GiB"):
+        if round(value, 1) < 1024:
+            return f"{round(value, 1):g}{unit}"
+        value /= 1024
+    return f"{round(value, 1):g}TiB"
+
+
+def draw_graph(values: Sequence[int | None], min_scale: int) -> str:
+    """Draw values as bars from 0 to their peak. A bar shows its highest value; a gap is blank."""
+    bars = _BARS if "utf" in (sys.stdout.encoding or "").lower() else _ASCII_BARS
+    scale = max(min_scale, _find_peak(values) or 0)
+    step = math.ceil(len(values) / _GRAPH_WIDTH)
+    ends = reversed(range(len(values), 0, -step))
+    peaks = (_find_peak(values[max(end - step, 0) : end]) for end in ends)
+    return "".join(
+        " " if peak is None else bars[round(peak / scale * (len(bars) - 1))] for peak in peaks
+    )
+
+
+def _format_row(item: Stats) -> tuple[str, ...]:
+    names = (
+        (item.Name, short_id(item.ID), item.Node)
+        if isinstance(item, TaskStats)
+        else (item.Name, str(item.Tasks))
+    )
+    history = item.History
+    values = _format_current(item) if history is None else _format_history(item.Usage, history)
+    return *names, *values, item.Reason
+
+
+def _format_current(item: Stats) -> tuple[str, ...]:
+    usage, reserved = item.Usage, item.Reservation
+    limit = item.Capacity if isinstance(item, NodeStats) else item.Limit
+    cpu = memory = receive = transmit = None
+    if usage is not None:
+        cpu, memory = usage.NanoCPUs, usage.MemoryBytes
+        receive, transmit = usage.ReceiveBytesPerSecond, usage.TransmitBytesPerSecond
+    return (
+        _format_share(format_cores, cpu, limit.NanoCPUs),
+        _format_optional(format_cores, reserved.NanoCPUs or None),
+        _format_optional(format_cores, limit.NanoCPUs or None),
+        _format_share(format_bytes, memory, limit.MemoryBytes),
+        _format_optional(format_bytes, reserved.MemoryBytes or None),
+        _format_optional(format_bytes, limit.MemoryBytes or None),
+        _format_optional(_format_rate, receive),
+        _format_optional(_format_rate, transmit),
+    )
+
+
+def _format_history(usage: ResourceUsage | None, history: UsageHistory) -> tuple[str, ...]:
+    cpu = memory = traffic = None
+    if usage is not None:
+        cpu, memory = usage.NanoCPUs, usage.MemoryBytes
+        traffic = usage.ReceiveBytesPerSecond + usage.TransmitBytesPerSecond
+    directions = zip(history.ReceiveBytesPerSecond, history.TransmitBytesPerSecond, strict=True)
+    past_traffic = [
+        None if receive is None or transmit is None else receive + transmit
+        for receive, transmit in directions
+    ]
+    return (
+        *_format_series(format_cores, cpu, history.NanoCPUs, _MIN_CPU_SCALE),
+        *_format_series(format_bytes, memory, history.MemoryBytes, _MIN_BYTES_SCALE),
+        *_format_series(_format_rate, traffic, past_traffic, _MIN_BYTES_SCALE),
+    )
+
+
+def _format_series(
+    format_value: Callable[[int], str],
+    current: int | None,
+    past: Sequence[int | None],
+    min_scale: int,
+) -> tuple[str, str, str]:
+    """Return the cells of the current value, the graph and the peak."""
+    return (
+        _format_optional(format_value, current),
+        draw_graph(past, min_scale),
+        _format_optional(format_value, _find_peak([*past, current])),
+    )
+
+
+def _format_share(format_value: Callable[[int], str], value: int | None, limit: int) -> str:
+    if value is None or not limit:
+        return _format_optional(format_value, value)
+    text = f"{format_value(value)} ({value / limit:.0%})"
+    return colored(text, "yellow") if value >= _HIGH_SHARE * limit else text
+
+
+def _format_optional(format_value: Callable[[int], str], value: int | None) -> str:
+    return "-" if value is None else format_value(value)
+
+
+def _format_rate(bytes_per_s: int) -> str:
+    return f"{format_bytes(bytes_per_s)}/s"
+
+
+def _find_peak(values: Sequence[int | None]) -> int | None:
+    return max((value for value in values if value is not None), default=None)

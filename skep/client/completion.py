@@ -1,0 +1,137 @@
+"""Complete a command line: `skep __complete WORDS... CURRENT_WORD`.
+
+The output has the form that Cobra defines, so docker's own completion works for `docker rollout`:
+a line `WORD<tab>DESCRIPTION` for each candidate, then `:0` to offer files, or `:4` not to.
+"""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from skep.api.access.roles import BUILT_IN_ROLES, KINDS, VERBS
+from skep.api.errors import SkepError
+from skep.client.command_line import CommandParser, find_command
+from skep.client.command_table import Entry, list_children, load_command
+from skep.client.connection.api_client import connect
+from skep.client.connection.flags import SWITCHES, VALUE_FLAGS, add_connection_flags
+from skep.client.docker_config import get_config_dir, list_context_names
+from skep.client.help import describe_argument
+from skep.client.output.terminal import print_lines
+
+Candidates = Mapping[str, str] | None
+"""Words with their descriptions; None for the names of files."""
+
+_TIMEOUT_S = 2.0
+_FILE_METAVARS = ("FILE", "DIR", "DIRECTORY", "PATH")
+_CONNECTION_FLAGS = {**{flag: text for flag, (_, text) in VALUE_FLAGS.items()}, **SWITCHES}
+# By an argument's metavar: the route that lists the objects, and the keys that lead to a name.
+_LISTINGS = {
+    "SERVICE": ("/services", ("Spec", "Name")),
+    "SECRET": ("/secrets", ("Spec", "Name")),
+    "CONFIG": ("/configs", ("Spec", "Name")),
+    "NODE": ("/nodes", ("Description", "Hostname")),
+    "STACK": ("/services", ("Spec", "Labels", "com.docker.stack.namespace")),
+    "USER": ("/cluster/access/users", ("Name",)),
+    "SCOPE": ("/cluster/access/scopes", ("Name",)),
+}
+_WORDS: Mapping[str, Sequence[str]] = {
+    "FORMAT": ("json", "table"),
+    "VERB": VERBS,
+    "KIND": KINDS,
+    "ROLE": [role.Name for role in BUILT_IN_ROLES],
+}
+
+
+def print_candidates(words: Sequence[str]) -> None:
+    """Print the words that may replace the last one. Errors give no candidates."""
+    *before, current = words or [""]
+    if current.startswith("--") and "=" in current:
+        flag, _, current = current.partition("=")
+        before.append(flag)
+    try:
+        candidates = _list_candidates(before, current)
+    except SkepError:
+        candidates = {}
+    lines = [
+        f"{word}\t{text}".rstrip()
+        for word, text in (candidates or {}).items()
+        if word.startswith(current)
+    ]
+    print_lines([*lines, ":0" if candidates is None else ":4"])
+
+
+def _list_candidates(before: Sequence[str], current: str) -> Candidates:
+    entry, flags, remaining = find_command(before)
+    if entry.name == "help":
+        entry, flags, remaining = find_command(remaining)
+        return {} if entry.target or remaining else _list_commands(entry)
+    if entry.target:
+        command = load_command(entry)
+        if command.parses_own_arguments:
+            return None
+        return _complete_argument(CommandParser(entry, command), [*flags, *remaining], current)
+    if remaining:
+        flag = "--context" if remaining == ["-c"] else remaining[0]
+        return _list_values(VALUE_FLAGS[flag][0], flags) if flag in VALUE_FLAGS else {}
+    return _CONNECTION_FLAGS if current.startswith("-") else _list_commands(entry)
+
+
+def _list_commands(group: Entry) -> Candidates:
+    return {word: child.summary for word, child in list_children(group).items()}
+
+
+def _complete_argument(parser: CommandParser, words: Sequence[str], current: str) -> Candidates:
+    flags = {name: action for action in parser.arguments for name in action.option_strings}
+    value_flags = {*VALUE_FLAGS, *(name for name, action in flags.items() if action.nargs != 0)}
+    if words and words[-1] in value_flags:
+        if words[-1] not in flags:
+            return None  # the hidden connection flags name files
+        return _complete_value(flags[words[-1]], words[:-1])
+    if current.startswith("-"):
+        return {name: describe_argument(flags[name]) for name in flags if name.startswith("--")}
+    position = sum(
+        not word.startswith("-") and previous not in value_flags
+        for previous, word in zip(["", *words], words, strict=False)
+    )
+    positionals = [action for action in parser.arguments if not action.option_strings]
+    if position < len(positionals):
+        return _complete_value(positionals[position], words)
+    if positionals and positionals[-1].nargs in ("*", "+"):
+        return _complete_value(positionals[-1], words)
+    return {}
+
+
+def _complete_value(action: argparse.Action, words: Sequence[str]) -> Candidates:
+    if action.choices:
+        return dict.fromkeys(map(str, action.choices), "")
+    return _list_values(str(action.metavar or action.dest.upper()), words)
+
+
+def _list_values(metavar: str, words: Sequence[str]) -> Candidates:
+    if metavar in _FILE_METAVARS:
+        return None
+    parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False, exit_on_error=False)
+    add_connection_flags(parser)
+    try:
+        args, _ = parser.parse_known_args(words)
+    except argparse.ArgumentError:
+        return {}
+    if metavar == "CONTEXT":
+        names = list_context_names(get_config_dir(args))
+    elif metavar in _LISTINGS:
+        names = _fetch_names(args, *_LISTINGS[metavar])
+    else:
+        names = list(_WORDS.get(metavar, ()))
+    return dict.fromkeys(names, "")
+
+
+def _fetch_names(args: argparse.Namespace, route: str, keys: Sequence[str]) -> list[str]:
+    api = connect(args)
+    if api.endpoint.scheme == "ssh":  # a login is slow, and may ask for a password
+        return []
+    values: list[Any] = api.get(route, list[dict[str, Any]], timeout_s=_TIMEOUT_S)
+    for key in keys:
+        values = [value[key] for value in values if value.get(key)]
+    return sorted(values)

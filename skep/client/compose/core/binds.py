@@ -1,0 +1,295 @@
+"""Give the bind mounts of a project a meaning on nodes that lack the client's files.
+
+    an absolute path                    a path on the node, created if the form is short
+    a missing or empty folder           created on the node, in the stack's own directory
+    small files that tasks only read    configs and secrets; a tmpfs hides the image's folder
+    anything else                       must exist on the node, and gets a hazard
+
+The result is a model without further special cases: the files become ordinary definitions.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, field
+from pathlib import PurePath
+from typing import Final
+
+from skep.api.types.hazards import HazardKind
+from skep.api.types.projects import StackProject
+from skep.client.compose.core.names import derive_name
+from skep.client.compose.core.namespace import Namespace
+from skep.client.compose.core.project_files import (
+    MAX_STACK_BYTES,
+    MAX_STACK_FILES,
+    LocalFile,
+    LocalTree,
+    is_only_read,
+    is_secret,
+)
+from skep.client.compose.core.values import Section
+
+_EMPTY_TEMPLATE: Final = b'{{""}}'  # a config cannot be empty, but its expansion can
+_FILE_NAME: Final = re.compile(
+    r"\.env.*|.+\.(c[o]?nf|cfg|crt|env|ini|js|json|key|pem|py|sh|sql|toml|txt|xml|ya?ml)"
+)
+_ON_NODES: Final = "copy it to the nodes, and write its absolute path there"
+
+
+def iterate_local_binds(model: Section, origin: str = "project") -> Iterator[Section]:
+    """Yield the bind mounts whose source is a path of the project, or of the `home` folder."""
+    for service in model["services"].values():
+        yield from (m for m in service.get("volumes", ()) if m.get("origin") == origin)
+
+
+@dataclass(slots=True)
+class BindPlacer:
+    """Places the bind mounts of one model.
+
+    directory:  the project's folder on the client.
+    stored:     what the stack remembers of earlier deploys.
+    trees:      the sources of `iterate_local_binds`.
+    vacant:     the sources in the home folder that are missing or empty.
+    contents:   receives the data of each new definition's `file`.
+    """
+
+    namespace: Namespace
+    directory: PurePath
+    stored: StackProject
+    trees: Mapping[str, LocalTree | None]
+    vacant: Collection[str]
+    contents: dict[str, bytes]
+    _written: set[str] = field(default_factory=set)
+    _folders: set[str] = field(default_factory=set)
+    _sent: dict[str, int] = field(default_factory=dict)
+
+    @property
+    def node_directory(self) -> str:
+        """The first deploy's folder, so that a deploy from another checkout finds the data."""
+        return self.stored.Directory or _to_posix(self.directory)
+
+    @property
+    def folders(self) -> tuple[str, ...]:
+        """The folders that hold data on the nodes, now or since an earlier deploy."""
+        return tuple(sorted({*self.stored.Folders, *self._folders}))
+
+    def place(self) -> None:
+        """Change the model's services, and add its new secrets and configs."""
+        model = self.namespace.model
+        for key, volume in model.get("volumes", {}).items():
+            model["volumes"][key] = self._place_device(key, volume)
+        self._written = {self._get_path(m) for m in iterate_local_binds(model) if self._writes(m)}
+        for name, original in sorted(model["services"].items()):
+            service = model["services"][name] = original.copy()
+            service["volumes"] = [
+                placed
+                for mount in original.get("volumes", ())
+                for placed in self._place(name, service, original, mount)
+            ]
+
+    def _place_device(self, key: str, volume: Section) -> Section:
+        """Make the folder of a volume with `o: bind` absolute, as Compose does."""
+        options = volume.get("driver_opts", {})
+        device = options.get("device", "")
+        if "bind" not in options.get("o", "").split(",") or not device.startswith("."):
+            return volume
+        placed, source = volume.copy(), _join(self.node_directory, device)
+        placed["driver_opts"] = {**options, "device": source}
+        self.namespace.report.add_hazard(
+            HazardKind.NODE,
+            f"volume {self.namespace.find('volumes', key, volume.location)[0]}",
+            options.locate("device"),
+            f"{device} is not sent to the nodes: tasks start only on a node that has {source}",
+            f"remove driver_opts; or {_ON_NODES}",
+        )
+        return placed
+
+    def _get_path(self, mount: Section) -> str:
+        return posixpath.relpath(_to_posix(mount["source"]), _to_posix(self.directory))
+
+    def _writes(self, mount: Section) -> bool:
+        """Return whether tasks may write to a source of the project."""
+        if "read_only" in mount:
+            return not mount["read_only"]
+        path, tree = self._get_path(mount), self.trees[mount["source"]]
+        # A client on the node sees the files that tasks have written: they are not settings.
+        if tree is None or tree.is_empty or tree.obstacle or path in self.stored.Folders:
+            return True
+        return not is_only_read(path, mount["target"], tree)
+
+    def _place(
+        self, name: str, service: Section, original: Section, mount: Section
+    ) -> list[Section]:
+        if mount.get("type") != "bind":
+            return [mount]
+        if mount.get("origin") == "home" and not self._is_new_folder(mount):
+            text = f"{mount['source']} is in the home folder on this machine, and is not sent"
+            remedy = f"move it into the project, or {_ON_NODES}"
+            self._add_hazard(HazardKind.NODE, name, mount, text, remedy)
+        if mount.get("origin") != "project":
+            return [_on_node(mount, mount["source"], creates=mount.get("is_short", False))]
+        path, tree = self._get_path(mount), self.trees[mount["source"]]
+        source = posixpath.normpath(posixpath.join(self.node_directory, path))
+        if tree is None or tree.is_empty:
+            creates = tree is not None or mount.get("is_short", False)
+            placed = _on_node(mount, source, creates=creates)
+            self._check_missing(name, placed, path, is_missing=tree is None)
+            return [placed]
+        if obstacle := self._find_obstacle(path, tree):
+            self._report_obstacle(name, mount, path, source, obstacle)
+            # An empty folder in its place would look like a success.
+            return [_on_node(mount, source, creates=path in self.stored.Folders)]
+        return self._send(service, original, mount, path, tree)
+
+    def _is_new_folder(self, mount: Section) -> bool:
+        """Return whether nodes create a folder that is as empty as the client's."""
+        is_file = _FILE_NAME.fullmatch(posixpath.basename(mount["source"]))
+        return mount["source"] in self.vacant and mount["is_short"] and not is_file
+
+    def _check_missing(self, name: str, mount: Section, path: str, *, is_missing: bool) -> None:
+        creates = mount.get("bind", {}).get("create_host_path")
+        if is_missing and (not creates or _FILE_NAME.fullmatch(posixpath.basename(path))):
+            effect = "nodes create a folder in its place" if creates else "nodes may lack it too"
+            text = f"{_show(path)} does not exist on this machine, and {effect}"
+            self._add_hazard(HazardKind.NODE, name, mount, text, f"create it, or {_ON_NODES}")
+        elif creates and not mount.get("read_only"):
+            self._folders.add(path)
+
+    def _find_obstacle(self, path: str, tree: LocalTree) -> str:
+        if tree.obstacle:
+            return tree.obstacle
+        # Its readers must see what another mount writes, in it or around it.
+        if path in self._written or (
+            tree.is_folder
+            and any(_contains(other, path) or _contains(path, other) for other in self._written)
+        ):
+            return "tasks may write to it"
+        sizes = self._sent | {_join(path, name): len(f.data) for name, f in tree.files.items()}
+        if len(sizes) > MAX_STACK_FILES or sum(sizes.values()) > MAX_STACK_BYTES:
+            return f"a stack sends at most {MAX_STACK_FILES} files and {MAX_STACK_BYTES >> 10} KiB"
+        self._sent = sizes
+        return ""
+
+    def _report_obstacle(
+        self, name: str, mount: Section, path: str, source: str, obstacle: str
+    ) -> None:
+        text = f"{_show(path)} is not sent to the nodes, because {obstacle}: "
+        remedies = ["put it into the image", _ON_NODES]
+        if path in self.stored.Folders:
+            text += f"tasks see {source} of their node"
+            remedies = [f"if that is right, write {source}:{mount['target']}"]
+        else:
+            text += f"tasks start only on a node that has {source}"
+        if not mount.get("read_only"):
+            tree = self.trees[mount["source"]]
+            if tree is not None and not tree.obstacle:
+                remedies.insert(0, "add :ro if tasks only read it")
+            if tree is not None and tree.is_folder and path not in self.stored.Folders:
+                remedies.insert(-1, f"keep data in a volume (data:{mount['target']})")
+        if path == "." and path not in self.stored.Folders:
+            remedies.insert(0, "mount only the files and folders in it that tasks need")
+        kind = HazardKind.NODE if mount.get("read_only") else HazardKind.DATA
+        self._add_hazard(kind, name, mount, text, "; or ".join(remedies))
+
+    def _add_hazard(
+        self, kind: HazardKind, name: str, mount: Section, text: str, remedy: str
+    ) -> None:
+        subject = f"service {self.namespace.name_service(name)}"
+        self.namespace.report.add_hazard(kind, subject, mount.location, text, remedy)
+
+    def _send(
+        self, service: Section, original: Section, mount: Section, path: str, tree: LocalTree
+    ) -> list[Section]:
+        """Add a source's files to a service, and return the mounts that stand for its folders."""
+        target = mount["target"]
+        inner = [other for other in _list_targets(original) if _contains(target, other)]
+        if not tree.is_folder and target in _list_file_targets(original):
+            return []
+
+        def is_covered(name: str) -> bool:
+            return any(_contains(other, f"{_join(target, name)}/") for other in inner)
+
+        for name, file in tree.files.items():
+            if not is_covered(name):
+                self._add_file(service, mount, _join(path, name), _join(target, name), file)
+        if not tree.is_folder:
+            return []
+        names = [*tree.files, *tree.folders]
+        empty = [f for f in tree.folders if not any(_contains(f, name) for name in names)]
+        # A write must fail, not vanish with the task. But entrypoints generate files in `conf.d`.
+        is_read_only = mount.get("read_only", not target.endswith(".d"))
+        return [
+            Section(
+                mount.location,
+                type="tmpfs",
+                target=_join(target, name),
+                read_only=is_read_only,
+                tmpfs={"mode": 0o755 if is_read_only else 0},
+            )
+            for name in ("", *empty)
+            if not is_covered(name)
+        ]
+
+    def _add_file(
+        self, service: Section, mount: Section, path: str, target: str, file: LocalFile
+    ) -> None:
+        kind = "secrets" if is_secret(path, file) else "configs"
+        key = f"\0{path}"  # no key of a file can collide with it
+        self.contents[key] = file.data or _EMPTY_TEMPLATE
+        self.namespace.model[kind][key] = Section(
+            mount.location,
+            name=derive_name(
+                self.namespace.qualify(posixpath.basename(path)), self.namespace.qualify(path)
+            ),
+            file=key,
+            template_driver="" if file.data else "golang",
+        )
+        # Checkouts differ in their owners and umasks, which must not replace tasks.
+        reference = Section(mount.location, source=key, target=target, mode=file.mode & 0o755)
+        if file.is_private:
+            uid, _, gid = service.get("user", "").partition(":")
+            reference["uid"] = uid if uid.isdecimal() else str(file.uid)
+            reference["gid"] = gid if gid.isdecimal() else str(file.gid)
+        service[kind] = [*service.get(kind, ()), reference]
+
+
+def _on_node(mount: Section, source: str, *, creates: bool) -> Section:
+    placed = mount.copy()
+    placed["source"] = source
+    if creates:
+        placed["bind"] = Section(
+            mount.location, **{"create_host_path": True, **mount.get("bind", {})}
+        )
+    return placed
+
+
+def _list_file_targets(service: Section) -> list[str]:
+    return [
+        posixpath.join(folder, reference.get("target") or reference["source"])
+        for kind, folder in (("secrets", "/run/secrets"), ("configs", "/"))
+        for reference in service.get(kind, ())
+    ]
+
+
+def _list_targets(service: Section) -> list[str]:
+    mounts = [*service.get("volumes", ()), *service.get("tmpfs", ())]
+    return [*(mount["target"] for mount in mounts), *_list_file_targets(service)]
+
+
+def _contains(folder: str, path: str) -> bool:
+    return path.startswith(f"{folder}/")
+
+
+def _join(folder: str, name: str) -> str:
+    return posixpath.normpath(posixpath.join(folder, name))
+
+
+def _to_posix(path: PurePath | str) -> str:
+    """Return an absolute path of the client in a node's notation, also on Windows."""
+    return posixpath.join("/", PurePath(path).as_posix())
+
+
+def _show(path: str) -> str:
+    return path if path in (".", "..") or path.startswith("../") else f"./{path}"

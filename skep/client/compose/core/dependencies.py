@@ -1,0 +1,76 @@
+"""Select the services of the active profiles, and turn `depends_on` into Skep's label."""
+
+from __future__ import annotations
+
+import graphlib
+import re
+from collections.abc import Collection, Mapping
+from typing import Final
+
+from skep.client.compose.core.report import Location, Report
+from skep.client.compose.core.values import Section
+
+LABEL: Final = "skep.depends_on"
+COMPLETE: Final = "complete"
+_CONDITIONS: Final = {"service_healthy": "healthy", "service_completed_successfully": COMPLETE}
+
+
+def is_active(service: Section, profiles: Collection[str]) -> bool:
+    """Return whether a service has no profile, or an active one."""
+    own = service.get("profiles")
+    return not own or "*" in profiles or any(profile in profiles for profile in own)
+
+
+def resolve_dependencies(
+    services: Mapping[str, Section], inactive: Collection[str], report: Report
+) -> dict[str, dict[str, str]]:
+    """Return the condition for each dependency of each service, without those that cannot work."""
+    graph: dict[str, dict[str, str]] = {name: {} for name in services}
+    for name, service in services.items():
+        for target, dependency in service.get("depends_on", {}).items():
+            location = service["depends_on"].locate(target)
+            if target in services and _has_no_replicas(services[target]):
+                report.warn(location, f"ignored: {target} has no replicas")
+            elif target in services:
+                graph[name][target] = _CONDITIONS.get(dependency.get("condition"), "started")
+            elif not dependency.get("required", True):
+                report.warn(location, f"ignored: the optional service {target} is not deployed")
+            elif target in inactive:
+                report.reject(location, f"no profile of {target} is active: add one with --profile")
+            else:
+                _report(
+                    location,
+                    f"there is no service {target}{report.suggest(target, services)}",
+                    report,
+                )
+    if cycle := _find_cycle(graph):
+        text = f"these services depend on one another: {' -> '.join(cycle)}"
+        _report(services[cycle[0]].locate("depends_on"), text, report, "all depends_on are ignored")
+        return {name: {} for name in services}
+    return graph
+
+
+def _has_no_replicas(service: Section) -> bool:
+    return 0 in (service.get("scale"), service.get("deploy", {}).get("replicas"))
+
+
+def _find_cycle(graph: Mapping[str, Collection[str]]) -> list[str]:
+    try:
+        graphlib.TopologicalSorter(graph).prepare()
+    except graphlib.CycleError as error:
+        return list(reversed(error.args[1]))
+    return []
+
+
+def _report(location: Location, text: str, report: Report, effect: str = "ignored") -> None:
+    """Reject a dependency, unless `docker stack deploy` accepts the file."""
+    if report.is_compose:
+        report.reject(location, text)
+    else:
+        report.warn(location, f"{effect}: {text}")
+
+
+def list_label_entries(conditions: Mapping[str, str], written_label: str) -> list[str]:
+    """Return the entries that the label gains. An entry that the user wrote takes precedence."""
+    written = set(re.findall(r"(?<![\w:-])[\w-]+", written_label))
+    return [f"{name}:{conditions[name]}" for name in sorted(conditions) if name not in written]

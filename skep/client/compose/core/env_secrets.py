@@ -1,0 +1,95 @@
+"""The keys that Skep adds for secrets: `env_file: {secret: NAME}`, and a secret's `command`.
+
+Neither selects a dialect, so adding one to a stack's file changes none of its other values.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import PurePath
+from typing import Final
+
+from skep.api.secret_variables import FILES_LABEL
+from skep.client.compose.core import readers as r
+from skep.client.compose.core.commands import read_command
+from skep.client.compose.core.namespace import Namespace
+from skep.client.compose.core.report import InvalidValue, Location, Report
+from skep.client.compose.core.values import Dictionary, Section, Value
+
+_SHELL_OPERATORS: Final = frozenset(("|", "||", "&&", ";", "<", ">"))
+_read_secret_entry: Final = r.section_of({"secret": r.read_text}, required=["secret"])
+
+
+@dataclass(frozen=True, slots=True)
+class SecretCommand:
+    """A command whose output is a secret's data. It runs in the folder of its compose file."""
+
+    arguments: tuple[str, ...]
+    directory: PurePath
+    location: Location
+
+
+def read_secret_command(value: Value) -> SecretCommand:
+    """Read a secret's command, which is written like that of a service."""
+    arguments = read_command(value)
+    if not arguments or not arguments[0]:
+        raise InvalidValue("names no program")
+    if not value.is_list and _SHELL_OPERATORS.intersection(arguments):
+        raise InvalidValue("no shell runs this command: for ; & | < >, write sh -c '…'")
+    return SecretCommand(tuple(arguments), value.scope.directory, value.location)
+
+
+def secret_or(read_file: r.Reader) -> r.Reader:
+    """Return a reader of an entry of `env_file` that names a secret, or else a file."""
+
+    def read(value: Value) -> object:
+        is_secret = value.is_mapping and "secret" in dict(value.iterate_entries())
+        return _read_secret_entry(value) if is_secret else read_file(value)
+
+    return read
+
+
+def split_secrets(entries: list[Section], report: Report) -> tuple[list[Section], list[Section]]:
+    """Return the secrets and the plain files among the entries of `env_file`."""
+    secrets = [entry for entry in entries if "secret" in entry]
+    for entry in entries[len(secrets) :]:
+        if "secret" in entry:  # a file's variables are the service's own, which override a secret's
+            report.reject(entry.location, "a secret cannot override a plain file: list it first")
+    return secrets, [entry for entry in entries if "secret" not in entry]
+
+
+def attach_env_secrets(model: Section, report: Report) -> None:
+    """Replace the secrets in each service's `env_file` with references to them, and the label."""
+    services = model.get("services", {})
+    for name, service in services.items():
+        if any("secret" in entry for entry in service.get("env_file", ())):
+            services[name] = _attach(service, report)
+
+
+def list_secret_commands(namespace: Namespace) -> dict[str, SecretCommand]:
+    """Return the commands of the stack's own secrets, by the secrets' full names."""
+    return {
+        namespace.find("secrets", key, secret.location)[0]: secret["command"]
+        for key, secret in namespace.model["secrets"].items()
+        if "command" in secret and not secret.get("external")
+    }
+
+
+def _attach(service: Section, report: Report) -> Section:
+    attached = service.copy()
+    references = attached["secrets"] = [*service.get("secrets", ())]
+    secrets, files = split_secrets(service["env_file"], report)
+    targets = []
+    for entry in secrets:
+        source = entry["secret"]
+        reference = next((other for other in references if other["source"] == source), None)
+        if reference is None:
+            references.append(reference := Section(entry.location, source=source))
+        targets.append(reference.get("target") or source)
+    attached["env_file"] = files
+    if not files:
+        del attached["env_file"]
+    deploy = attached["deploy"] = service.get("deploy", Section(service.location)).copy()
+    labels = deploy["labels"] = deploy.get("labels", Dictionary(service.location)).copy()
+    labels[FILES_LABEL] = ",".join(filter(None, [labels.get(FILES_LABEL), *targets]))
+    return attached

@@ -1,0 +1,103 @@
+"""Read the keys that give a service privileges on its node, and convert them to labels."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from skep.api import host_labels
+from skep.client.compose.core import readers as r
+from skep.client.compose.core.report import InvalidValue, Report
+from skep.client.compose.core.security import list_label_options
+from skep.client.compose.core.support import ignored, ignored_by_docker, refused
+from skep.client.compose.core.values import Section, Value
+
+_NAMESPACES: Final = {
+    "pid": "pid", "ipc": "ipc", "uts": "uts", "userns_mode": "userns",
+    "cgroup": "cgroup", "cgroupns_mode": "cgroup",
+}  # fmt: skip
+_BY_CDI: Final = "the node's CDI specification describes the device"
+_TEXTS: Final = r.list_of(r.read_text)
+_DEVICE_PARTS: Final = ("source", "target", "permissions")
+_LONG_DEVICE: Final = r.section_of(dict.fromkeys(_DEVICE_PARTS, r.read_text), required=["source"])
+
+
+def read_namespace(value: Value) -> Any:
+    """Read `pid`, `ipc` or another namespace's mode."""
+    if value.as_text() == "host":
+        return ignored_by_docker(r.read_text)(value)
+    return refused("a task has its own namespaces, or those of the host", "private")(value)
+
+
+def read_device(value: Value) -> str:
+    """Read an item of `devices`, and return its short form."""
+    if value.is_mapping:
+        parts = _LONG_DEVICE(value)
+        text = ":".join(filter(None, map(parts.get, _DEVICE_PARTS)))
+    else:
+        text = value.as_text()
+    if not host_labels.DEVICE.fullmatch(text):
+        raise InvalidValue("must be /dev/NAME[:/dev/TARGET][:rwm] or VENDOR/CLASS=NAME")
+    return text
+
+
+def _read_count(value: Value) -> str:
+    return "all" if value.as_text() in ("all", "-1") else str(r.read_count(value))
+
+
+_REQUEST_KEYS: Final[dict[str, r.Reader]] = {
+    "count": _read_count,
+    "device_ids": _TEXTS,
+    "options": refused(_BY_CDI),
+}
+DEVICE_REQUESTS: Final = r.list_of(
+    r.section_of({**_REQUEST_KEYS, "driver": r.read_text, "capabilities": _TEXTS})
+)
+_GPU_REQUESTS: Final = r.list_of(
+    r.section_of(
+        {**_REQUEST_KEYS, "driver": ignored(_BY_CDI, "nvidia"), "capabilities": ignored(_BY_CDI)}
+    )
+)
+
+
+def read_gpus(value: Value) -> Any:
+    """Read `gpus`: `all`, or a list of requests."""
+    if value.is_list:
+        return _GPU_REQUESTS(value)
+    return [Section(value.location)] if r.one_of("all")(value) else []
+
+
+def convert_host_access(service: Section, report: Report) -> dict[str, list[str]]:
+    """Return the entries of each label `skep.host.…` that a service's keys ask for."""
+    reservations = service.get("deploy", {}).get("resources", {}).get("reservations", {})
+    devices, gpu_requests = list(service.get("devices", ())), list(service.get("gpus", ()))
+    for request in reservations.get("devices", ()):
+        if request.get("driver") == "cdi":
+            devices += request.get("device_ids", ())
+        elif "gpu" in request.get("capabilities", ()):
+            gpu_requests.append(request)
+        else:
+            report.reject(request.location, "needs the capability gpu, or the driver cdi")
+    for request in gpu_requests[1:]:
+        report.reject(request.location, "a service has only one request for GPUs")
+    entries = {
+        host_labels.PRIVILEGED: ["true"] if service.get("privileged") else [],
+        host_labels.DEVICES: devices,
+        host_labels.DEVICE_RULES: service.get("device_cgroup_rules", []),
+        host_labels.GPUS: [_convert_gpus(request, report) for request in gpu_requests[:1]],
+        host_labels.NAMESPACES: [name for key, name in _NAMESPACES.items() if key in service],
+        host_labels.SECURITY_OPTIONS: list_label_options(service.get("security_opt", ())),
+    }
+    labels = service.get("deploy", {}).get("labels", {})
+    for label in (host_labels.PRIVILEGED, host_labels.GPUS):
+        if entries[label] and label in labels:
+            report.reject(labels.locate(label), "a key of the service also sets it: remove one")
+    return entries
+
+
+def _convert_gpus(request: Section, report: Report) -> str:
+    count: str = request.get("count", "all")
+    if not request.get("device_ids"):
+        return count
+    if "count" in request:
+        report.reject(request.locate("count"), "cannot be combined with device_ids")
+    return "device=" + ",".join(request["device_ids"])

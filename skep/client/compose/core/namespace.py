@@ -1,0 +1,62 @@
+"""Give a stack's objects their full names and its label, and resolve references to them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.client.compose.core.names import derive_name, to_valid_name
+from skep.client.compose.core.report import Location, Report
+from skep.client.compose.core.values import Section
+
+DEFAULT_NETWORK: Final = "default"
+PREDEFINED_NETWORKS: Final = ("default", "bridge", "host", "none")
+
+
+@dataclass(frozen=True, slots=True)
+class Namespace:
+    """A stack's name, and the merged model that defines its objects."""
+
+    name: str
+    model: Section
+    report: Report
+
+    def qualify(self, key: str) -> str:
+        """Return the full name for a key of the file: `shop_web` for `web`."""
+        return f"{self.name}_{key}"
+
+    def name_service(self, key: str) -> str:
+        """Return the full name of a service."""
+        return self._make_valid("services", key, self.qualify(key))
+
+    def add_label(self, labels: Mapping[str, str]) -> dict[str, str]:
+        """Return the labels with that of the stack."""
+        return {**labels, NAMESPACE_LABEL: self.name}
+
+    def find(self, kind: str, key: str, location: Location) -> tuple[str, Section]:
+        """Return the full name and the definition of an object; report it if it is undefined.
+
+        kind: the top-level key, such as `volumes`.
+        """
+        definitions = self.model.get(kind, {})
+        if key not in definitions:
+            if (kind, key) != ("networks", DEFAULT_NETWORK):
+                message = f"{key} is not defined under the top-level key {kind}"
+                self.report.reject(location, message + self.report.suggest(key, definitions))
+            return self._make_valid(kind, key, self.qualify(key)), Section(location)
+        definition = definitions[key]
+        external = definition.get("external")
+        name = definition.get("name") or (key if external else self.qualify(key))
+        name = external if isinstance(external, str) else name
+        return self._make_valid(kind, key, name), definition
+
+    def _make_valid(self, kind: str, key: str, name: str) -> str:
+        if not self.report.acts_as_compose:
+            return name
+        # A swarm compares names without case, so only one spelling can keep its name.
+        has_twin = key != key.lower() and key.lower() in self.model.get(kind, ())
+        if has_twin and kind != "volumes" and name == self.qualify(key):
+            return derive_name(name, name)
+        return to_valid_name(kind, name)

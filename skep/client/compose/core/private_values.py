@@ -1,0 +1,85 @@
+"""Keep the values of `.env` and `env_file` out of the changes that plans and deploys print."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from msgspec.structs import replace
+
+from skep.api.field_changes import get_variable_name, is_credential_name
+from skep.api.types.stacks import FieldChange, StackChange
+
+HIDDEN: Final = "(hidden)"
+# The fields of free text. Images, counts and ports are public, even if `.env` supplies them.
+_TEXT_PATH: Final = re.compile(
+    r"\.(Env|Args|Command|Test|Options|DriverOpts)(\.|$)|(^|\.)Labels\.(?!com\.docker\.stack\.)"
+)
+_SETTING_PATH: Final = re.compile(r"^Labels\.skep\.(?!rollout\.(notify|webhook|prometheus)$)")
+_WORD: Final = re.compile(r"[^\W_]+")
+_JSON_ESCAPE: Final = re.compile(r"\\[nrtbf]")
+_MIN_PART_LENGTH: Final = 4
+
+
+@dataclass(slots=True)
+class PrivateValues:
+    """The variables that one reading has found in files.
+
+    names:   of the variables of `.env` and of each `env_file`.
+    values:  those of `.env`, which interpolation can put into any text.
+    """
+
+    names: set[str] = field(default_factory=set)
+    values: set[str] = field(default_factory=set)
+
+
+def hide_values(changes: Sequence[StackChange], private: PrivateValues | None) -> list[StackChange]:
+    """Return changes with `(hidden)` for each value that may come from a file of variables.
+
+    private: None if no files were read, as in a rollback: then any text may come from one.
+    """
+
+    def hide(change: FieldChange) -> FieldChange:
+        if not _is_private(change, private):
+            return change
+        old, new = (None if text is None else HIDDEN for text in (change.Old, change.New))
+        return FieldChange(change.Path, old, new)
+
+    return [replace(change, Fields=[*map(hide, change.Fields)]) for change in changes]
+
+
+def _is_private(change: FieldChange, private: PrivateValues | None) -> bool:
+    if not _TEXT_PATH.search(change.Path) or _SETTING_PATH.match(change.Path):
+        return False
+    if private is None:
+        return True
+    name = get_variable_name(change)
+    if change.New is None:  # its source is gone with it
+        return bool(name or private.names)
+    if name in private.names or is_credential_name(name):
+        return True
+    if change.Path.endswith(".Env") and private.names:  # a list, because a name repeats
+        return True
+    texts = f"{change.Old or ''} {change.New}"
+    return _contains_any(texts, private.values) or _contains_any(
+        _JSON_ESCAPE.sub(" ", texts), private.values
+    )
+
+
+def _contains_any(text: str, values: set[str]) -> bool:
+    """Compare letters and digits only: splitting a command changes quotes and spaces."""
+    words = _WORD.findall(text)
+    letters, spaced = "".join(words), f" {' '.join(words)} "
+    for value in filter(str.strip, values):
+        parts = _WORD.findall(value)
+        if not parts:
+            is_found = value in text
+        elif len("".join(parts)) < _MIN_PART_LENGTH:
+            is_found = f" {' '.join(parts)} " in spaced
+        else:
+            is_found = "".join(parts) in letters
+        if is_found:
+            return True
+    return False

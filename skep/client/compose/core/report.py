@@ -1,0 +1,161 @@
+"""Collect the warnings and errors of one reading, and limit its work.
+
+Any value may be a secret, so messages name files, keys and objects, and never quote a value.
+"""
+
+from __future__ import annotations
+
+import difflib
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
+from enum import StrEnum, auto
+from typing import Final, NamedTuple
+
+from skep.api.types.hazards import Hazard, HazardKind
+from skep.client.compose.core.private_values import PrivateValues
+from skep.client.compose.errors import ComposeError
+
+MAX_VALUES: Final = 200_000
+CHARACTERS_PER_VALUE: Final = 100  # a long text counts as several values
+_VALUES_PER_WARNING: Final = 20
+_MAX_ERRORS: Final = 20
+_MAX_KEY_LENGTH: Final = 200
+_MAX_COMPARED_LENGTH: Final = 50
+_MAX_COMPARISONS: Final = 20_000
+
+
+class Dialect(StrEnum):
+    """The program whose rules apply where the two read the same file differently."""
+
+    STACK = auto()  # docker stack deploy
+    COMPOSE = auto()  # docker compose
+
+
+class ComposeRequired(Exception):
+    """A file has syntax that only Compose accepts, so the reading must restart in its dialect."""
+
+
+class Location(NamedTuple):
+    """A place in a file. The line is 0 and the key is empty if they do not apply."""
+
+    file: str
+    line: int = 0
+    key: str = ""
+
+    def describe(self, text: str) -> str:
+        """Return a message about this place."""
+        place = f"{self.file}:{self.line}" if self.line else self.file
+        key = self.key.partition("=")[0]  # `NAME=value`, written as a key by mistake
+        return ": ".join(filter(None, (place, key[:_MAX_KEY_LENGTH], text)))
+
+
+class InvalidValue(Exception):
+    """A value is invalid. The caller that knows its location reports it."""
+
+
+class Report:
+    """The dialect, messages and remaining budget of one reading.
+
+    acts_as_compose:  the stack has the defaults 0.4.0, which bring Compose's behaviour.
+    is_pinned:        the stack has stored its dialect, so a key of Compose does not change it.
+    """
+
+    def __init__(
+        self, dialect: Dialect, *, acts_as_compose: bool = False, is_pinned: bool = False
+    ) -> None:
+        self.is_compose = dialect is Dialect.COMPOSE
+        self.acts_as_compose = acts_as_compose
+        self.hazards: list[Hazard] = []
+        self.private = PrivateValues()
+        self._is_pinned = is_pinned
+        self._warnings: dict[tuple[str, int, str, str], str] = {}
+        self._errors: dict[tuple[str, int, str, str], str] = {}
+        self._single_warnings: set[str] = set()
+        self._remaining_values = MAX_VALUES
+        self._remaining_comparisons = _MAX_COMPARISONS
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """The warnings, ordered by file and line."""
+        return tuple(message for _, message in sorted(self._warnings.items()))
+
+    def require_compose(self) -> None:
+        """Record syntax that `docker stack deploy` rejects. Errors: ComposeRequired."""
+        if not self.is_compose:
+            raise ComposeRequired
+
+    @contextmanager
+    def read_compose_key(self) -> Iterator[None]:
+        """Apply Compose's rules to a key that only Compose knows. Errors: ComposeRequired."""
+        if not self._is_pinned:
+            self.require_compose()
+        was_compose, self.is_compose = self.is_compose, True
+        try:
+            yield
+        finally:
+            self.is_compose = was_compose
+
+    def add_hazard(
+        self, kind: HazardKind, subject: str, location: Location, text: str, remedy: str
+    ) -> None:
+        """Add a hazard, which a plan lists with those of the managers."""
+        self.spend(location, _VALUES_PER_WARNING)
+        message = location._replace(key="").describe(text)
+        self.hazards.append(Hazard(Kind=kind, Object=subject, Message=message, Remedy=remedy))
+
+    def warn(self, location: Location, text: str) -> None:
+        """Add a warning."""
+        self.spend(location, _VALUES_PER_WARNING)
+        self._warnings.setdefault(_identify(location, text), location.describe(text))
+
+    def warn_once(self, location: Location, text: str) -> None:
+        """Add a warning that holds for all the files, unless another place has it."""
+        if text not in self._single_warnings:
+            self._single_warnings.add(text)
+            self.warn(location, text)
+
+    def warn_of_dialect(self, location: Location, text: str) -> None:
+        """Warn that Docker's rule applies here, and that Compose has another."""
+        self.warn(location, with_dialect_hint(text))
+
+    def reject(self, location: Location, text: str) -> None:
+        """Add an error; the reading continues, to find more. Errors: ComposeError for too many."""
+        self._errors.setdefault(_identify(location, text), location.describe(text))
+        if len(self._errors) == _MAX_ERRORS:
+            self.check()
+
+    def suggest(self, word: str, known: Collection[str]) -> str:
+        """Return the end of a message that names the nearest known word; "" if none is near."""
+        self._remaining_comparisons -= len(known)
+        if self._remaining_comparisons < 0:
+            return ""
+        nearest = difflib.get_close_matches(word[:_MAX_COMPARED_LENGTH].lower(), known, n=1)
+        return f"; did you mean {nearest[0]}?" if nearest else ""
+
+    def check(self) -> None:
+        """Raise the errors so far, if any. Errors: ComposeError."""
+        if self._errors:
+            # A warning, such as one about an unset variable, often explains an error.
+            warnings = [f"warning: {message}" for message in self.warnings[:_MAX_ERRORS]]
+            raise ComposeError("\n".join([*self._errors.values(), *warnings]))
+
+    def spend(self, location: Location, values: int) -> None:
+        """Count values against the limit of the reading. Errors: ComposeError."""
+        self._remaining_values -= values
+        if self._remaining_values < 0:
+            raise too_many_values(location)
+
+
+def _identify(location: Location, text: str) -> tuple[str, int, str, str]:
+    """Identify a message, so that an anchor with many aliases is reported once."""
+    return location.file, location.line, location.key.rpartition(".")[2], text
+
+
+def with_dialect_hint(text: str) -> str:
+    """Add to a message that it follows Docker's rule, and how to get Compose's."""
+    return f"{text}, as with docker stack deploy; a top-level `name:` selects Compose's rules"
+
+
+def too_many_values(location: Location) -> ComposeError:
+    """Return the error for files that expand past the limit."""
+    return ComposeError(location.describe(f"the files expand to more than {MAX_VALUES:,} values"))

@@ -1,0 +1,257 @@
+"""Convert a service of the merged model to the spec that `docker stack deploy` would send."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from msgspec.structs import replace
+
+from skep.api import publish_address
+from skep.api.compose_labels import EARLY_NAMES
+from skep.api.types.cluster_networks import EndpointSpec, NetworkAttachmentConfig
+from skep.api.types.nodes import Platform
+from skep.api.types.objects import Driver
+from skep.api.types.resources import (
+    DiscreteGenericResource,
+    GenericResource,
+    Limit,
+    ResourceObject,
+    ResourceRequirements,
+)
+from skep.api.types.services import (
+    GlobalJob,
+    GlobalService,
+    ReplicatedJob,
+    ReplicatedService,
+    ServiceMode,
+    ServiceSpec,
+    UpdateConfig,
+)
+from skep.api.types.stacks import IMAGE_LABEL
+from skep.api.types.tasks import Placement, PlacementPreference, RestartPolicy, SpreadOver, TaskSpec
+from skep.client.compose.core import dependencies
+from skep.client.compose.core.braces import protect_container
+from skep.client.compose.core.container_spec import convert_container
+from skep.client.compose.core.host_access import convert_host_access
+from skep.client.compose.core.life_cycle import allow_exit, allow_slow_start
+from skep.client.compose.core.namespace import DEFAULT_NETWORK, PREDEFINED_NETWORKS, Namespace
+from skep.client.compose.core.ports import convert_ports, list_publish_addresses
+from skep.client.compose.core.report import Report
+from skep.client.compose.core.values import Section
+
+
+def convert_service(
+    name: str,
+    service: Section,
+    namespace: Namespace,
+    *,
+    contents: Mapping[str, bytes],
+    conditions: Mapping[str, str],
+    must_complete: bool,
+    aliases: Mapping[str, list[str]],
+) -> ServiceSpec:
+    """Return the spec of a service.
+
+    conditions: the service's dependencies. must_complete: another service waits for its end.
+    aliases: its further names, by network.
+    """
+    report = namespace.report
+    deploy, logging = service.get("deploy", {}), service.get("logging")
+    spec = ServiceSpec(
+        Name=namespace.name_service(name),
+        Labels=_convert_labels(service, namespace, conditions),
+        TaskTemplate=TaskSpec(
+            ContainerSpec=convert_container(service, namespace, contents),
+            Resources=_convert_resources(service, report),
+            RestartPolicy=_convert_restart(service, report),
+            Placement=_convert_placement(service),
+            Networks=_convert_networks(name, service, namespace, aliases),
+            LogDriver=None
+            if logging is None
+            else Driver(logging.get("driver", ""), dict(logging.get("options", {}))),
+        ),
+        Mode=_convert_mode(service, must_complete, report),
+        UpdateConfig=_convert_update(deploy.get("update_config")),
+        RollbackConfig=_convert_update(deploy.get("rollback_config")),
+        EndpointSpec=EndpointSpec(
+            Mode=deploy.get("endpoint_mode", ""), Ports=convert_ports(service.get("ports", ()))
+        ),
+    )
+    return _with_compose_behavior(spec, service) if report.acts_as_compose else spec
+
+
+def _with_compose_behavior(spec: ServiceSpec, service: Section) -> ServiceSpec:
+    """Return a spec with the settings under which a swarm treats it as Compose would."""
+    assert spec.TaskTemplate.ContainerSpec is not None
+    container = protect_container(spec.TaskTemplate.ContainerSpec)
+    if "start_period" not in service.get("healthcheck", ()):
+        container = replace(container, Healthcheck=allow_slow_start(container.Healthcheck))
+    template = replace(spec.TaskTemplate, ContainerSpec=container)
+    labels = {EARLY_NAMES: "auto", **spec.Labels}
+    return allow_exit(replace(spec, Labels=labels, TaskTemplate=template))
+
+
+def _convert_labels(
+    service: Section, namespace: Namespace, conditions: Mapping[str, str]
+) -> dict[str, str]:
+    labels = namespace.add_label(service.get("deploy", {}).get("labels", {}))
+    labels[IMAGE_LABEL] = service.get("image", "")
+    prefix = namespace.qualify("")
+    conditions = {namespace.name_service(k).removeprefix(prefix): v for k, v in conditions.items()}
+    additions = {
+        dependencies.LABEL: dependencies.list_label_entries(
+            conditions, labels.get(dependencies.LABEL, "")
+        ),
+        publish_address.LABEL: list_publish_addresses(service.get("ports", ())),
+        **convert_host_access(service, namespace.report),
+    }
+    for label, entries in additions.items():
+        if entries:
+            labels[label] = ",".join(filter(None, [labels.get(label), *entries]))
+    return labels
+
+
+def _get_either(service: Section, key: str, path: str, report: Report) -> Any:
+    """Return a setting that has both a key of Compose and a path below `deploy`."""
+    value: Any = service.get("deploy", {})
+    for part in path.split("."):
+        value = None if value is None else value.get(part)
+    if value is not None and service.get(key, value) != value:
+        report.reject(service.locate(key), f"differs from deploy.{path}: remove one of them")
+    return service.get(key, value)
+
+
+def _convert_mode(service: Section, must_complete: bool, report: Report) -> ServiceMode:
+    deploy = service.get("deploy", {})
+    mode = deploy.get("mode") or ("replicated-job" if must_complete else "replicated")
+    replicas = _get_either(service, "scale", "replicas", report)
+    if must_complete and not mode.endswith("-job"):
+        text = "must be a job, because another service waits for it to complete"
+        report.reject(deploy.locate("mode"), text)
+    if mode == "replicated":
+        return ServiceMode(Replicated=ReplicatedService(replicas))
+    if mode == "replicated-job":
+        job = ReplicatedJob(MaxConcurrent=replicas, TotalCompletions=replicas)
+        return ServiceMode(ReplicatedJob=job)
+    if replicas is not None:
+        report.reject(deploy.locate("mode"), f"the mode {mode} has no number of replicas")
+    if mode == "global":
+        return ServiceMode(Global=GlobalService())
+    return ServiceMode(GlobalJob=GlobalJob())
+
+
+def _convert_resources(service: Section, report: Report) -> ResourceRequirements:
+    resources = service.get("deploy", {}).get("resources", {})
+    limits = Limit(
+        NanoCPUs=_get_either(service, "cpus", "resources.limits.cpus", report) or 0,
+        MemoryBytes=_get_either(service, "mem_limit", "resources.limits.memory", report) or 0,
+        Pids=max(_get_either(service, "pids_limit", "resources.limits.pids", report) or 0, 0),
+    )
+    reserved = resources.get("reservations", {})
+    generic = [item["discrete_resource_spec"] for item in reserved.get("generic_resources", ())]
+    memory = _get_either(service, "mem_reservation", "resources.reservations.memory", report)
+    reservations = ResourceObject(
+        NanoCPUs=reserved.get("cpus", 0),
+        MemoryBytes=memory or 0,
+        GenericResources=[
+            GenericResource(
+                DiscreteResourceSpec=DiscreteGenericResource(
+                    item.get("kind", ""), item.get("value", 0)
+                )
+            )
+            for item in generic
+        ],
+    )
+    return ResourceRequirements(
+        Limits=limits if "limits" in resources or limits != Limit() else None,
+        Reservations=reservations if "reservations" in resources or memory else None,
+        SwapBytes=_convert_swap(service, limits.MemoryBytes, report),
+        MemorySwappiness=service.get("mem_swappiness"),
+    )
+
+
+def _convert_swap(service: Section, memory_bytes: int, report: Report) -> int | None:
+    """Convert `memswap_limit`, which counts memory and swap together, to the swap alone."""
+    total_bytes: int = service.get("memswap_limit", 0)
+    if total_bytes and (not memory_bytes or 0 < total_bytes < memory_bytes):
+        report.reject(service.locate("memswap_limit"), "needs a mem_limit that is not larger")
+    return total_bytes - memory_bytes if total_bytes > 0 else total_bytes or None
+
+
+def _convert_restart(service: Section, report: Report) -> RestartPolicy | None:
+    policy = service.get("deploy", {}).get("restart_policy")
+    name, _, attempts = service.get("restart", "").partition(":")
+    if policy is not None:
+        if name and not report.acts_as_compose:
+            report.warn(service.locate("restart"), "ignored: deploy.restart_policy replaces it")
+        return RestartPolicy(
+            Condition=policy.get("condition", ""),
+            Delay=policy.get("delay"),
+            MaxAttempts=policy.get("max_attempts"),
+            Window=policy.get("window"),
+        )
+    if name == "on-failure":
+        return RestartPolicy(Condition=name, MaxAttempts=int(attempts or 0))
+    if name == "no" and not (report.is_compose or report.acts_as_compose):
+        report.warn_of_dialect(service.locate("restart"), "ignored, so tasks restart")
+        return None
+    return RestartPolicy(Condition="none" if name == "no" else "any") if name else None
+
+
+def _convert_placement(service: Section) -> Placement:
+    placement = service.get("deploy", {}).get("placement", {})
+    system, _, rest = service.get("platform", "").partition("/")
+    return Placement(
+        Constraints=placement.get("constraints", []),
+        Preferences=[
+            PlacementPreference(SpreadOver(preference.get("spread", "")))
+            for preference in placement.get("preferences", ())
+        ],
+        MaxReplicas=placement.get("max_replicas_per_node", 0),
+        Platforms=[Platform(OS=system, Architecture=rest.partition("/")[0])] if system else [],
+    )
+
+
+def _convert_update(config: Section | None) -> UpdateConfig | None:
+    if config is None:
+        return None
+    return UpdateConfig(
+        Parallelism=config.get("parallelism", 1),
+        Delay=config.get("delay", 0),
+        FailureAction=config.get("failure_action", ""),
+        Monitor=config.get("monitor", 0),
+        MaxFailureRatio=config.get("max_failure_ratio", 0.0),
+        Order=config.get("order", ""),
+    )
+
+
+def get_attachments(service: Section) -> Mapping[str, Section]:
+    """Return a service's settings for each of the stack's networks that it joins."""
+    if "network_mode" in service:
+        return {}
+    return service.get("networks") or {DEFAULT_NETWORK: Section(service.location)}
+
+
+def _convert_networks(
+    name: str, service: Section, namespace: Namespace, aliases: Mapping[str, list[str]]
+) -> list[NetworkAttachmentConfig]:
+    if "network_mode" in service:
+        if service.get("networks"):
+            text = "cannot be combined with networks"
+            namespace.report.reject(service.locate("network_mode"), text)
+        return [NetworkAttachmentConfig(Target=service["network_mode"])]
+    attachments = []
+    for key, attachment in get_attachments(service).items():
+        target, _ = namespace.find("networks", key, attachment.location)
+        written = attachment.get("aliases", [])
+        further = [alias for alias in aliases.get(key, ()) if alias not in written]
+        own_names = [] if target in PREDEFINED_NETWORKS else [*further, name]
+        attachments.append(
+            NetworkAttachmentConfig(
+                Target=target,
+                Aliases=written + own_names,
+                DriverOpts=dict(attachment.get("driver_opts", {})),
+            )
+        )
+    return sorted(attachments, key=lambda attachment: attachment.Target)

@@ -1,0 +1,94 @@
+"""Readers that state how far a key is supported, and the report of keys that have no effect."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from skep.client.compose.core.readers import Reader
+from skep.client.compose.core.report import Report, with_dialect_hint
+from skep.client.compose.core.values import Section, Unsupported, Value
+
+
+def compose_only(read: Reader) -> Reader:
+    """Mark a key or form that `docker stack deploy` rejects. It selects Compose's dialect."""
+
+    def read_in_compose_dialect(value: Value) -> Any:
+        with value.report.read_compose_key():
+            return read(value)
+
+    return read_in_compose_dialect
+
+
+def selects_compose(read: Reader) -> Reader:
+    """Mark a key that needs Compose's dialect for all files, whatever the stack has stored."""
+
+    def read_in_compose_dialect(value: Value) -> Any:
+        value.report.require_compose()
+        return read(value)
+
+    return read_in_compose_dialect
+
+
+def by_defaults(old: Reader, new: Reader) -> Reader:
+    """Return a reader that gives a key to `new` in a stack with the defaults 0.4.0."""
+    return lambda value: (new if value.report.acts_as_compose else old)(value)
+
+
+def read_needless(_value: Value) -> Unsupported:
+    """Read a key whose purpose a stack fulfils anyway, or that does not concern a deploy."""
+    return Unsupported()
+
+
+def ignored_by_docker(read: Reader, *defaults: str) -> Reader:
+    """Mark a key that has an equivalent, but that `docker stack deploy` accepts and ignores."""
+
+    def read_or_ignore(value: Value) -> Any:
+        if value.report.is_compose:
+            return read(value)
+        return Unsupported("" if _is_default(value, defaults) else with_dialect_hint("ignored"))
+
+    return read_or_ignore
+
+
+def ignored(reason: str, *defaults: str) -> Reader:
+    """Return the reader of a key without which the service still works as intended."""
+    return lambda value: Unsupported("" if _is_default(value, defaults) else f"ignored: {reason}")
+
+
+def refused(reason: str, *defaults: str, even_if_docker_ignores: bool = False) -> Reader:
+    """Return the reader of a key without which the service would be wrong.
+
+    In a file that `docker stack deploy` accepts, the key gets a warning, and so the file deploys.
+    """
+
+    def read(value: Value) -> Unsupported:
+        if _is_default(value, defaults):
+            return Unsupported()
+        if value.report.is_compose or even_if_docker_ignores:
+            return Unsupported(f"not supported: {reason}", is_error=True)
+        return Unsupported(f"ignored, as with docker stack deploy: {reason}")
+
+    return read
+
+
+def _is_default(value: Value, defaults: tuple[str, ...]) -> bool:
+    """Return whether a value asks for nothing: it is empty, or one of the defaults."""
+    if value.is_list or value.is_mapping:
+        return not value.node.content
+    return value.as_text().lower() in ("", *defaults)
+
+
+def report_unsupported(section: Section, report: Report) -> Section:
+    """Report the keys that have no effect, at any depth, and return the section without them."""
+    supported = section.copy()
+    for key, value in section.items():
+        if isinstance(value, Unsupported):
+            del supported[key]
+            if value.message:
+                add = report.reject if value.is_error else report.warn
+                add(section.locate(key), value.message)
+        elif isinstance(value, Section):
+            supported[key] = report_unsupported(value, report)
+        elif isinstance(value, list) and value and isinstance(value[0], Section):
+            supported[key] = [report_unsupported(item, report) for item in value]
+    return supported

@@ -1,0 +1,168 @@
+"""Parse YAML into nodes that keep their lines and their scalars' text.
+
+Only PyYAML's parser is used. Its composer recurses without a limit and accepts duplicate keys, and
+its resolver follows YAML 1.1, where `22:22` is a number and `no` a boolean.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from typing import Any, Final
+
+import yaml
+
+from skep.client.compose.core.report import (
+    CHARACTERS_PER_VALUE,
+    MAX_VALUES,
+    Location,
+    too_many_values,
+)
+from skep.client.compose.errors import ComposeError
+
+MAX_DEPTH: Final = 50
+RESET: Final = "!reset"
+OVERRIDE: Final = "!override"
+_STANDARD_TAG_PREFIX: Final = "tag:yaml.org,2002:"
+_STANDARD_TAGS: Final = ("str", "int", "float", "bool", "null", "timestamp", "map", "seq", "merge")
+_TAGS: Final = {None, RESET, OVERRIDE, *(_STANDARD_TAG_PREFIX + name for name in _STANDARD_TAGS)}
+_TAB_INDENTATION: Final = re.compile(r"[ -]*\t")
+_NO_BREAK_SPACE: Final = re.compile(r"(?:^[ -]*|:)\xa0")
+_Parser: Final = getattr(yaml, "CBaseLoader", yaml.BaseLoader)
+
+
+@dataclass(slots=True)
+class Node:
+    """A scalar's text, a sequence, or a mapping from keys to their lines and values.
+
+    is_plain: a scalar without quotes, which may stand for a number, a boolean or null.
+    size: the number of values in the node, with aliases expanded.
+    """
+
+    content: str | list[Node] | dict[str, tuple[int, Node]]
+    line: int
+    tag: str | None = None
+    is_plain: bool = False
+    size: int = 1
+
+
+def parse_yaml(text: str, file: str) -> list[Node]:
+    """Return the documents of a file, with aliases and merge keys resolved.
+
+    Errors: ComposeError.
+    """
+    try:
+        return _Composer(text, file).compose_documents()
+    except yaml.MarkedYAMLError as error:
+        # The error's own text quotes the line, which may hold a secret.
+        raise ComposeError(_describe_syntax_error(error, text, file)) from None
+    except yaml.reader.ReaderError as error:
+        line = text.count("\n", 0, max(text.find(chr(error.character)), 0)) + 1
+        message = f"YAML does not allow the character U+{error.character:04X}: remove it"
+        raise ComposeError(Location(file, line).describe(message)) from None
+
+
+def _describe_syntax_error(error: yaml.MarkedYAMLError, text: str, file: str) -> str:
+    lines = text.split("\n")
+    index = min(error.problem_mark.line if error.problem_mark else 0, len(lines) - 1)
+    message = f"invalid YAML: {error.problem}"
+    if _TAB_INDENTATION.match(lines[index]):
+        message = "YAML does not allow tabs for indentation: use spaces"
+    elif error.context == "while scanning an alias":
+        message = "a value that starts with * is an alias in YAML: put it in quotes"
+    elif lines[index].startswith("```"):
+        message = "this is the fence of a Markdown block: remove it"
+    elif number := _find_no_break_space(lines[: index + 1]):
+        message += f"; line {number} has a no-break space (U+00A0) in place of a space"
+    elif error.context_mark and error.context_mark.line != index:
+        message += f", {error.context} that starts in line {error.context_mark.line + 1}"
+    return Location(file, index + 1).describe(message)
+
+
+def _find_no_break_space(lines: list[str]) -> int:
+    """Return the number of the first line with a no-break space in its syntax; 0 if none has."""
+    return next((number for number, line in enumerate(lines, 1) if _NO_BREAK_SPACE.search(line)), 0)
+
+
+class _Composer:
+    """Builds nodes from the parser's events, and stops at the limits of depth and size."""
+
+    def __init__(self, text: str, file: str) -> None:
+        self._next_event = _Parser(text).get_event
+        self._file = file
+        self._anchors: dict[str, Node] = {}
+        self._size = 0
+
+    def compose_documents(self) -> list[Node]:
+        documents = []
+        while not isinstance(event := self._next_event(), yaml.StreamEndEvent):
+            if isinstance(event, yaml.DocumentStartEvent):
+                documents.append(self._compose(self._next_event(), 1))
+        return documents
+
+    def _compose(self, event: Any, depth: int) -> Node:
+        line = event.start_mark.line + 1
+        if isinstance(event, yaml.AliasEvent):
+            return self._resolve_alias(str(event.anchor), line)
+        if event.tag not in _TAGS:
+            raise self._error(line, "unknown tag: put a value that starts with ! in quotes")
+        size_before = self._size
+        if isinstance(event, yaml.ScalarEvent):
+            is_plain = not event.style and event.tag != _STANDARD_TAG_PREFIX + "str"
+            node = Node(event.value, line, event.tag, is_plain)
+            self._grow(1 + len(event.value) // CHARACTERS_PER_VALUE, line)
+        elif depth > MAX_DEPTH:
+            raise self._error(line, f"values are nested more than {MAX_DEPTH} levels deep")
+        else:
+            self._grow(1, line)
+            is_sequence = isinstance(event, yaml.SequenceStartEvent)
+            compose = self._compose_sequence if is_sequence else self._compose_mapping
+            node = Node(compose(depth + 1), line, event.tag)
+        node.size = self._size - size_before
+        if event.anchor:
+            self._anchors[event.anchor] = node
+        return node
+
+    def _resolve_alias(self, anchor: str, line: int) -> Node:
+        node = self._anchors.get(anchor)
+        if node is None:
+            message = "no anchor above has this name: put a value that starts with * in quotes"
+            raise self._error(line, message)
+        self._grow(node.size, line)
+        return node
+
+    def _compose_sequence(self, depth: int) -> list[Node]:
+        items = []
+        while not isinstance(event := self._next_event(), yaml.SequenceEndEvent):
+            items.append(self._compose(event, depth))
+        return items
+
+    def _compose_mapping(self, depth: int) -> dict[str, tuple[int, Node]]:
+        entries: dict[str, tuple[int, Node]] = {}
+        while not isinstance(event := self._next_event(), yaml.MappingEndEvent):
+            key = self._compose(event, depth)
+            if not isinstance(key.content, str):
+                message = "a key must be text: put a value that starts with { or [ in quotes"
+                raise self._error(key.line, message)
+            if key.content.startswith("\N{NO-BREAK SPACE}"):
+                raise self._error(key.line, "the indentation has a no-break space (U+00A0)")
+            if key.content in entries:
+                message = f"duplicate key: it is also in line {entries[key.content][0]}"
+                raise self._error(key.line, message, key.content)
+            entries[key.content] = (key.line, self._compose(self._next_event(), depth))
+        if "<<" in entries:
+            line, merged = entries.pop("<<")
+            for source in merged.content if isinstance(merged.content, list) else [merged]:
+                if not isinstance(source.content, dict):
+                    raise self._error(line, "must be a mapping, or a list of mappings", "<<")
+                for name, entry in source.content.items():
+                    entries.setdefault(name, entry)
+        return entries
+
+    def _grow(self, values: int, line: int) -> None:
+        self._size += values
+        if self._size > MAX_VALUES:
+            raise too_many_values(Location(self._file, line))
+
+    def _error(self, line: int, text: str, key: str = "") -> ComposeError:
+        return ComposeError(Location(self._file, line, key).describe(text))

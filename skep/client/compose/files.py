@@ -1,0 +1,68 @@
+"""Read the files of a stack, each once and within limits."""
+
+from __future__ import annotations
+
+import os
+import sys
+from pathlib import Path
+from typing import BinaryIO, Final
+
+from skep.client.compose.core.report import Location
+from skep.client.compose.core.text import decode_text
+from skep.client.compose.core.yaml_nodes import Node, parse_yaml
+from skep.client.compose.errors import ComposeError
+
+STDIN: Final = "-"
+MAX_FILE_BYTES: Final = 2 << 20
+MAX_TOTAL_BYTES: Final = 64 << 20
+
+
+class Files:
+    """A cache of files by absolute path. It lets a second reading use a pipe's content again."""
+
+    def __init__(self, cwd: Path, stdin: BinaryIO | None) -> None:
+        self._cwd = cwd
+        self._stdin = stdin
+        self._contents: dict[str, bytes] = {}
+        self._documents: dict[str, list[Node]] = {}
+        self._total_bytes = 0
+
+    def describe(self, path: str) -> str:
+        """Return a file's name for messages: relative, if it is below the working directory."""
+        return "standard input" if path == STDIN else path.removeprefix(f"{self._cwd}{os.sep}")
+
+    def read_bytes(self, path: str, referrer: Location) -> bytes:
+        """Return a file's content. `referrer` is the place that names it. Errors: ComposeError."""
+        if path not in self._contents:
+            try:
+                self._contents[path] = self._read_limited(path)
+            except (OSError, ValueError) as error:
+                reason = getattr(error, "strerror", None) or error
+                message = f"cannot read {self.describe(path)}: {reason}"
+                raise ComposeError(referrer.describe(message)) from error
+        return self._contents[path]
+
+    def read_text(self, path: str, referrer: Location) -> str:
+        """Return a file's text. Errors: ComposeError."""
+        return decode_text(self.read_bytes(path, referrer), self.describe(path))
+
+    def read_yaml(self, path: str, referrer: Location) -> list[Node]:
+        """Return a file's YAML documents. Errors: ComposeError."""
+        if path not in self._documents:
+            self._documents[path] = parse_yaml(self.read_text(path, referrer), self.describe(path))
+        return self._documents[path]
+
+    def _read_limited(self, path: str) -> bytes:
+        if path == STDIN:
+            data = (self._stdin or sys.stdin.buffer).read(MAX_FILE_BYTES + 1)
+        else:
+            with Path(path).open("rb") as file:
+                data = file.read(MAX_FILE_BYTES + 1)
+        self._total_bytes += len(data)
+        if len(data) > MAX_FILE_BYTES:
+            raise ValueError(f"it is larger than {MAX_FILE_BYTES >> 20} MiB")
+        if self._total_bytes > MAX_TOTAL_BYTES:
+            raise ValueError(
+                f"the stack's files are larger than {MAX_TOTAL_BYTES >> 20} MiB in all"
+            )
+        return data

@@ -1,0 +1,288 @@
+"""Find and read a stack's compose files, and return its spec.
+
+The files of an existing stack are read by the rules of `docker stack deploy`, so both produce the
+same tasks; at the first syntax that only Compose accepts, the reading restarts with Compose's
+rules. A new stack gets Compose's unless its files are written for a swarm, and stores the choice.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import BinaryIO, Final
+
+import msgspec
+
+from skep.api.types.hazards import Hazard, HazardKind
+from skep.api.types.projects import StackProject
+from skep.api.types.stacks import StackDefaults, StackSettings, StackSpec
+from skep.client.compose.core.binds import BindPlacer, iterate_local_binds
+from skep.client.compose.core.dialects import is_written_for_swarm
+from skep.client.compose.core.env_secrets import (
+    SecretCommand,
+    attach_env_secrets,
+    list_secret_commands,
+)
+from skep.client.compose.core.interpolation import overlay
+from skep.client.compose.core.merge import remove_duplicates
+from skep.client.compose.core.namespace import Namespace
+from skep.client.compose.core.private_values import PrivateValues
+from skep.client.compose.core.report import ComposeRequired, Dialect, InvalidValue, Location, Report
+from skep.client.compose.core.stack_spec import convert_stack, iterate_file_users, select_profiles
+from skep.client.compose.core.support import report_unsupported
+from skep.client.compose.core.values import Scope, Section, Value
+from skep.client.compose.errors import ComposeError
+from skep.client.compose.files import STDIN, Files
+from skep.client.compose.local_trees import is_vacant, read_tree
+from skep.client.compose.project import Project
+from skep.client.compose.variables import find_dotenv, load_variables
+
+_DEFAULT_FILES: Final = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
+_OVERRIDE_FILES: Final = (
+    "compose.override.yml",
+    "compose.override.yaml",
+    "docker-compose.override.yml",
+    "docker-compose.override.yaml",
+)
+_STACK_NAME: Final = re.compile(r"[a-zA-Z0-9][-_a-zA-Z0-9]*")
+_COMMAND_LINE: Final = Location("")
+
+
+@dataclass(frozen=True, slots=True)
+class LoadedStack:
+    """A stack's spec, and the warnings about its files: `FILE:LINE: KEY: text`.
+
+    project: what the stack must remember of this reading; None with the defaults 0.3.0.
+    commands: those that supply secrets, by name. They have not run, so these secrets are empty.
+    """
+
+    spec: StackSpec
+    warnings: tuple[str, ...]
+    hazards: tuple[Hazard, ...] = ()
+    project: StackProject | None = None
+    commands: Mapping[str, SecretCommand] = field(default_factory=dict)
+    private: PrivateValues = field(default_factory=PrivateValues)
+
+
+def load_stack(
+    paths: Sequence[str],
+    name: str | None,
+    environment: Mapping[str, str],
+    *,
+    env_files: Sequence[str] = (),
+    profiles: Sequence[str] = (),
+    cwd: Path | None = None,
+    stdin: BinaryIO | None = None,
+    fetch_settings: Callable[[str], StackSettings] = lambda _name: StackSettings(),
+) -> LoadedStack:
+    """Read compose files; `-` is standard input. Errors: ComposeError.
+
+    Arguments that are empty or None have Compose's defaults (docs/compose-files.md).
+    fetch_settings: returns the settings of the stack with this name.
+    """
+    cwd = cwd or _get_working_directory(environment)
+    request = _Request(paths, name, environment, env_files, profiles, cwd, Files(cwd, stdin))
+    settings = fetch_settings(_find_name(request))
+    if settings.Defaults is StackDefaults.V0_3:
+        return _load_by_syntax(request, settings)
+    if settings.IsNew:
+        return _load_new(request, settings)
+    if settings.Project.Dialect == Dialect.COMPOSE:
+        return _load(request, settings, Dialect.COMPOSE)
+    return _load_by_syntax(request, settings)
+
+
+@dataclass(frozen=True, slots=True)
+class _Request:
+    paths: Sequence[str]
+    name: str | None
+    environment: Mapping[str, str]
+    env_files: Sequence[str]
+    profiles: Sequence[str]
+    cwd: Path
+    files: Files
+
+    def make_absolute(self, path: str) -> str:
+        return path if path == STDIN else os.path.normpath(self.cwd / path)
+
+
+def _get_working_directory(environment: Mapping[str, str]) -> Path:
+    """Return the working directory with the shell's symbolic links, which Docker keeps too."""
+    shown = Path(environment.get("PWD", ""))
+    return shown if shown.is_absolute() and shown.resolve() == Path.cwd() else Path.cwd()
+
+
+def _find_name(request: _Request) -> str:
+    """Return the stack's name. Only Compose has `name:`, so its dialect serves for both."""
+    report = Report(Dialect.COMPOSE)
+    return _choose_name(request, *_find_project(request, report), report)
+
+
+def _load_by_syntax(request: _Request, settings: StackSettings) -> LoadedStack:
+    try:
+        return _load(request, settings, Dialect.STACK)
+    except ComposeRequired:
+        loaded = _load(request, settings, Dialect.COMPOSE)
+    if settings.Project.Dialect != Dialect.STACK:
+        return loaded
+    return _with_hazard(
+        loaded,
+        "the files now need Compose's rules instead of Docker's, which can change their values",
+        "check the variables in `skep stack plan`, or remove name, include, extends and the like",
+    )
+
+
+def _load_new(request: _Request, settings: StackSettings) -> LoadedStack:
+    """Choose the dialect of a stack that has no tasks to keep."""
+    with suppress(ComposeRequired, ComposeError):
+        if _is_for_swarm(request):
+            return _load(request, settings, Dialect.STACK)
+    try:
+        return _load(request, settings, Dialect.COMPOSE)
+    except ComposeError as refusal:
+        try:  # a script that has deployed such files keeps working
+            loaded = _load(request, settings, Dialect.STACK)
+        except (ComposeRequired, ComposeError):
+            raise refusal from None
+        reason = refusal.message.partition("\n")[0]
+    return _with_hazard(
+        loaded,
+        f"the files get the rules of docker stack deploy, since Compose's refuse them: {reason}",
+        f"correct that, and add `name: {loaded.spec.Name}`, which selects Compose's rules",
+    )
+
+
+def _is_for_swarm(request: _Request) -> bool:
+    """Errors: ComposeRequired, ComposeError: `docker stack deploy` would reject the files."""
+    if not request.paths or Path(request.paths[0]).stem == "compose":
+        return False  # Docker needs -c, and this name comes from the Compose specification
+    report = Report(Dialect.STACK)
+    project = Project(request.files, request.environment, report)
+    return is_written_for_swarm(project.load(*_find_project(request, report), _COMMAND_LINE))
+
+
+def _with_hazard(loaded: LoadedStack, message: str, remedy: str) -> LoadedStack:
+    subject = f"stack {loaded.spec.Name}"
+    hazard = Hazard(Kind=HazardKind.FILE, Object=subject, Message=message, Remedy=remedy)
+    return replace(loaded, hazards=(hazard, *loaded.hazards))
+
+
+def _load(request: _Request, settings: StackSettings, dialect: Dialect) -> LoadedStack:
+    report = Report(
+        dialect,
+        acts_as_compose=settings.Defaults is not StackDefaults.V0_3,
+        is_pinned=settings.Defaults is not StackDefaults.V0_3 and bool(settings.Project.Dialect),
+    )
+    paths, scope = _find_project(request, report)
+    name = _choose_name(request, paths, scope, report)
+    if report.is_compose:
+        scope = Scope(scope.directory, overlay({"COMPOSE_PROJECT_NAME": name}, scope.variables))
+    project = Project(request.files, request.environment, report)
+    model = project.load(paths, scope, _COMMAND_LINE)
+    profiles = request.profiles or _split(scope.variables.get("COMPOSE_PROFILES", ""), ",")
+    _warn_of_unknown_profiles(model, request.profiles, report)
+    attach_env_secrets(model, report)
+    model, inactive = select_profiles(model, profiles)
+    if report.is_compose:
+        project.resolve_environments(model, scope)
+    model = report_unsupported(model, report)
+    contents = {
+        user["file"]: request.files.read_bytes(user["file"], user.locate("file"))
+        for user in iterate_file_users(model)
+    }
+    namespace, stored = Namespace(name, model, report), None
+    if report.acts_as_compose:
+        model["services"].update({k: remove_duplicates(s) for k, s in model["services"].items()})
+        sources = {mount["source"] for mount in iterate_local_binds(model)}
+        trees = {source: read_tree(source) for source in sources}
+        homes = {mount["source"] for mount in iterate_local_binds(model, "home")}
+        vacant = set(filter(is_vacant, homes))
+        binds = BindPlacer(namespace, scope.directory, settings.Project, trees, vacant, contents)
+        binds.place()
+        stored = StackProject(
+            Dialect=dialect, Directory=binds.node_directory, Folders=binds.folders
+        )
+    spec = convert_stack(namespace, inactive, contents)
+    report.check()
+    try:
+        msgspec.json.encode((spec, stored))
+    except UnicodeEncodeError:
+        raise ComposeError("a variable or a path that the files use is not valid UTF-8") from None
+    commands = list_secret_commands(namespace)
+    return LoadedStack(
+        spec, report.warnings, tuple(report.hazards), stored, commands, report.private
+    )
+
+
+def _find_project(request: _Request, report: Report) -> tuple[list[str], Scope]:
+    """Return the absolute paths of the compose files, and their folder and variables."""
+    variables, paths = request.environment, request.paths
+    env_files = request.env_files or _split(variables.get("COMPOSE_ENV_FILES", ""), ",")
+
+    def add_variables(directory: Path) -> Mapping[str, str]:
+        sources = [request.make_absolute(path) for path in env_files] or find_dotenv(directory)
+        return load_variables(sources, variables, _COMMAND_LINE, request.files, report)
+
+    if not paths:
+        variables = add_variables(request.cwd)
+        separator = variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep
+        paths = _split(variables.get("COMPOSE_FILE", ""), separator) or _find_files(request.cwd)
+    paths = [request.make_absolute(path) for path in paths]
+    directory = request.cwd if paths[0] == STDIN else Path(paths[0]).parent
+    return paths, Scope(directory, add_variables(directory))
+
+
+def _split(text: str, separator: str) -> list[str]:
+    return [part.strip() for part in text.split(separator) if part.strip()]
+
+
+def _find_files(cwd: Path) -> list[str]:
+    """Return the default file of the nearest folder that has one, and its override file."""
+    for directory in (cwd, *cwd.parents):
+        main, overrides = (
+            [str(directory / name) for name in names if (directory / name).is_file()]
+            for names in (_DEFAULT_FILES, _OVERRIDE_FILES)
+        )
+        if main:
+            return main[:1] + overrides[:1]
+    raise ComposeError(f"there is no compose.yaml in {cwd} or above it: name a file with -c")
+
+
+def _choose_name(request: _Request, paths: Sequence[str], scope: Scope, report: Report) -> str:
+    name = request.name
+    if name is None:
+        name = (
+            scope.variables.get("COMPOSE_PROJECT_NAME")
+            or _find_written_name(paths, scope, request.files, report)
+            or re.sub(r"[^-_a-z0-9]", "", scope.directory.name.lower()).lstrip("-_")
+        )
+    if not _STACK_NAME.fullmatch(name):
+        raise ComposeError(f"invalid stack name {name!r}: use letters, digits, - and _")
+    return name
+
+
+def _find_written_name(paths: Sequence[str], scope: Scope, files: Files, report: Report) -> str:
+    """Return the last top-level `name`. It is needed early, since the files can refer to it."""
+    name = ""
+    for path in paths:
+        for node in files.read_yaml(path, _COMMAND_LINE):
+            document = Value(node, Location(files.describe(path)), scope, report)
+            value = dict(document.iterate_entries()).get("name") if document.is_mapping else None
+            try:
+                name = value.as_text() if value and not value.is_null else name
+            except InvalidValue:
+                continue  # the schema reports it
+    return name
+
+
+def _warn_of_unknown_profiles(model: Section, profiles: Sequence[str], report: Report) -> None:
+    services = model.get("services", {}).values()
+    known = {profile for service in services for profile in service.get("profiles", ())}
+    for profile in set(profiles) - known - {"*"}:
+        report.warn(
+            model.location, f"no service has the profile {profile}{report.suggest(profile, known)}"
+        )

@@ -1,0 +1,82 @@
+"""Read the sources of a project's bind mounts from the client's machine, within limits."""
+
+from __future__ import annotations
+
+import stat
+from pathlib import Path
+from typing import Final
+
+from skep.client.compose.core.project_files import (
+    MAX_FILE_BYTES,
+    MAX_FOLDER_FILES,
+    MAX_STACK_BYTES,
+    LocalFile,
+    LocalTree,
+)
+
+# They keep an empty folder in a repository, or a desktop has left them.
+_IGNORED_NAMES: Final = frozenset({".gitkeep", ".gitignore", ".keep", ".DS_Store"})
+
+
+class _Obstacle(Exception):
+    """A source cannot travel; the message says why."""
+
+
+def read_tree(source: str) -> LocalTree | None:
+    """Return a file or folder; None if it does not exist."""
+    path, is_folder = Path(source), False
+    try:
+        is_folder = stat.S_ISDIR(path.stat().st_mode)
+        return _read_folder(path) if is_folder else LocalTree(is_folder, {"": _read_file(path)})
+    except _Obstacle as error:
+        return LocalTree(is_folder, obstacle=str(error))
+    except (OSError, ValueError) as error:
+        if isinstance(error, FileNotFoundError) and not is_folder:
+            return None
+        reason = getattr(error, "strerror", None) or error
+        return LocalTree(is_folder, obstacle=f"it cannot be read ({reason})")
+
+
+def is_vacant(source: str) -> bool:
+    """Return whether a source is missing or an empty folder, without reading a file."""
+    try:
+        return next(Path(source).iterdir(), None) is None
+    except (OSError, ValueError) as error:
+        return isinstance(error, FileNotFoundError)
+
+
+def _read_folder(root: Path) -> LocalTree:
+    files: dict[str, LocalFile] = {}
+    folders, real_root, size_bytes = [root], root.resolve(), 0
+    for folder in folders:
+        for path in folder.iterdir():
+            name = path.relative_to(root).as_posix()
+            if path.name in _IGNORED_NAMES:
+                continue
+            if path.name == ".git":
+                raise _Obstacle("it is a Git repository")
+            # In a container, such a link would not lead to the client's file.
+            if path.is_symlink() and not path.resolve().is_relative_to(real_root):
+                raise _Obstacle(f"the link {name} leads out of it")
+            if path.is_dir():
+                folders.append(path)
+            else:
+                files[name] = _read_file(path)
+                size_bytes += len(files[name].data)
+            if len(files) + len(folders) - 1 > MAX_FOLDER_FILES:
+                raise _Obstacle(f"it has more than {MAX_FOLDER_FILES} files and folders")
+            if size_bytes > MAX_STACK_BYTES:
+                raise _Obstacle(f"it is larger than {MAX_STACK_BYTES >> 10} KiB")
+    names = sorted(folder.relative_to(root).as_posix() for folder in folders[1:])
+    return LocalTree(is_folder=True, files=dict(sorted(files.items())), folders=tuple(names))
+
+
+def _read_file(path: Path) -> LocalFile:
+    status = path.stat()
+    if not stat.S_ISREG(status.st_mode):
+        raise _Obstacle(f"{path.name} is not a regular file")
+    with path.open("rb") as file:
+        data = file.read(MAX_FILE_BYTES + 1)
+    if len(data) > MAX_FILE_BYTES:
+        raise _Obstacle(f"{path.name} is not smaller than {(MAX_FILE_BYTES + 1) >> 10} KiB")
+    return LocalFile(data, stat.S_IMODE(status.st_mode), status.st_uid, status.st_gid)

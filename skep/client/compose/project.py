@@ -1,0 +1,153 @@
+"""Assemble one model from compose files, and from those that they include or extend."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+from skep.client.compose.core.merge import merge_as_compose, merge_as_docker
+from skep.client.compose.core.report import CHARACTERS_PER_VALUE, InvalidValue, Location, Report
+from skep.client.compose.core.schema import OBJECT_KINDS, read_document
+from skep.client.compose.core.values import Dictionary, Scope, Section, Value
+from skep.client.compose.errors import ComposeError
+from skep.client.compose.files import Files
+from skep.client.compose.variables import find_dotenv, load_variables, resolve_environment
+
+MAX_REFERENCE_DEPTH: Final = 20
+_VALUES_PER_FILE: Final = 20
+
+
+class Project:
+    """One reading of a stack's files, in one dialect."""
+
+    def __init__(self, files: Files, shell: Mapping[str, str], report: Report) -> None:
+        self._files = files
+        self._shell = shell
+        self._report = report
+        self._extended_files: dict[tuple[str, int], tuple[Scope, Section]] = {}
+        # The variables for the `env_file` of included services, by name.
+        self._included_variables: dict[str, Mapping[str, str]] = {}
+
+    def load(
+        self, paths: Sequence[str], scope: Scope, referrer: Location, parents: Sequence[str] = ()
+    ) -> Section:
+        """Merge files in order. `parents` are the files that include them. Errors: ComposeError."""
+        documents = [
+            (path, document) for path in paths for document in self._read(path, scope, referrer)
+        ]
+        self._report.check()  # only now, since a later file can change the dialect
+        model = Section(Location(self._files.describe(paths[0])))
+        for path, document in documents:
+            if not self._report.is_compose:  # Docker loads `env_file` before it merges
+                self.resolve_environments(document, scope)
+                model = merge_as_docker(model, document, self._report)
+                continue
+            if "services" in document:
+                services = document["services"].copy()
+                for name in services:
+                    services[name] = self._extend(name, document, path, scope, ())
+                document["services"] = services
+            for include in document.pop("include", ()):
+                self._include(include, document, scope, [*parents, path])
+            self._report.spend(document.location, sum(len(model.get(k, ())) for k in OBJECT_KINDS))
+            model = merge_as_compose(model, document)
+        self._report.check()
+        return model
+
+    def resolve_environments(self, model: Section, scope: Scope) -> None:
+        """Load the files of variables and labels into the model's services."""
+        services = model.get("services", {})
+        for name, service in services.items():
+            variables = self._included_variables.get(name, scope.variables)
+            services[name] = resolve_environment(
+                service, variables, self._shell, self._files, self._report
+            )
+
+    def _read(self, path: str, scope: Scope, referrer: Location) -> list[Section]:
+        location = Location(self._files.describe(path))
+        documents: list[Section] = []
+        for node in self._files.read_yaml(path, referrer):
+            self._report.spend(location, node.size + _VALUES_PER_FILE)
+            value = Value(node, location, scope, self._report)
+            if documents and not value.is_null:  # Docker reads only the first document
+                self._report.require_compose()
+            try:
+                documents.append(read_document(value))
+            except InvalidValue:
+                text = "is not a compose file: expected a mapping with the key services"
+                raise ComposeError(location.describe(text)) from None
+        return documents
+
+    def _extend(
+        self, name: str, document: Section, path: str, scope: Scope, chain: tuple[str, ...]
+    ) -> Section:
+        """Return a service of a document, merged into the service that it extends."""
+        service: Section = document["services"][name]
+        if "extends" not in service:
+            return service
+        extends, link = service["extends"], f"{name} in {self._files.describe(path)}"
+        _check_chain(chain, link, extends.location)
+        if "file" in extends:
+            path = extends["file"]
+            scope, document = self._read_extended(path, scope, extends.location)
+        base_name, candidates = extends["service"], document.get("services", {})
+        if base_name not in candidates:
+            text = f"{self._files.describe(path)} has no service {base_name}"
+            raise ComposeError(
+                extends.location.describe(text + self._report.suggest(base_name, candidates))
+            )
+        base = self._extend(base_name, document, path, scope, (*chain, link))
+        self._report.spend(extends.location, _count_values(base))
+        extended = merge_as_compose(base, service)
+        del extended["extends"]
+        return extended
+
+    def _read_extended(self, path: str, scope: Scope, referrer: Location) -> tuple[Scope, Section]:
+        key = (path, id(scope.variables))
+        if key not in self._extended_files:
+            scope = Scope(Path(path).parent, scope.variables)
+            documents = self._read(path, scope, referrer)
+            self._report.check()
+            merged = functools.reduce(merge_as_compose, documents, Section(referrer))
+            self._extended_files[key] = scope, merged
+        return self._extended_files[key]
+
+    def _include(
+        self, include: Section, document: Section, scope: Scope, parents: Sequence[str]
+    ) -> None:
+        """Add the objects of another project to a document."""
+        paths, location = include["path"], include.location
+        if not paths:
+            raise ComposeError(location.describe("names no file"))
+        for path in paths:
+            chain = [self._files.describe(parent) for parent in parents]
+            _check_chain(chain, self._files.describe(path), location)
+        directory = Path(include.get("project_directory") or Path(paths[0]).parent)
+        env_files = include.get("env_file") or find_dotenv(directory)
+        variables = load_variables(env_files, scope.variables, location, self._files, self._report)
+        included = self.load(paths, Scope(directory, variables), location, parents)
+        for name in included.get("services", ()):
+            self._included_variables.setdefault(name, variables)
+        for kind in OBJECT_KINDS:
+            for name, definition in included.get(kind, {}).items():
+                objects = document.setdefault(kind, Dictionary(location))
+                if objects.setdefault(name, definition) != definition:
+                    text = f"is also defined in the included {definition.location.file}"
+                    self._report.reject(objects[name].location, text)
+
+
+def _check_chain(chain: Sequence[str], link: str, location: Location) -> None:
+    """Reject a chain of references that is circular or too long. Errors: ComposeError."""
+    if link in chain:
+        raise ComposeError(location.describe(f"forms a cycle: {' -> '.join([*chain, link])}"))
+    if len(chain) >= MAX_REFERENCE_DEPTH:
+        text = f"references are nested more than {MAX_REFERENCE_DEPTH} levels deep"
+        raise ComposeError(location.describe(text))
+
+
+def _count_values(value: Any) -> int:
+    if isinstance(value, dict | list):
+        return 1 + sum(map(_count_values, value.values() if isinstance(value, dict) else value))
+    return 1 + len(value) // CHARACTERS_PER_VALUE if isinstance(value, str) else 1

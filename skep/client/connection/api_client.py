@@ -1,0 +1,325 @@
+"""A blocking client for the API: JSON calls, streamed responses, and hijacked connections."""
+
+from __future__ import annotations
+
+import argparse
+import atexit
+import sys
+import threading
+import time
+import weakref
+from collections.abc import Iterator, Mapping
+from contextlib import closing, contextmanager
+from contextvars import ContextVar
+from http.client import HTTPException, HTTPResponse, IncompleteRead
+from typing import TypedDict, TypeVar, Unpack
+from urllib.parse import quote, urlencode
+
+import msgspec
+
+from skep.api.errors import InvalidArgument, SkepError, Unavailable
+from skep.client.connection.resolve import resolve_endpoint
+from skep.client.connection.stream import DaemonStream, suggest_tls_setting
+from skep.client.connection.token import build_token_headers
+from skep.client.connection.transport import RelayNotFound
+from skep.client.core.endpoint import Endpoint
+
+T = TypeVar("T")
+
+DEFAULT_TIMEOUT_S = 60.0
+_MAX_IDLE_S = 3.0  # only a GET is repeated if the server has closed the connection meanwhile
+_CHUNK_BYTES = 1 << 20
+_MAX_ERROR_BYTES = 1 << 20
+_default_timeout_s = ContextVar("default_timeout_s", default=DEFAULT_TIMEOUT_S)
+_clients: weakref.WeakSet[ApiClient] = weakref.WeakSet()
+
+
+class ErrorResponse(SkepError):
+    """The server responded with an error; the message comes from the server."""
+
+    def __init__(self, message: str, http_status: int) -> None:
+        super().__init__(message)
+        self.http_status = http_status
+
+
+class RequestOptions(TypedDict, total=False):
+    """The optional parts of a request."""
+
+    query: Mapping[str, object]
+    """None omits a parameter, a list repeats it, and a mapping is sent as JSON."""
+    body: object
+    """Bytes are sent as they are, anything else as JSON."""
+    headers: Mapping[str, str]
+    timeout_s: float | None
+    """The longest silence of the server; None for no limit."""
+
+
+class ApiClient:
+    """The API of one daemon or manager. Threads may share a client.
+
+    Errors:  ErrorResponse for a status of 400 or higher; Unavailable if the connection fails;
+             another SkepError if a retry cannot help, as with a wrong certificate.
+    """
+
+    def __init__(self, endpoint: Endpoint, headers: Mapping[str, str] | None = None) -> None:
+        """Create a client that adds `headers` to each request."""
+        self.endpoint = endpoint
+        self._headers = headers or {}
+        self._ssh_relay = "docker"
+        self._idle: tuple[DaemonStream, float] | None = None
+        """The connection of the last request, and when it ended. It saves a handshake or login."""
+        self._lock = threading.Lock()
+        _clients.add(self)
+
+    def get(self, path: str, response_type: type[T], **options: Unpack[RequestOptions]) -> T:
+        """Send a GET request, and return the decoded response."""
+        return self._decode(self.call("GET", path, **options), response_type)
+
+    def post(self, path: str, response_type: type[T], **options: Unpack[RequestOptions]) -> T:
+        """Send a POST request, and return the decoded response."""
+        return self._decode(self.call("POST", path, **options), response_type)
+
+    def delete(self, path: str, response_type: type[T], **options: Unpack[RequestOptions]) -> T:
+        """Send a DELETE request, and decode the response."""
+        return self._decode(self.call("DELETE", path, **options), response_type)
+
+    def call(self, method: str, path: str, **options: Unpack[RequestOptions]) -> bytes:
+        """Send a request, and return the response's body."""
+        with self.open(method, path, **options) as response:
+            return response.read()
+
+    @contextmanager
+    def open(
+        self, method: str, path: str, **options: Unpack[RequestOptions]
+    ) -> Iterator[HTTPResponse]:
+        """Send a request, and yield the response. `read_chunks` notices a truncated body."""
+        stream, response = self._send_until_admitted(method, path, options)
+        is_reusable = False
+        try:
+            check_status(response)
+            yield response
+            is_reusable = response.isclosed() and not response.will_close
+        except ErrorResponse:
+            is_reusable = response.isclosed() and not response.will_close
+            raise
+        except HTTPException as error:
+            raise Unavailable(f"incomplete response from {self.endpoint}") from error
+        finally:
+            if unused := self._swap_idle(stream) if is_reusable else stream:
+                unused.close()
+
+    def stream(
+        self, path: str, line_type: type[T], **options: Unpack[RequestOptions]
+    ) -> Iterator[T]:
+        """Yield the decoded lines of a response as they arrive. No time-out by default."""
+        for line in self.stream_lines(path, **options):
+            yield self._decode(line, line_type)
+
+    def stream_lines(self, path: str, **options: Unpack[RequestOptions]) -> Iterator[bytes]:
+        """Yield each line of a response as it arrives, without its end. No time-out by default."""
+        options.setdefault("timeout_s", None)
+        with self.open("GET", path, **options) as response:
+            unfinished = b""
+            for chunk in read_chunks(response):
+                *lines, unfinished = (unfinished + chunk).split(b"\n")
+                yield from lines
+            if unfinished:
+                yield unfinished
+
+    @contextmanager
+    def hijack(
+        self, method: str, path: str, **options: Unpack[RequestOptions]
+    ) -> Iterator[DaemonStream]:
+        """Upgrade a connection to a raw stream, which has no time-out."""
+        upgrade = {"Connection": "Upgrade", "Upgrade": "tcp"}
+        options["headers"] = {**upgrade, **options.get("headers", {})}
+        stream, response = self._send(method, path, options, is_upgrade=True)
+        with closing(stream):
+            check_status(response)
+            if response.status != 101:
+                raise SkepError(
+                    f"{self.endpoint} did not upgrade the connection (status {response.status}): "
+                    "a proxy in between must pass upgrades on"
+                )
+            stream.set_timeout(None)
+            yield stream
+
+    def close(self) -> None:
+        """Close the idle connection."""
+        if stream := self._swap_idle(None):
+            stream.close()
+
+    def __del__(self) -> None:
+        self.close()
+
+    def _send_until_admitted(
+        self, method: str, path: str, options: RequestOptions
+    ) -> tuple[DaemonStream, HTTPResponse]:
+        """Send a request; repeat it within its time-out while an overloaded manager refuses it."""
+        timeout_s = options.get("timeout_s") or _default_timeout_s.get()
+        deadline_s = time.monotonic() + timeout_s
+        while True:
+            stream, response = self._send(method, path, options)
+            delay_s = _get_retry_after_s(response)
+            if delay_s is None or time.monotonic() + delay_s > deadline_s:
+                return stream, response
+            stream.close()
+            sys.stderr.write(f"Warning: the manager is overloaded: trying again in {delay_s} s\n")
+            time.sleep(delay_s)
+
+    def _send(
+        self, method: str, path: str, options: RequestOptions, *, is_upgrade: bool = False
+    ) -> tuple[DaemonStream, HTTPResponse]:
+        """Send a request, and read the head of its response."""
+        request = encode_request(self.endpoint, method, path, options, self._headers)
+        timeout_s = options.get("timeout_s", _default_timeout_s.get())
+        stream = None if is_upgrade else self._swap_idle(None)
+        while True:
+            is_reused, relay = stream is not None, self._ssh_relay
+            stream = stream or DaemonStream(self.endpoint, relay, timeout_s)
+            if is_upgrade:
+                stream.read_ahead_bytes = 1
+            try:
+                stream.set_timeout(timeout_s)
+                return stream, exchange(self.endpoint, stream, method, request)
+            except BaseException as error:
+                stream.close()
+                stream = None
+                if isinstance(error, RelayNotFound) and relay == "docker":
+                    self._ssh_relay = "skep"
+                elif not (is_reused and method == "GET" and is_lost_connection(error)):
+                    raise
+
+    def _swap_idle(self, stream: DaemonStream | None) -> DaemonStream | None:
+        """Keep a connection for the next request; return the one kept before, if it is fresh."""
+        now_s = time.monotonic()
+        with self._lock:
+            previous, self._idle = self._idle, None if stream is None else (stream, now_s)
+        if previous is not None and now_s - previous[1] > _MAX_IDLE_S:
+            previous[0].close()
+            return None
+        return None if previous is None else previous[0]
+
+    def _decode(self, body: bytes, response_type: type[T]) -> T:
+        try:
+            return msgspec.json.decode(body, type=response_type)
+        except msgspec.ValidationError as error:
+            raise SkepError(f"unexpected response from {self.endpoint}: {error}") from error
+        except msgspec.DecodeError as error:
+            raise Unavailable(f"incomplete response from {self.endpoint}: {error}") from error
+
+
+def connect(args: argparse.Namespace) -> ApiClient:
+    """Return a client for the daemon that the command line and Docker's settings choose."""
+    endpoint = resolve_endpoint(args)
+    return ApiClient(endpoint, build_token_headers(endpoint))
+
+
+@atexit.register
+def _close_connections() -> None:
+    """Close the idle connections of all clients, so that no ssh process outlives the command."""
+    for client in list(_clients):
+        client.close()
+
+
+@contextmanager
+def limit_requests(timeout_s: float) -> Iterator[None]:
+    """Shorten the default time-out of requests in this block, so that a wait ends in time."""
+    token = _default_timeout_s.set(min(timeout_s, DEFAULT_TIMEOUT_S))
+    try:
+        yield
+    finally:
+        _default_timeout_s.reset(token)
+
+
+def api_path(*segments: object) -> str:
+    """Return the path of a route; each segment is quoted, so it may be a user's text."""
+    return "".join(f"/{quote(str(segment), safe='', errors='replace')}" for segment in segments)
+
+
+def read_chunks(response: HTTPResponse) -> Iterator[bytes]:
+    """Yield a response's body as it arrives. Use it within `ApiClient.open`."""
+    while chunk := response.read1(_CHUNK_BYTES):
+        yield chunk
+    if response.length:
+        raise IncompleteRead(b"", response.length)
+
+
+def exchange(endpoint: Endpoint, stream: DaemonStream, method: str, request: bytes) -> HTTPResponse:
+    """Send an encoded request, and read the head of its response."""
+    try:
+        stream.sendall(request)
+    except Unavailable as error:
+        # A server that refuses a request early, and ssh, give their reason in the response.
+        if not is_lost_connection(error):
+            raise
+    response = HTTPResponse(stream, method=method)  # type: ignore[arg-type] # needs only makefile
+    try:
+        response.begin()
+    except HTTPException as error:
+        advice = suggest_tls_setting(endpoint)
+        raise Unavailable(f"{endpoint} sent no response{advice}") from error
+    return response
+
+
+def encode_request(
+    endpoint: Endpoint,
+    method: str,
+    path: str,
+    options: RequestOptions,
+    own_headers: Mapping[str, str],
+) -> bytes:
+    """Return a request's head and body. Errors: InvalidArgument."""
+    body = options.get("body")
+    content = (
+        body if isinstance(body, bytes) else b"" if body is None else msgspec.json.encode(body)
+    )
+    is_tcp = endpoint.scheme == "tcp"
+    headers = {
+        "Host": endpoint.authority if is_tcp else "localhost",
+        "User-Agent": "skep",
+        "Content-Type": "application/json",
+        "Content-Length": str(len(content)),
+        **own_headers,
+        **options.get("headers", {}),
+    }
+    query = _encode_query(options.get("query", {}))
+    target = f"{endpoint.path if is_tcp else ''}{path}{'?' if query else ''}{query}"
+    lines = [f"{method} {target} HTTP/1.1", *(f"{name}: {text}" for name, text in headers.items())]
+    if not all(line.isprintable() for line in lines):
+        raise InvalidArgument("a header of the request contains a control character")
+    return "\r\n".join([*lines, "", ""]).encode() + content
+
+
+def _encode_query(query: Mapping[str, object]) -> str:
+    parameters = {
+        name: msgspec.json.encode(value) if isinstance(value, Mapping | bool) else value
+        for name, value in query.items()
+        if value is not None
+    }
+    return urlencode(parameters, doseq=True, errors="replace")
+
+
+def check_status(response: HTTPResponse) -> None:
+    """Raise an ErrorResponse for a status of 400 or higher."""
+    if response.status < 400:
+        return
+    try:
+        message = str(msgspec.json.decode(response.read(_MAX_ERROR_BYTES))["message"])
+    except (msgspec.DecodeError, HTTPException, KeyError, TypeError):
+        message = f"status {response.status}"
+    if message == "page not found":  # the server has no such route
+        message = f"{message}: the server is not Skep, or is too old for this command; upgrade it"
+    raise ErrorResponse(message, response.status)
+
+
+def _get_retry_after_s(response: HTTPResponse) -> int | None:
+    """Return the delay after which a refused request may be repeated; None for other responses."""
+    seconds = response.getheader("Retry-After", "")
+    is_refusal = response.status == 503 and seconds.isdecimal() and len(seconds) < 6
+    return max(int(seconds), 1) if is_refusal else None
+
+
+def is_lost_connection(error: BaseException) -> bool:
+    """Return whether a connection has failed, other than by a time-out."""
+    return isinstance(error, Unavailable) and not isinstance(error.__cause__, TimeoutError)

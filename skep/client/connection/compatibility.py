@@ -1,0 +1,63 @@
+"""Ask a daemon or manager which release's behaviour the commands should have."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Any
+
+from skep.api.compatibility import (
+    NEWEST_LEVEL,
+    BehaviorChange,
+    Compatibility,
+    CompatibilityLevel,
+    get_level_of_release,
+)
+from skep.api.errors import SkepError
+from skep.client.connection.api_client import ApiClient, ErrorResponse
+
+CLUSTER_PATH = "/cluster/compatibility"
+NODE_PATH = "/skep/compatibility"
+
+
+def fetch_level(api: ApiClient) -> CompatibilityLevel:
+    """Return the cluster's level, or the node's if it is no manager. Errors: SkepError."""
+    with suppress(ErrorResponse):
+        return api.get(CLUSTER_PATH, Compatibility).Level
+    return fetch_node_level(api)
+
+
+def fetch_node_level(api: ApiClient) -> CompatibilityLevel:
+    """Return a node's level, which needs no manager. Errors: SkepError."""
+    try:
+        return api.get(NODE_PATH, Compatibility).Level
+    except ErrorResponse as error:
+        if error.http_status != 404:
+            raise
+    # Releases before 0.4.0 have no levels. From 0.3.0 on, this field has Docker's version.
+    return get_level_of_release(api.get("/version", dict[str, Any]).get("Version", ""))
+
+
+def is_withheld(api: ApiClient, change: BehaviorChange) -> bool:
+    """Return whether the server keeps the behaviour from before a change."""
+    try:
+        level = fetch_level(api)
+    except SkepError:  # the command's own request reports the error, or waits for the server
+        level = NEWEST_LEVEL
+    return change.is_withheld_at(level)
+
+
+def require_newer_manager(api: ApiClient, flags: Sequence[str]) -> None:
+    """Fail if the manager would ignore flags of release 0.4.0. Errors: SkepError.
+
+    A manager of that release refuses their request itself while another manager is older.
+    """
+    try:
+        if flags:
+            api.get(CLUSTER_PATH, Compatibility)
+    except ErrorResponse as error:
+        if error.http_status != 404:
+            raise
+        raise SkepError(
+            f"the managers need release 0.4.0 for {' and '.join(flags)}: upgrade them first"
+        ) from error

@@ -1,0 +1,107 @@
+"""Choose the daemon from flags, variables and contexts, in the order that `docker` uses.
+
+--context  >  -H  >  DOCKER_HOST  >  DOCKER_CONTEXT  >  currentContext of config.json
+
+An empty variable counts as unset. The context `default` stands for -H or DOCKER_HOST with the TLS
+flags and variables; any other context has its own TLS files, and ignores them.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+from pathlib import Path
+
+from skep.api.errors import InvalidArgument, SkepError
+from skep.client.command import UsageError
+from skep.client.core.endpoint import DEFAULT_SOCKET, Endpoint, TlsFiles, parse_endpoint
+from skep.client.docker_config import (
+    DEFAULT_CONTEXT,
+    get_config_dir,
+    get_default_config_dir,
+    read_config,
+    read_context,
+)
+
+
+def resolve_endpoint(args: argparse.Namespace) -> Endpoint:
+    """Return the daemon for the connection flags in `args`.
+
+    Errors:  SkepError. A missing or damaged context never leads to the local daemon.
+    """
+    context = choose_context(args)
+    if context != DEFAULT_CONTEXT:
+        return read_context_endpoint(get_config_dir(args), context)
+    address = os.environ.get("DOCKER_HOST", "") if args.host is None else args.host
+    tls = _choose_tls_files(args)
+    if not address and tls is None and not os.access(DEFAULT_SOCKET, os.W_OK):
+        from skep.client.connection.rootless import find_rootless_address  # noqa: PLC0415 - rare
+
+        address = find_rootless_address()
+    return parse_endpoint(address, tls)
+
+
+def choose_context(args: argparse.Namespace) -> str:
+    """Return the name of the context that applies. Errors: SkepError."""
+    if args.context:
+        if args.host is not None:
+            raise UsageError("conflicting options: either specify --host or --context, not both")
+        return str(args.context)
+    if args.host is not None or os.environ.get("DOCKER_HOST"):
+        return DEFAULT_CONTEXT
+    return (
+        os.environ.get("DOCKER_CONTEXT")
+        or read_config(get_config_dir(args)).current_context
+        or DEFAULT_CONTEXT
+    )
+
+
+def uses_current_context(args: argparse.Namespace) -> bool:
+    """Return whether Docker's settings choose a context, and the command line does not."""
+    if args.context or args.docker_config:
+        return False
+    try:
+        return choose_context(args) != DEFAULT_CONTEXT
+    except SkepError:  # a damaged config.json
+        return True
+
+
+def read_context_endpoint(config_dir: Path, name: str) -> Endpoint:
+    """Return the daemon of a context. Errors: NotFound, InvalidArgument."""
+    daemon, tls_dir = read_context(config_dir, name)
+    if not daemon.Host.strip():
+        raise InvalidArgument(
+            f'context "{name}" has no address: set one with `docker context update`'
+        )
+    files = [_find_file(tls_dir / file) for file in ("ca.pem", "cert.pem", "key.pem")]
+    uses_tls = daemon.SkipTLSVerify or any(files)
+    return parse_endpoint(
+        daemon.Host, TlsFiles(not daemon.SkipTLSVerify, *files) if uses_tls else None
+    )
+
+
+def _choose_tls_files(args: argparse.Namespace) -> TlsFiles | None:
+    """Return the TLS settings of the default context. Even --tlsverify=false implies --tls."""
+    has_tls = bool(os.environ.get("DOCKER_TLS")) if args.tls is None else args.tls
+    should_verify = (
+        bool(os.environ.get("DOCKER_TLS_VERIFY")) if args.tlsverify is None else args.tlsverify
+    )
+    if not (has_tls or should_verify or args.tlsverify is not None):
+        return None
+    # As in Docker, --config does not move the default files.
+    directory = Path(os.environ.get("DOCKER_CERT_PATH") or get_default_config_dir())
+    return TlsFiles(
+        should_verify,
+        ca=Path(args.tlscacert or directory / "ca.pem"),
+        certificate=Path(args.tlscert) if args.tlscert else _find_file(directory / "cert.pem"),
+        key=Path(args.tlskey) if args.tlskey else _find_file(directory / "key.pem"),
+    )
+
+
+def _find_file(path: Path) -> Path | None:
+    """Return the path unless the file is missing; other errors show when the file is read."""
+    try:
+        path.stat()
+    except OSError as error:
+        return None if isinstance(error, FileNotFoundError) else path
+    return path

@@ -1,0 +1,130 @@
+"""The ssh transport: the `ssh` program runs a command on the node, which relays to the socket."""
+
+from __future__ import annotations
+
+import os
+import queue
+import shlex
+import subprocess
+import tempfile
+import threading
+from contextlib import suppress
+
+from skep.api.errors import Unauthenticated, Unsupported
+from skep.client.connection.transport import RelayNotFound
+from skep.client.core.endpoint import Endpoint
+
+_CHUNK_BYTES = 256 * 1024
+_MAX_QUEUED_CHUNKS = 8
+_EXIT_TIMEOUT_S = 5.0
+_MAX_MESSAGE_BYTES = 2000
+_COMMAND_NOT_FOUND = 127
+# Repeating such a login cannot succeed, and may get the client's address banned.
+_LOGIN_FAILURES = ("Permission denied (", "Host key verification failed", "Too many authentication")
+
+
+class SshTransport:
+    """The standard input and output of an `ssh` process.
+
+    A thread reads the output, since Windows has no time-outs on pipes.
+    """
+
+    def __init__(self, endpoint: Endpoint, relay: str) -> None:
+        self._endpoint = endpoint
+        self._messages = tempfile.TemporaryFile()  # noqa: SIM115 - closed by close()
+        try:
+            self._process = subprocess.Popen(
+                build_ssh_command(endpoint, relay),
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=self._messages,
+            )
+        except OSError as error:
+            self._messages.close()
+            raise Unsupported(f"cannot run ssh for {endpoint}: {error.strerror}") from error
+        assert self._process.stdin is not None
+        self._input = self._process.stdin
+        self._chunks: queue.Queue[bytes] = queue.Queue(_MAX_QUEUED_CHUNKS)
+        self._unread = b""
+        self._is_at_end = self._is_closed = False
+        self._timeout_s: float | None = None
+        threading.Thread(target=self._read_output, daemon=True).start()
+
+    def set_timeout(self, timeout_s: float | None) -> None:
+        """See Transport. Only reads time out; ssh's own probes end a blocked write."""
+        self._timeout_s = timeout_s
+
+    def recv(self, max_bytes: int) -> bytes:
+        """See Transport."""
+        if not self._unread and not self._is_at_end and not self._is_closed:
+            try:
+                self._unread = self._chunks.get(timeout=self._timeout_s)
+            except queue.Empty:
+                raise TimeoutError("timed out") from None
+            if not self._unread:
+                self._is_at_end = True
+                self._check_exit()
+        data, self._unread = self._unread[:max_bytes], self._unread[max_bytes:]
+        return data
+
+    def sendall(self, data: bytes) -> None:
+        """See Transport."""
+        try:
+            self._input.write(data)
+            self._input.flush()
+        except ValueError:
+            raise ConnectionError("the connection is closed") from None
+
+    def close_write(self) -> None:
+        """See Transport."""
+        self._input.close()
+
+    def close(self) -> None:
+        """See Transport."""
+        self._is_closed = True
+        self._process.kill()
+        self._process.wait()
+        with suppress(OSError):
+            self._input.close()
+        self._messages.close()
+        with suppress(queue.Empty):  # make room for the thread, which may be waiting for it
+            while True:
+                self._chunks.get_nowait()
+        with suppress(queue.Full):  # wake a reader
+            self._chunks.put_nowait(b"")
+
+    def _read_output(self) -> None:
+        assert self._process.stdout is not None
+        with self._process.stdout as output:
+            while not self._is_closed and (chunk := os.read(output.fileno(), _CHUNK_BYTES)):
+                self._chunks.put(chunk)
+        self._chunks.put(b"")
+
+    def _check_exit(self) -> None:
+        """Raise an error with ssh's message if it has failed."""
+        with suppress(subprocess.TimeoutExpired):
+            self._process.wait(_EXIT_TIMEOUT_S)
+        if not self._process.returncode or self._is_closed:
+            return
+        self._messages.seek(max(self._messages.seek(0, os.SEEK_END) - _MAX_MESSAGE_BYTES, 0))
+        message = " ".join(self._messages.read().decode(errors="replace").split())
+        if self._process.returncode == _COMMAND_NOT_FOUND:
+            raise RelayNotFound(
+                f"{self._endpoint} has neither docker nor skep in its PATH: {message}"
+            )
+        if any(failure in message for failure in _LOGIN_FAILURES):
+            raise Unauthenticated(f"cannot log in to {self._endpoint}: {message}")
+        raise ConnectionError(message or f"ssh exited with {self._process.returncode}")
+
+
+def build_ssh_command(endpoint: Endpoint, relay: str) -> list[str]:
+    """Return the command line of ssh. `relay` is the program on the node: docker or skep."""
+    socket_flags = ["--host", f"unix://{endpoint.path}"] if endpoint.path else []
+    words = ["system", "dial-stdio"] if relay == "docker" else ["dial-stdio"]
+    return [
+        "ssh",
+        *(("-l", endpoint.user) if endpoint.user else ()),
+        *(("-p", str(endpoint.port)) if endpoint.port else ()),
+        *("-o", "ConnectTimeout=30", "-o", "ServerAliveInterval=15", "-T"),
+        *("--", endpoint.host, shlex.join([relay, *socket_flags, *words])),
+    ]

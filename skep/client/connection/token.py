@@ -1,0 +1,55 @@
+"""The token in the variable SKEP_TOKEN, which identifies `skep` on TCP."""
+
+# ruff: noqa: PLC0415 - the imports are slow, and rarely needed
+
+from __future__ import annotations
+
+import os
+
+from skep.api.errors import InvalidArgument
+from skep.client.core.endpoint import Endpoint
+
+TOKEN_VARIABLE = "SKEP_TOKEN"  # noqa: S105 - not a password
+
+
+def read_token_variable() -> str:
+    """Return the variable's value; "" if it is not set."""
+    return os.environ.get(TOKEN_VARIABLE, "").strip()
+
+
+def check_token(token: str, source: str) -> None:
+    """Refuse text that is no token of Skep, since it may be another secret."""
+    from skep.api.access.credentials import TOKEN_PREFIX
+
+    if not (
+        token.startswith(TOKEN_PREFIX) and token.isascii() and token.replace("_", "").isalnum()
+    ):
+        raise InvalidArgument(
+            f"{source} is not a token: tokens are one word that begins with {TOKEN_PREFIX}"
+        )
+
+
+def build_token_headers(endpoint: Endpoint) -> dict[str, str]:
+    """Return the header with the token, if one applies. Errors: InvalidArgument."""
+    token = read_token_variable()
+    if not token or endpoint.scheme != "tcp":
+        return {}
+    from skep.api.access.credentials import ONE_TIME_TOKEN_PREFIX
+
+    check_token(token, TOKEN_VARIABLE)
+    if token.startswith(ONE_TIME_TOKEN_PREFIX):  # only `skep login` uses it
+        return {}
+    if not (endpoint.tls and endpoint.tls.should_verify) and not _is_loopback(endpoint.host):
+        raise InvalidArgument(
+            f"refusing to send {TOKEN_VARIABLE} to {endpoint} without verified TLS: add --tlsverify"
+        )
+    return {"Authorization": f"Bearer {token}"}
+
+
+def _is_loopback(host: str) -> bool:
+    from ipaddress import ip_address
+
+    try:
+        return ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"

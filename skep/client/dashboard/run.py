@@ -1,0 +1,104 @@
+"""Check the daemon, start the server, and print one-time addresses until the user stops it."""
+
+from __future__ import annotations
+
+import signal
+import socket
+import sys
+import time
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, closing, suppress
+from http import HTTPStatus
+from typing import Final
+
+from skep.api.errors import SkepError, Unsupported, strip_rpc_prefix
+from skep.api.swarm_errors import ManagerRequired, NotManager
+from skep.client.connection.api_client import ApiClient, ErrorResponse
+from skep.client.connection.token import build_token_headers
+from skep.client.core.endpoint import Endpoint
+from skep.client.dashboard.browser import open_browser
+from skep.client.dashboard.server import HOST, LoopbackDashboard
+from skep.client.dashboard.sessions import CODE_LIFETIME_S
+from skep.client.dashboard.upstream import UpstreamPool
+from skep.client.forwarding.listeners import listen, serve_in_background
+from skep.client.oidc.browser import has_browser
+from skep.client.output.terminal import print_error, print_lines, print_warning
+
+_STDIN_RETRY_S: Final = 1
+_NO_MANAGER_REASONS: Final = {
+    NotManager().message: "is not part of a swarm: run `docker swarm init`, or choose a manager",
+    ManagerRequired().message: "is a worker: choose a manager",
+}
+
+
+def run_dashboard(
+    endpoint: Endpoint, name: str, page: str, port: int, *, may_move: bool, should_open: bool
+) -> None:
+    """Serve until Ctrl-C. With `may_move`, a free port replaces a port that is in use."""
+    headers = build_token_headers(endpoint)
+    check_daemon(endpoint, headers)
+    with ExitStack() as stack:
+        listener = _listen(stack, port, may_move=may_move)
+        server = LoopbackDashboard(UpstreamPool(endpoint, headers), name, listener.getsockname()[1])
+        stack.callback(server.close)
+        _handle_signals()
+        serve_in_background(listener, server.serve)
+        print_error(
+            f"Serving the dashboard of {name} until Ctrl-C. This address works once, within "
+            f"{CODE_LIFETIME_S // 60} minutes; press Enter for another."
+        )
+        print_lines([server.create_address(page)])
+        if should_open and has_browser():
+            open_browser(stack, server.create_address(page))
+        for _ in _wait_for_enter():
+            print_lines([server.create_address(page)])
+
+
+def check_daemon(endpoint: Endpoint, headers: Mapping[str, str]) -> None:
+    """Refuse a daemon that cannot serve the dashboard. Neither request needs a leader."""
+    with closing(ApiClient(endpoint, headers)) as api:
+        try:
+            api.call("GET", "/access/whoami")  # new in 0.3.0
+            api.call("GET", "/cluster/status")
+        except ErrorResponse as error:
+            if error.http_status == HTTPStatus.NOT_FOUND:
+                raise Unsupported(
+                    f"{endpoint} is Docker's daemon, or a Skep older than 0.3.0: upgrade it, or "
+                    "choose a manager with --context or -H"
+                ) from error
+            if reason := _NO_MANAGER_REASONS.get(error.message):
+                raise SkepError(f"{endpoint} {reason} with --context or -H") from error
+            if error.http_status < 500 and error.http_status != HTTPStatus.FORBIDDEN:
+                raise
+            print_warning(strip_rpc_prefix(error.message))
+
+
+def _listen(stack: ExitStack, port: int, *, may_move: bool) -> socket.socket:
+    try:
+        return listen(stack, [HOST], port)[0]
+    except SkepError as error:
+        if not may_move:
+            raise
+        print_warning(f"{error.message}; using a free port")
+        return listen(stack, [HOST], 0)[0]
+
+
+def _handle_signals() -> None:
+    """Clean up at a signal as at Ctrl-C, and keep serving as a shell's background job."""
+    for name, handler in (
+        ("SIGTERM", signal.default_int_handler),
+        ("SIGHUP", signal.default_int_handler),
+        ("SIGTTIN", signal.SIG_IGN),
+    ):
+        number = getattr(signal, name, None)  # Windows has only the first
+        if number and signal.getsignal(number) == signal.SIG_DFL:  # nohup ignores SIGHUP
+            signal.signal(number, handler)
+
+
+def _wait_for_enter() -> Iterator[None]:
+    """Yield for each line of the standard input. Its end does not end the command."""
+    while True:
+        with suppress(OSError):  # a background job cannot read until `fg`
+            while sys.stdin is not None and sys.stdin.buffer.readline():
+                yield
+        time.sleep(_STDIN_RETRY_S)

@@ -1,0 +1,163 @@
+"""Help for commands and groups, and advice on words that name no command."""
+
+from __future__ import annotations
+
+import argparse
+import difflib
+import shutil
+import sys
+import textwrap
+from collections.abc import Iterable, Sequence
+
+from skep.client.command import Command, UsageError
+from skep.client.command_line import CommandParser, find_command
+from skep.client.command_table import ENTRIES, ROOT, SECTIONS, Entry, list_children, load_command
+from skep.client.connection.flags import VALUE_FLAGS, describe_connection_flags
+from skep.client.exit_codes import ExitCode
+
+_MAX_WIDTH = 100
+_MAX_TERM_WIDTH = 28
+# Docker's commands, by the group of skep in which users may look for them.
+_DOCKER_COMMANDS = {
+    "": "attach build builder buildx commit compose container context cp create diff exec export "
+    "history image images import info inspect kill load login logout logs pause port ps pull push "
+    "rename restart rm rmi run save search start stats stop swarm system tag unpause update volume "
+    "wait",
+    "config": "create inspect ls rm",
+    "network": "connect create disconnect inspect ls prune rm",
+    "node": "demote inspect ls promote ps rm update",
+    "secret": "create inspect ls rm",
+    "service": "create inspect logs ls ps rm scale update",
+    "stack": "ps rm services",
+}
+_ROOT_DESCRIPTION = (
+    "Skep is a container engine and swarm orchestrator that speaks the Docker Engine API. Use "
+    "`docker` for containers, images and services; `skep` has the commands that Docker lacks, and "
+    "reaches the same daemon: it follows Docker's contexts and DOCKER_HOST."
+)
+
+
+def format_group_help(group: Entry) -> str:
+    """Return the help of a group, or of `skep` itself."""
+    prog = f"skep {group.name}".rstrip()
+    parts = [f"Usage: {prog} [OPTIONS] COMMAND"]
+    if group is ROOT:
+        parts.append(_wrap(_ROOT_DESCRIPTION))
+        for title, entries in SECTIONS.items():
+            rows = [(entry.name, entry.summary) for entry in entries if " " not in entry.name]
+            parts.append(_format_list(title, rows, min_width=14))
+        version = ("-v, --version", "show the version, and exit")
+        parts.append(_format_list("Options", [*describe_connection_flags(), version]))
+    else:
+        parts.append(_wrap(f"{group.summary[0].upper()}{group.summary[1:]}."))
+        children = list_children(group).items()
+        parts.append(_format_list("Commands", [(name, child.summary) for name, child in children]))
+    parts.append(f"Run `{prog} COMMAND --help` for a command's options and examples.")
+    return "\n\n".join(parts) + "\n"
+
+
+def format_command_help(parser: CommandParser) -> str:
+    """Return the help of a command."""
+    positionals = [action for action in parser.arguments if not action.option_strings]
+    flags = [action for action in parser.arguments if action.option_strings]
+    required = [_format_term(action).strip() for action in flags if action.required]
+    usage = ["Usage:", parser.prog, "[OPTIONS]", *required, *map(_format_usage, positionals)]
+    parts = [" ".join(usage), *map(_wrap, parser.command.description.split("\n\n"))]
+    for title, actions in (("Arguments", positionals), ("Options", flags)):
+        if actions:
+            rows = [(_format_term(action), describe_argument(action)) for action in actions]
+            parts.append(_format_list(title, rows))
+    parts.append("\n  ".join(["Examples:", *parser.command.examples]))
+    return "\n\n".join(parts) + "\n"
+
+
+def describe_argument(action: argparse.Action) -> str:
+    """Return the help text of a flag or argument, with placeholders such as %(default)s filled."""
+    return (action.help or "") % vars(action)
+
+
+def explain_unknown_word(group: Entry, word: str) -> str:
+    """Return the error message for a word that is no command of this group."""
+    if word in (*VALUE_FLAGS, "-H", "-c"):
+        return f"{word} needs a value"
+    if word.startswith("-"):
+        return f"unknown flag {word}: a command's own flags come after the command"
+    name = f"{group.name} {word}".lstrip()
+    if word in _DOCKER_COMMANDS.get(group.name, "").split():
+        return f"`{name}` is a command of docker, which works with Skep: run `docker {name}`"
+    children = list_children(group)
+    nearest = difflib.get_close_matches("ls" if word == "list" else word, children, n=1)
+    names = (
+        [other for other in ENTRIES if group is ROOT and other.endswith(f" {word}")]
+        or [children[match].name for match in nearest]
+        or [child.name for last_word, child in children.items() if last_word.startswith(word)]
+    )
+    suggestions = " or ".join(f"`skep {other}`" for other in names)
+    return f"unknown command `{word}`" + (f". Did you mean {suggestions}?" if names else "")
+
+
+def _format_term(action: argparse.Action) -> str:
+    """Return a flag with its value, such as `-H, --host ADDRESS`, or an argument's name."""
+    value = str(action.metavar or action.dest.upper())
+    if not action.option_strings:
+        return value
+    flags = ", ".join(sorted(action.option_strings, key=lambda flag: flag.startswith("--")))
+    indent = "    " if flags.startswith("--") else ""
+    return f"{indent}{flags}" if action.nargs == 0 else f"{indent}{flags} {value}"
+
+
+def _format_usage(action: argparse.Action) -> str:
+    patterns = {"?": "[{}]", "*": "[{}...]", "+": "{}...", argparse.REMAINDER: "[{}...]"}
+    return patterns.get(str(action.nargs), "{}").format(_format_term(action))
+
+
+def _format_list(title: str, rows: Sequence[tuple[str, str]], min_width: int = 0) -> str:
+    term_widths = [len(term) for term, _ in rows if len(term) <= _MAX_TERM_WIDTH]
+    width = max([min_width, *term_widths])
+    lines = [f"{title}:"]
+    for term, text in rows:
+        lines += _format_row(term, text, width)
+    return "\n".join(lines)
+
+
+def _format_row(term: str, text: str, width: int) -> Iterable[str]:
+    wrapped = textwrap.wrap(text, max(_get_width() - width - 5, 30), break_on_hyphens=False)
+    terms = [term, *[""] * len(wrapped)]
+    texts = ["", *wrapped] if len(term) > width else wrapped
+    return (
+        f"  {left:<{width}}   {right}".rstrip() for left, right in zip(terms, texts, strict=False)
+    )
+
+
+def _wrap(paragraph: str) -> str:
+    return textwrap.fill(paragraph, _get_width(), break_on_hyphens=False)
+
+
+def _get_width() -> int:
+    return min(shutil.get_terminal_size((_MAX_WIDTH, 0)).columns, _MAX_WIDTH)
+
+
+def _add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("words", nargs="*", metavar="COMMAND", help="a command or a group")
+
+
+def _print_help(args: argparse.Namespace) -> int:
+    entry, _, remaining = find_command(args.words)
+    if not entry.target:
+        if remaining:
+            raise UsageError(explain_unknown_word(entry, remaining[0]))
+        sys.stdout.write(format_group_help(entry))
+        return ExitCode.OK
+    command = load_command(entry)
+    if command.parses_own_arguments:
+        return command.run(argparse.Namespace(arguments=["--help"]))
+    sys.stdout.write(CommandParser(entry, command).format_help())
+    return ExitCode.OK
+
+
+HELP = Command(
+    description="Show the help of a command, or list the commands of a group.",
+    examples=("skep help", "skep help rollout promote"),
+    add_arguments=_add_arguments,
+    run=_print_help,
+)

@@ -1,0 +1,43 @@
+"""Keep the commands of 0.2.0 on their own node, whatever Docker's current context is."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+from collections.abc import Callable
+
+from skep.api.compatibility import DOCKER_CONTEXT, NEWEST_LEVEL, CompatibilityLevel
+from skep.api.errors import SkepError
+from skep.client.command_table import import_node_module
+from skep.client.connection.api_client import ApiClient, limit_requests
+from skep.client.connection.compatibility import fetch_node_level
+from skep.client.core.endpoint import DEFAULT_SOCKET, Endpoint
+from skep.client.output.terminal import is_terminal, print_warning
+
+_TIMEOUT_S = 5.0
+
+
+def prefer_local_node(args: argparse.Namespace, socket: str = DEFAULT_SOCKET) -> None:
+    """Set `args.host` to this machine's daemon, if its level says so."""
+    if not DOCKER_CONTEXT.is_withheld_at(_find_local_level(socket)):
+        return
+    args.host = f"unix://{socket}"
+    if is_terminal(sys.stderr):
+        print_warning(
+            "this node has the compatibility level 0.2.0, so this command ignores Docker's "
+            "current context: pass --context, or see `skep compatibility`"
+        )
+
+
+def _find_local_level(socket: str) -> CompatibilityLevel:
+    if sys.platform != "linux":
+        return NEWEST_LEVEL
+    try:
+        with limit_requests(_TIMEOUT_S):
+            return fetch_node_level(ApiClient(Endpoint("unix", path=socket)))
+    except SkepError:
+        # A cron job must not turn to another cluster just because its own daemon is down.
+        origin = import_node_module("agent.startup.origin", "reading the data root")
+        read_level: Callable[[], CompatibilityLevel] = origin.read_default_level
+        return read_level() if os.geteuid() == 0 else NEWEST_LEVEL

@@ -1,0 +1,190 @@
+"""Write and remove the Docker context of a login, in the format of `docker context create`."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Any, TypeVar
+
+import msgspec
+from msgspec import Struct
+
+from skep.api.errors import InvalidArgument, SkepError
+from skep.client.docker_config import DEFAULT_CONTEXT, get_context_dirs, read_json
+
+_NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.+-]+")  # Docker's rule
+_LOGIN_KEY = "SkepLogin"
+_WORKER_KEY = "SkepWorker"
+
+
+class LoginRecord(Struct, frozen=True):
+    """The mark of a context that `skep login` wrote. `Provider` is "" for a login by token."""
+
+    Host: str = ""
+    User: str = ""
+    Expires: int = 0
+    Provider: str = ""
+
+
+class WorkerRecord(Struct, frozen=True):
+    """The mark of a context for another node, with the certificate of the context `Login`."""
+
+    Host: str
+    Login: str
+
+
+_Record = TypeVar("_Record", LoginRecord, WorkerRecord)
+
+
+class LoginContext:
+    """A context in Docker's directory, which need not exist."""
+
+    def __init__(self, config_dir: Path, name: str) -> None:
+        """Locate the context. Errors: InvalidArgument if Docker would refuse its name."""
+        if name == DEFAULT_CONTEXT or not _NAME.fullmatch(name):
+            raise InvalidArgument(
+                f'a login cannot use the context "{name}": give --context a name of two or more '
+                'letters, digits and _ . + -, other than "default"'
+            )
+        self.name = name
+        self._config_file = config_dir / "config.json"
+        self._meta_dir, self._tls_root = get_context_dirs(config_dir, name)
+        self.tls_dir = self._tls_root / "docker"
+
+    def exists(self) -> bool:
+        """Return whether there is a context with this name."""
+        return (self._meta_dir / "meta.json").exists()
+
+    def read_login(self) -> LoginRecord | None:
+        """Return the last login; None if the context is missing, or not the one that it wrote."""
+        return _read_mark(self._meta_dir, _LOGIN_KEY, LoginRecord)
+
+    def read_worker(self) -> WorkerRecord | None:
+        """Return the context's mark, if it is one that `write_worker` wrote."""
+        return _read_mark(self._meta_dir, _WORKER_KEY, WorkerRecord)
+
+    def list_workers(self) -> dict[str, str]:
+        """Return the address of each context that shares this login's certificate, by name."""
+        workers = {}
+        for directory in sorted(self._meta_dir.parent.glob("*")):
+            with suppress(SkepError):  # another program's context may be damaged
+                worker = _read_mark(directory, _WORKER_KEY, WorkerRecord)
+                if worker is not None and worker.Login == self.name:
+                    content = read_json(directory / "meta.json", dict[str, Any]) or {}
+                    workers[str(content.get("Name"))] = worker.Host
+        return workers
+
+    def write_worker(self, login: LoginContext, host: str) -> None:
+        """Create or replace the context, for `host`, with the present files of a login."""
+        ca_file = login.tls_dir / "ca.pem"
+        with self._translate_errors():
+            key, certificate = ((login.tls_dir / n).read_text() for n in ("key.pem", "cert.pem"))
+            ca = ca_file.read_bytes() if ca_file.exists() else None
+        mark = {
+            "Description": f"Skep node of {login.name}",
+            _WORKER_KEY: WorkerRecord(host, login.name),
+        }
+        self._write(host, mark, key, certificate, ca)
+
+    def check_writable(self) -> None:
+        """Fail now if `write` would, before a one-time token is used up. Errors: SkepError."""
+        import tempfile  # noqa: PLC0415 - slow to import
+
+        read_json(self._config_file, dict[str, Any])
+        with self._translate_errors():
+            self._config_file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            for directory in (self._meta_dir.parent, self._tls_root.parent):
+                directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+                tempfile.TemporaryFile(dir=directory).close()
+
+    def write(self, login: LoginRecord, key: str, certificate: str, ca: bytes | None) -> None:
+        """Create or replace the context. Without `ca`, the system's CAs verify the server."""
+        mark = {"Description": f"Skep login of {login.User}", _LOGIN_KEY: login}
+        self._write(login.Host, mark, key, certificate, ca)
+
+    def _write(
+        self, host: str, mark: Mapping[str, object], key: str, certificate: str, ca: bytes | None
+    ) -> None:
+        metadata = {
+            "Name": self.name,
+            "Metadata": mark,
+            "Endpoints": {"docker": {"Host": host, "SkipTLSVerify": False}},
+        }
+        files = {
+            **({} if ca is None else {self.tls_dir / "ca.pem": ca}),
+            self.tls_dir / "key.pem": key.encode(),
+            self.tls_dir / "cert.pem": certificate.encode(),
+            self._meta_dir / "meta.json": msgspec.json.encode(
+                metadata
+            ),  # last: it lists the context
+        }
+        with self._translate_errors():
+            for directory in (self._tls_root, self.tls_dir, self._meta_dir):
+                directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+            _replace_files(files, self._tls_root)
+            if ca is None:
+                (self.tls_dir / "ca.pem").unlink(missing_ok=True)
+
+    def make_current(self) -> None:
+        """Select the context, as `docker context use` does."""
+        self._write_config({**self._read_config(), "currentContext": self.name})
+
+    def remove(self) -> None:
+        """Delete the context. If it is selected, select the default one."""
+        import shutil  # noqa: PLC0415 - slow to import
+
+        config = self._read_config()
+        if config.pop("currentContext", None) == self.name:
+            self._write_config(config)
+        with self._translate_errors():
+            for directory in filter(Path.exists, (self._tls_root, self._meta_dir)):
+                shutil.rmtree(directory)
+
+    def _read_config(self) -> dict[str, Any]:
+        return read_json(self._config_file, dict[str, Any]) or {}
+
+    def _write_config(self, config: dict[str, Any]) -> None:
+        target = self._config_file.resolve()  # users link it into a repository of their settings
+        with self._translate_errors():
+            _replace_files(
+                {target: msgspec.json.format(msgspec.json.encode(config))}, target.parent
+            )
+
+    @contextmanager
+    def _translate_errors(self) -> Iterator[None]:
+        try:
+            yield
+        except OSError as error:
+            raise SkepError(f'cannot change the context "{self.name}": {error}') from error
+
+
+def _read_mark(meta_dir: Path, key: str, kind: type[_Record]) -> _Record | None:
+    content = read_json(meta_dir / "meta.json", dict[str, Any]) or {}
+    try:
+        mark = msgspec.convert(content["Metadata"][key], kind)
+        return mark if mark.Host == content["Endpoints"]["docker"]["Host"] else None
+    except (KeyError, TypeError, msgspec.ValidationError):
+        return None
+
+
+def _replace_files(files: Mapping[Path, bytes], staging_dir: Path) -> None:
+    """Write all files with the mode 0600, and only then move them into place, in order."""
+    import tempfile  # noqa: PLC0415 - slow to import
+
+    staged: dict[Path, Path] = {}
+    try:
+        for path, content in files.items():
+            descriptor, name = tempfile.mkstemp(dir=staging_dir, prefix=".skep-")
+            staged[path] = Path(name)
+            with os.fdopen(descriptor, "wb") as file:
+                file.write(content)
+                file.flush()
+                os.fsync(descriptor)
+        for path, temporary in staged.items():
+            temporary.replace(path)
+    finally:
+        for temporary in staged.values():
+            temporary.unlink(missing_ok=True)

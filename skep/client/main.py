@@ -1,0 +1,92 @@
+"""Entry point of the `skep` command, and of the Docker plugin `docker rollout`."""
+
+from __future__ import annotations
+
+import argparse
+import importlib
+import io
+import os
+import sys
+from collections.abc import Sequence
+
+from skep.api.errors import SkepError, strip_rpc_prefix
+from skep.client.command import Command, UsageError
+from skep.client.command_line import CommandParser, find_command
+from skep.client.command_table import COMMANDS_OF_0_2, ROOT, Entry, load_command
+from skep.client.connection.resolve import uses_current_context
+from skep.client.exit_codes import ExitCode
+from skep.client.output.terminal import print_error
+
+# Entry points for programs: shells, and docker's search for plugins. Each gets the other words.
+_PROGRAM_REQUESTS = {
+    "__complete": ("client.completion", "print_candidates"),
+    "docker-cli-plugin-metadata": ("skep.client.commands.version", "print_plugin_metadata"),
+}
+
+
+def main(arguments: Sequence[str] | None = None) -> int:
+    """Run a command line, and return its exit code."""
+    if isinstance(sys.stdout, io.TextIOWrapper):
+        sys.stdout.reconfigure(errors="backslashreplace")
+    try:
+        exit_code = _run(sys.argv[1:] if arguments is None else arguments)
+        if sys.stdout is not None:
+            sys.stdout.flush()
+    except KeyboardInterrupt:
+        return ExitCode.INTERRUPTED
+    except BrokenPipeError:
+        # Python flushes the output again when it exits, and would report the error.
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+        return ExitCode.BROKEN_PIPE
+    return exit_code
+
+
+def _run(words: Sequence[str]) -> int:
+    if words and words[0] in _PROGRAM_REQUESTS:
+        module, function = _PROGRAM_REQUESTS[words[0]]
+        getattr(importlib.import_module(module), function)(words[1:])
+        return ExitCode.OK
+    entry, flags, remaining = find_command(words)
+    prog = f"skep {entry.name}".rstrip()
+    error_exit_code = None
+    try:
+        if entry.target:
+            command = load_command(entry)
+            error_exit_code = command.error_exit_code
+            return _run_command(entry, command, [*flags, *remaining])
+        return _run_group(entry, remaining)
+    except UsageError as error:
+        print_error(f"{prog}: {error.message}\nSee `{prog} --help`.")
+        exit_code = ExitCode.USAGE
+    except SkepError as error:
+        print_error(f"{prog}: {strip_rpc_prefix(error.message)}")
+        exit_code = ExitCode.FAILED
+    return error_exit_code or exit_code
+
+
+def _run_command(entry: Entry, command: Command, words: Sequence[str]) -> int:
+    if command.parses_own_arguments:
+        return command.run(argparse.Namespace(arguments=words))
+    args = CommandParser(entry, command).parse_words(words)
+    if entry.name in COMMANDS_OF_0_2 and uses_current_context(args):
+        from skep.client.local_node import prefer_local_node  # noqa: PLC0415 - rarely needed
+
+        prefer_local_node(args)
+    return command.run(args)
+
+
+def _run_group(group: Entry, words: Sequence[str]) -> int:
+    """Handle a command line that names no command."""
+    from skep.client.commands.version import add_version_flag  # noqa: PLC0415 - rarely needed
+    from skep.client.help import explain_unknown_word, format_group_help  # noqa: PLC0415 - as above
+
+    if group is ROOT and words[:1] in (["-v"], ["--version"]):
+        parser = argparse.ArgumentParser()
+        add_version_flag(parser)
+        parser.parse_args(words[:1])
+    if words and words[0] not in ("-h", "--help", "help"):
+        raise UsageError(explain_unknown_word(group, words[0]))
+    # A script that names only a group has lost a word, and must not seem to succeed.
+    is_incomplete = not words and group is not ROOT
+    (sys.stderr if is_incomplete else sys.stdout).write(format_group_help(group))
+    return ExitCode.USAGE if is_incomplete else ExitCode.OK

@@ -1,0 +1,21 @@
+"""Print the hazards that a plan foresees in a deploy, a rollback or a drain."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from skep.api.types.hazards import Hazard, HazardKind
+from skep.client.output.terminal import colored, print_error
+
+
+def merge_hazards(first: Iterable[Hazard], second: Iterable[Hazard]) -> list[Hazard]:
+    """Return the hazards of both, the gravest kind first, and kinds of later releases last."""
+    ranks = {kind.value: rank for rank, kind in enumerate(HazardKind)}
+    return sorted([*first, *second], key=lambda hazard: ranks.get(hazard.Kind, len(ranks)))
+
+
+def print_hazards(hazards: Iterable[Hazard]) -> None:
+    """Write each hazard and its remedy to the standard error. Call this before other output."""
+    for hazard in hazards:
+        title = colored(f"Hazard ({hazard.Kind}):", "red")
+        print_error(f"{title} {hazard.Object}: {hazard.Message}\n  Remedy: {hazard.Remedy}")

@@ -1,0 +1,102 @@
+"""Show the progress of a wait: redrawn in place on a terminal, and as plain lines in a log."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+from collections.abc import Sequence
+
+from skep.client.output.formats import print_item
+from skep.client.output.terminal import (
+    colored,
+    escape,
+    is_terminal,
+    print_error,
+    print_lines,
+    truncate,
+)
+
+_HEARTBEAT_S = 60.0
+"""The interval of "still waiting" in a log. CI systems end jobs that are silent for long."""
+
+
+class Progress:
+    """The output of one wait. Call `finish` at its end."""
+
+    def __init__(self, args: argparse.Namespace) -> None:
+        self._args = args
+        self._is_quiet = getattr(args, "quiet", False)
+        self._is_formatted = bool(getattr(args, "format", ""))
+        self._is_redrawn = is_terminal() and not self._is_quiet and not self._is_formatted
+        self._state: Sequence[str] = ()
+        self._footer: Sequence[str] = ()
+        self._drawn_lines = 0
+        self._last_warning = ""
+        self._elapsed_s = self._last_output_s = 0.0
+
+    def update(self, *lines: str) -> None:
+        """Show the current state. A log gets only the lines that the previous state lacked."""
+        previous, self._state = set(self._state), lines
+        self._last_warning = ""
+        if self._is_redrawn:
+            self._redraw()
+        elif not self._is_formatted:
+            self.log(*(line for line in lines if line not in previous))
+
+    def report(self, item: object, *lines: str) -> None:
+        """Show the current state; with --format, print `item` whenever the lines change."""
+        if self._is_formatted and lines != self._state:
+            self._last_output_s = self._elapsed_s
+            print_item(self._args, item, "")
+        self.update(*lines)
+
+    def log(self, *lines: str) -> None:
+        """Print lines that stay. With --format they go to the standard error."""
+        if lines and not self._is_quiet:
+            self._last_output_s = self._elapsed_s
+            self._erase()
+            print_lines(lines, sys.stderr if self._is_formatted else sys.stdout)
+            self._redraw()
+
+    def warn(self, message: str) -> None:
+        """Print a message to the standard error, unless it repeats the previous one."""
+        if message != self._last_warning:
+            self._last_warning = message
+            self._erase()
+            print_error(f"{self._args.prog}: {message}")
+            self._redraw()
+
+    def show_elapsed(self, elapsed_s: float) -> None:
+        """Show that the wait goes on."""
+        self._elapsed_s = elapsed_s
+        if self._is_redrawn:
+            self._footer = [colored(f"waiting for {elapsed_s:.0f} s", "dim")]
+            self._redraw()
+        elif elapsed_s - self._last_output_s >= _HEARTBEAT_S and not self._is_quiet:
+            self._last_output_s = elapsed_s
+            print_error(f"{self._args.prog}: still waiting after {elapsed_s:.0f} s")
+
+    def finish(self) -> None:
+        """Leave the last state on the terminal, in full."""
+        if self._is_redrawn:
+            self._erase()
+            self._is_redrawn = False
+            print_lines(self._state)
+
+    def _redraw(self) -> None:
+        if not self._is_redrawn:
+            return
+        self._erase()
+        # The cursor cannot return to lines that have wrapped, or left the screen.
+        size = os.get_terminal_size(sys.stdout.fileno())
+        width, height = size.columns or 80, size.lines or 24
+        lines = [*self._state[: max(height - 2, 1)], *self._footer]
+        print_lines(truncate(escape(line).expandtabs(), width - 1) for line in lines)
+        self._drawn_lines = len(lines)
+
+    def _erase(self) -> None:
+        if self._drawn_lines:
+            sys.stdout.write(f"\x1b[{self._drawn_lines}F\x1b[J")
+            sys.stdout.flush()
+            self._drawn_lines = 0

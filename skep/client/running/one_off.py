@@ -1,0 +1,236 @@
+"""Run a one-off task: create it, attach to its container, start it, and remove it."""
+
+from __future__ import annotations
+
+import signal
+import threading
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future, wait
+from contextlib import ExitStack, contextmanager, suppress
+from http import HTTPStatus
+
+import msgspec
+
+from skep.api.errors import Conflict, SkepError, Unavailable
+from skep.api.types.runs import LEASE_S, OneOffRequest, RunTask
+from skep.api.types.tasks import TaskState
+from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
+from skep.client.connection.stream import DaemonStream
+from skep.client.output.terminal import print_error, print_warning
+from skep.client.running import streams
+from skep.client.running.polling import REQUEST_TIMEOUT_S, PlacementWatch, poll, report_end, retry
+
+_RENEWAL_S = LEASE_S / 10
+_QUIET_WAIT_S = 5.0
+_EXIT_POLL_S = 0.1
+# How long the report of a task's end may follow the end of its output.
+_MAX_REPORT_DELAY_S = 30.0
+# A one-off task ends with its client, so nobody detaches. The default would hold back Ctrl-P.
+_DETACH_KEYS = "ctrl-^,ctrl-],ctrl-^,ctrl-],ctrl-@"
+
+
+def run_one_off(api: ApiClient, service: str, request: OneOffRequest) -> int:
+    """Run a command in a one-off task, and return its exit code. Errors: SkepError."""
+    with ExitStack() as stack:
+        for name in ("SIGTERM", "SIGHUP"):
+            stack.enter_context(_handle_signal(name, _exit_on_signal))
+        task = api.post(api_path("services", service, "one-off"), RunTask, body=request)
+        session = _Session(api, task, request)
+        stack.callback(session.remove)
+        threading.Thread(target=session.keep_renewing, daemon=True).start()
+        return session.run()
+
+
+class _Exit(msgspec.Struct):
+    StatusCode: int
+
+
+class _Session:
+    """One task, from its creation to its removal."""
+
+    def __init__(self, api: ApiClient, task: RunTask, request: OneOffRequest) -> None:
+        self._api = api
+        self._task = task
+        self._request = request
+        self._stream: DaemonStream | None = None
+        self._is_over = threading.Event()
+        self._is_interrupted = False
+        self._exit: Future[int] = Future()
+
+    def run(self) -> int:
+        self._task = self._wait_until_ready()
+        if self._task.State > TaskState.RUNNING:
+            return report_end(self._task)
+        try:
+            self._copy_streams()
+            return self._wait_for_exit_code()
+        except Unavailable:
+            with suppress(SkepError):
+                if (task := self._renew()).Err and task.ExitCode is None:
+                    return report_end(task)
+            raise
+
+    def keep_renewing(self) -> None:
+        """Renew the lease, and end the streams of a task that will never send its last output."""
+        while not self._is_over.wait(_RENEWAL_S):
+            try:
+                task = self._renew()
+                is_lost = task.State > TaskState.RUNNING and task.ExitCode is None
+            except SkepError as error:
+                is_lost = _has_status(error, HTTPStatus.NOT_FOUND)
+            if is_lost and self._stream is not None:
+                self._stream.close()
+
+    def remove(self) -> None:
+        self._is_over.set()
+        try:
+            self._post_to_task("remove")
+        except SkepError as error:
+            if not _has_status(error, HTTPStatus.NOT_FOUND):
+                print_warning(f"the managers will remove {self._task.Name}: {error.message}")
+
+    def _wait_until_ready(self) -> RunTask:
+        watch, notice_s = PlacementWatch(), time.monotonic() + _QUIET_WAIT_S
+        for task in poll(self._renew):
+            if task.State >= TaskState.READY:
+                break
+            if problem := watch.find_problem(task):
+                raise Conflict(f"the task cannot start: {problem}")
+            if task.State is TaskState.PREPARING and time.monotonic() > notice_s:
+                print_error(f"Waiting for node {task.Node} to prepare the image and the volumes")
+                notice_s = float("inf")
+        return task
+
+    def _copy_streams(self) -> None:
+        request = self._request
+        query = {"stream": 1, "stdout": 1, "stderr": 1, "stdin": int(request.OpenStdin)}
+        with ExitStack() as stack:
+            stream = self._attach(stack, query | {"detachKeys": _DETACH_KEYS})
+            self._watch_exit()
+            retry(lambda: self._post_to_task("start"))
+            self._stream = stream
+            stack.enter_context(_handle_signal("SIGINT", self._interrupt))
+            if request.Tty:
+                stack.enter_context(streams.raw_terminal())
+                stack.enter_context(_handle_signal("SIGWINCH", lambda _: _spawn(self._resize)))
+                if streams.get_terminal_size() != request.ConsoleSize:
+                    _spawn(self._resize)
+            if request.OpenStdin:
+                _spawn(lambda: streams.copy_input(stream))
+            streams.copy_output(stream.recv, is_raw=request.Tty)
+
+    def _attach(self, stack: ExitStack, query: dict[str, int | str]) -> DaemonStream:
+        """Attach to the container, which a follower may learn of a moment after the leader."""
+        path = api_path("containers", self._task.ContainerID, "attach")
+        deadline_s = time.monotonic() + _QUIET_WAIT_S
+        while True:
+            try:
+                return stack.enter_context(self._api.hijack("POST", path, query=query))
+            except ErrorResponse as error:
+                is_early = error.http_status in (
+                    HTTPStatus.NOT_FOUND,
+                    HTTPStatus.SERVICE_UNAVAILABLE,
+                )
+                if not is_early or time.monotonic() > deadline_s:
+                    raise
+            time.sleep(0.1)
+
+    def _watch_exit(self) -> None:
+        """Wait for the container's exit on a second connection, which takes the output's way.
+
+        A cut stream can look like a complete one, but a cut response cannot.
+        """
+        path, stack = api_path("containers", self._task.ContainerID, "wait"), ExitStack()
+        request = self._api.open("POST", path, query={"condition": "next-exit"}, timeout_s=None)
+        response = stack.enter_context(request)
+
+        def read() -> None:
+            try:
+                with stack:
+                    body = response.read()
+                self._exit.set_result(msgspec.json.decode(body, type=_Exit).StatusCode)
+            except (SkepError, msgspec.DecodeError):
+                self._exit.set_exception(self._describe_loss())
+
+        _spawn(read)
+
+    def _wait_for_exit_code(self) -> int:
+        """Return the exit code once the output has ended. Errors: Unavailable if it was cut."""
+        deadline_s = time.monotonic() + _MAX_REPORT_DELAY_S
+        while time.monotonic() < deadline_s:
+            code = self._exit.result() if wait([self._exit], _EXIT_POLL_S).done else None
+            try:  # only the managers know whether the command could start, and who stopped it
+                task = self._renew()
+            except SkepError:
+                if code is None:
+                    continue
+                return code
+            has_ended = task.State > TaskState.RUNNING
+            if has_ended and (code is not None or task.ExitCode is None):
+                return report_end(task)
+            if code is not None:
+                time.sleep(_EXIT_POLL_S)
+        raise self._describe_loss()
+
+    def _describe_loss(self) -> Unavailable:
+        return Unavailable(f"lost the connection to {self._task.Name} on node {self._task.Node}")
+
+    def _interrupt(self, _number: int) -> None:
+        """Pass the first Ctrl-C on to the command. The second ends this client, and so the task."""
+        if self._is_interrupted:
+            raise KeyboardInterrupt
+        self._is_interrupted = True
+        _spawn(lambda: self._post_to_container("kill", {"signal": "INT"}))
+
+    def _resize(self) -> None:
+        def get_size() -> dict[str, object]:
+            return dict(zip("hw", streams.get_terminal_size(), strict=True))
+
+        sent = None
+        while (size := get_size()) != sent:  # another thread may have overtaken this one
+            self._post_to_container("resize", sent := size)
+
+    def _post_to_container(self, verb: str, query: dict[str, object]) -> None:
+        """Send a request that needs a running container, which may still be starting."""
+        path = api_path("containers", self._task.ContainerID, verb)
+        for _ in range(50):
+            try:
+                self._api.call("POST", path, query=query, timeout_s=REQUEST_TIMEOUT_S)
+            except SkepError as error:
+                if not _has_status(error, HTTPStatus.FORBIDDEN) and not self._is_over.wait(0.2):
+                    continue
+            return
+
+    def _renew(self) -> RunTask:
+        path = api_path("tasks", self._task.ID, "renew")
+        return self._api.post(path, RunTask, timeout_s=REQUEST_TIMEOUT_S)
+
+    def _post_to_task(self, verb: str) -> None:
+        self._api.call("POST", api_path("tasks", self._task.ID, verb), timeout_s=REQUEST_TIMEOUT_S)
+
+
+def _has_status(error: SkepError, status: HTTPStatus) -> bool:
+    return isinstance(error, ErrorResponse) and error.http_status == status
+
+
+def _spawn(function: Callable[[], None]) -> None:
+    threading.Thread(target=function, daemon=True).start()
+
+
+def _exit_on_signal(number: int) -> None:
+    raise SystemExit(128 + number)
+
+
+@contextmanager
+def _handle_signal(name: str, handle: Callable[[int], None]) -> Iterator[None]:
+    """Handle a signal in a block, unless the system lacks it or the caller ignores it (nohup)."""
+    number = getattr(signal, name, None)
+    if number is None or signal.getsignal(number) == signal.SIG_IGN:
+        yield
+        return
+    previous = signal.signal(number, lambda received, _: handle(received))
+    try:
+        yield
+    finally:
+        signal.signal(number, previous)

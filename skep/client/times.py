@@ -1,0 +1,50 @@
+"""Times on the command line and in output."""
+
+from __future__ import annotations
+
+import argparse
+import re
+import time
+from datetime import UTC, datetime
+
+from skep.api.label_values import parse_duration
+from skep.process.durations import parse_duration_ns
+
+_UNIX_TIME = re.compile(r"[0-9]{1,10}(\.[0-9]{1,9})?")
+
+
+def parse_since(text: str) -> str:
+    """Convert the value of --since to a Unix time. Errors: ArgumentTypeError.
+
+    As for docker, a duration counts back from now, a time without a zone is local, and an empty
+    value stays empty.
+    """
+    if not text or _UNIX_TIME.fullmatch(text):
+        return text
+    try:
+        if (duration_ns := parse_duration_ns(text)) is None:
+            since_s = datetime.fromisoformat(text).timestamp()
+        else:
+            since_s = time.time() - duration_ns / 1e9
+    except (ValueError, OverflowError, OSError):
+        raise argparse.ArgumentTypeError(
+            f"{text!r} is not a time: write 10m, 2026-01-31T12:00:00Z or a Unix time"
+        ) from None
+    return f"{max(since_s, 0):.6f}"
+
+
+def parse_lifetime_s(text: str) -> int:
+    """Convert a duration such as 90m or 30d to whole seconds. Errors: ArgumentTypeError."""
+    if (lifetime_s := (parse_duration(text) or 0) // 10**9) < 1:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a lifetime: write 15m, 8h or 30d")
+    return lifetime_s
+
+
+def format_unix_time(time_s: int) -> str:
+    """Return a time in seconds since the epoch as `format_time` does."""
+    return format_time(datetime.fromtimestamp(time_s, UTC).isoformat())
+
+
+def format_time(api_time: str) -> str:
+    """Return a time of the API in UTC, to the second."""
+    return datetime.fromisoformat(api_time).astimezone(UTC).strftime("%Y-%m-%d %H:%M:%S UTC")

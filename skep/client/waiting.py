@@ -1,0 +1,85 @@
+"""Wait for an operation's result, with progress and --timeout, across leader changes."""
+
+from __future__ import annotations
+
+import argparse
+import time
+from collections.abc import Callable
+
+from skep.api.errors import SkepError, Unavailable
+from skep.client.connection.api_client import ErrorResponse, limit_requests
+from skep.client.exit_codes import ExitCode
+from skep.client.output.progress import Progress
+from skep.process.durations import parse_duration_ns
+
+Poll = Callable[[Progress], ExitCode | None]
+"""Shows the operation's state, and returns its result; None while it is in progress."""
+
+_POLL_S = 0.5
+_MIN_REQUEST_TIMEOUT_S = 5.0
+_MAX_OUTAGE_S = 120.0
+"""How long a wait without --timeout waits for a daemon that does not respond."""
+
+
+def add_timeout_flag(
+    parser: argparse.ArgumentParser,
+    help_text: str = "wait at most this long, such as 90s or 5m; then exit with 4",
+) -> None:
+    """Add --timeout. `args.timeout` is in seconds, and None without the flag."""
+    parser.add_argument("--timeout", type=parse_seconds, metavar="DURATION", help=help_text)
+
+
+def parse_seconds(text: str) -> float:
+    """Parse a flag's positive duration; a bare number is in seconds. Errors: ArgumentTypeError."""
+    duration_ns = parse_duration_ns(f"{text}s" if text.isdecimal() else text)
+    if not duration_ns:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a duration: write 90s, 5m or 1h30m")
+    return duration_ns / 1e9
+
+
+def is_transient(error: SkepError) -> bool:
+    """Return whether an error may pass: a lost connection, a restart, or a change of the leader."""
+    if isinstance(error, ErrorResponse):
+        return error.http_status >= 500 and error.http_status != 501
+    return isinstance(error, Unavailable)
+
+
+def wait(args: argparse.Namespace, poll: Poll, *, on_timeout: str) -> ExitCode:
+    """Call `poll` until it has a result. `on_timeout` says what goes on without the command."""
+    progress = Progress(args)
+    try:
+        return _poll_until_done(poll, progress, args.timeout, on_timeout)
+    except KeyboardInterrupt:
+        progress.warn(f"interrupted; {on_timeout}")
+        raise
+    finally:
+        progress.finish()
+
+
+def _poll_until_done(
+    poll: Poll, progress: Progress, timeout_s: float | None, on_timeout: str
+) -> ExitCode:
+    started_s = last_response_s = time.monotonic()
+    while True:
+        is_unreachable = False
+        remaining_s = (timeout_s or float("inf")) - (time.monotonic() - started_s)
+        try:
+            with limit_requests(max(remaining_s, _MIN_REQUEST_TIMEOUT_S)):
+                if (exit_code := poll(progress)) is not None:
+                    return exit_code
+            last_response_s = time.monotonic()
+        except SkepError as error:
+            if not is_transient(error):
+                progress.warn(error.message)
+                return ExitCode.UNKNOWN
+            is_unreachable = True
+            progress.warn(f"{error.message}; trying again")
+        now_s = time.monotonic()
+        if timeout_s is None and is_unreachable and now_s - last_response_s > _MAX_OUTAGE_S:
+            progress.warn(f"no answer for {_MAX_OUTAGE_S:g} s")
+            return ExitCode.UNKNOWN
+        if timeout_s is not None and now_s - started_s >= timeout_s:
+            progress.warn(f"no result after {timeout_s:g} s; {on_timeout}")
+            return ExitCode.UNKNOWN if is_unreachable else ExitCode.TIMED_OUT
+        progress.show_elapsed(now_s - started_s)
+        time.sleep(_POLL_S)

@@ -1,0 +1,105 @@
+"""Get an ID token for a browser, by OpenID Connect's code flow with PKCE, a state and a nonce."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from typing import Final, TypeVar
+
+import msgspec
+
+from skep.api.access.failures import FailureLimiter
+from skep.api.errors import NotFound, SkepError
+from skep.api.http.authentication import limit_failures
+from skep.api.oidc import ProviderUnavailable, derive_session_nonce
+from skep.api.oidc_client import ProviderClient
+from skep.api.oidc_code_flow import build_authorization_url, redeem_code
+from skep.api.types.logins import IdTokenSessionRequest
+from skep.api.types.providers import LoginProvider, ProviderMetadata
+from skep.dashboard.core.sessions import SessionCreateRequest, decode_login
+from skep.dashboard.hosted.core.flow import FlowCreateResponse, LoginFlow, parse_callback
+from skep.dashboard.hosted.local_api import LocalApi
+from skep.process.printable import sanitize_line
+
+T = TypeVar("T")
+
+MAX_PENDING_REQUESTS: Final = 16
+_REQUEST_TIMEOUT_S: Final = 10.0
+_LIST_TIMEOUT_S: Final = 2.0
+_METADATA_LIFETIME_S: Final = 300.0
+
+
+class SingleSignOn:
+    """Makes the requests to providers. Anybody can cause them, so their number is limited."""
+
+    def __init__(self) -> None:
+        # A provider that hangs must not occupy the threads that the rest of the process uses.
+        self._threads = ThreadPoolExecutor(MAX_PENDING_REQUESTS, "single-sign-on")
+        self._slots = asyncio.Semaphore(MAX_PENDING_REQUESTS)
+        self._failures = FailureLimiter()
+        self._providers: dict[str, LoginProvider] = {}
+        self._discoveries: dict[str, tuple[ProviderClient, ProviderMetadata, float]] = {}
+
+    async def list_names(self, api: LocalApi) -> tuple[str, ...]:
+        """Return the names of the providers for people; without a leader, the last known names."""
+        with suppress(SkepError, TimeoutError):
+            async with asyncio.timeout(_LIST_TIMEOUT_S):
+                await self._refresh(api)
+        return tuple(self._providers)
+
+    async def begin(self, api: LocalApi, name: str, redirect_uri: str) -> FlowCreateResponse:
+        """Return the address of a provider's login page. Errors: NotFound, ProviderUnavailable."""
+        client, metadata = await self._discover(api, name)
+        state, secret = secrets.token_urlsafe(32), secrets.token_urlsafe(32)
+        url, verifier = build_authorization_url(
+            client.provider, metadata, redirect_uri, state, derive_session_nonce(secret)
+        )
+        flow = LoginFlow(name, state, verifier, secret)
+        return FlowCreateResponse(url, msgspec.json.encode(flow).decode())
+
+    async def finish(
+        self, api: LocalApi, request: SessionCreateRequest, redirect_uri: str
+    ) -> IdTokenSessionRequest:
+        """Redeem the code of a callback. Errors: as `begin`; Unauthenticated, TooManyFailures."""
+        flow = decode_login(request.flow.encode(), LoginFlow)
+        response = parse_callback(flow, request.callback)
+        client, metadata = await self._discover(api, flow.provider)
+        async with limit_failures(self._failures, api.address):
+            tokens = await self._run(
+                flow.provider,
+                lambda: redeem_code(client, metadata, response, redirect_uri, flow.verifier),
+            )
+        return IdTokenSessionRequest(
+            Provider=flow.provider,
+            IDToken=tokens.id_token,
+            AccessToken=tokens.access_token or "",
+            Secret=flow.secret,
+        )
+
+    async def _refresh(self, api: LocalApi) -> None:
+        providers = await api.call("LoginProviderList", list[LoginProvider])
+        self._providers = {provider.Name: provider for provider in providers if provider.ClientID}
+
+    async def _discover(self, api: LocalApi, name: str) -> tuple[ProviderClient, ProviderMetadata]:
+        await self._refresh(api)
+        if (provider := self._providers.get(name)) is None:
+            shown = sanitize_line(name, 64)
+            raise NotFound(f"the access policy has no provider {shown} for people")
+        if name in self._discoveries:
+            client, metadata, expires_s = self._discoveries[name]
+            if client.provider == provider and time.monotonic() < expires_s:
+                return client, metadata
+        client = await self._run(name, lambda: ProviderClient(provider, _REQUEST_TIMEOUT_S))
+        metadata = await self._run(name, client.discover)
+        self._discoveries[name] = client, metadata, time.monotonic() + _METADATA_LIFETIME_S
+        return client, metadata
+
+    async def _run(self, provider: str, work: Callable[[], T]) -> T:
+        if self._slots.locked():
+            raise ProviderUnavailable(provider, "too many logins are in progress; try again")
+        async with self._slots:
+            return await asyncio.get_running_loop().run_in_executor(self._threads, work)

@@ -1,0 +1,50 @@
+"""Run a short command, and leave no process behind."""
+
+from __future__ import annotations
+
+import asyncio
+from asyncio.subprocess import DEVNULL, PIPE, Process
+from collections.abc import Mapping
+from contextlib import suppress
+from subprocess import CompletedProcess
+from typing import Any
+
+from skep.process.tasks import run_to_completion
+
+
+async def run_command(
+    *command: str, timeout_s: float, env: Mapping[str, str] | None = None
+) -> CompletedProcess[bytes]:
+    """Run a command without input, and return its output. A time-out or a cancellation kills it.
+
+    Errors:  TimeoutError; any other OSError if the command cannot start.
+    """
+    process = await start_child(*command, stdin=DEVNULL, stdout=PIPE, stderr=PIPE, env=env)
+    try:
+        async with asyncio.timeout(timeout_s):
+            output, error_output = await process.communicate()
+            return CompletedProcess(command, await process.wait(), output, error_output)
+    finally:
+        if process.returncode is None:
+            await run_to_completion(kill_child(process))
+
+
+async def start_child(*command: str, **options: Any) -> Process:
+    """Start a child, as `create_subprocess_exec` does. A cancellation kills it, and waits for it.
+
+    The child runs before that function returns, which does not wait for it if it is cancelled.
+    """
+    task = asyncio.create_task(asyncio.create_subprocess_exec(*command, **options))
+    try:
+        return await run_to_completion(task)
+    except asyncio.CancelledError:
+        if not task.cancelled() and task.exception() is None:
+            await run_to_completion(kill_child(task.result()))
+        raise
+
+
+async def kill_child(process: Process) -> None:
+    """Kill a child and wait for it. It may have exited, even in the moment of a time-out."""
+    with suppress(ProcessLookupError):
+        process.kill()
+    await process.wait()

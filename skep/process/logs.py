@@ -1,0 +1,91 @@
+"""Configure logging: events with key-value pairs on stderr, as text or JSON lines.
+
+systemd's journal records time and priority itself: text lines for it start with the priority
+(sd-daemon(3)) and have neither time nor level.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import sys
+
+import structlog
+
+from skep.process.printable import escape_control_characters
+
+_LEVELS = {
+    "debug": logging.DEBUG,
+    "info": logging.INFO,
+    "warn": logging.WARNING,
+    "error": logging.ERROR,
+    "fatal": logging.CRITICAL,
+}
+_SYSLOG_PRIORITIES = {"debug": 7, "info": 6, "warning": 4, "error": 3, "critical": 2}
+
+
+def configure_logging(level: str, log_format: str) -> None:
+    """Configure logging at this level and above; may be called again to reconfigure.
+
+    Libraries that use the standard `logging` module log only warnings and errors.
+    """
+    threshold = _LEVELS[level]
+    renderer: structlog.typing.Processor
+    if log_format == "json":
+        processors: list[structlog.typing.Processor] = [structlog.processors.format_exc_info]
+        renderer = structlog.processors.JSONRenderer()
+    elif _is_journal():
+        processors = [_escape_values]
+        renderer = _render_for_journal
+    else:
+        # The console renderer lays out tracebacks itself.
+        processors = [_escape_values]
+        renderer = structlog.dev.ConsoleRenderer(
+            colors=sys.stderr.isatty(), exception_formatter=structlog.dev.plain_traceback
+        )
+    structlog.configure(
+        processors=[
+            structlog.processors.add_log_level,
+            structlog.processors.TimeStamper(fmt="iso", utc=True),
+            *processors,
+            renderer,
+        ],
+        wrapper_class=structlog.make_filtering_bound_logger(threshold),
+        logger_factory=structlog.PrintLoggerFactory(sys.stderr),
+        cache_logger_on_first_use=False,
+    )
+    logging.basicConfig(level=max(threshold, logging.WARNING), stream=sys.stderr, force=True)
+
+
+def _is_journal() -> bool:
+    """Return whether stderr is connected to the journal (systemd.exec(5), JOURNAL_STREAM)."""
+    try:
+        stderr = os.fstat(sys.stderr.fileno())
+    except (OSError, ValueError):
+        return False
+    return os.environ.get("JOURNAL_STREAM") == f"{stderr.st_dev}:{stderr.st_ino}"
+
+
+_render_plain = structlog.dev.ConsoleRenderer(
+    colors=False, pad_event=0, exception_formatter=structlog.dev.plain_traceback
+)
+
+
+def _render_for_journal(
+    logger: structlog.typing.WrappedLogger, method: str, event: structlog.typing.EventDict
+) -> str:
+    """Prefix each line of an event with its priority: the journal stores lines separately."""
+    event.pop("timestamp", None)
+    priority = _SYSLOG_PRIORITIES.get(event.pop("level", ""), 6)
+    lines = str(_render_plain(logger, method, event)).splitlines()
+    return "\n".join(f"<{priority}>{line}" for line in lines)
+
+
+def _escape_values(
+    _logger: object, _method: str, event: structlog.typing.EventDict
+) -> structlog.typing.EventDict:
+    """Escape control characters, which user-defined names may contain, to protect terminals."""
+    return {
+        key: escape_control_characters(value) if isinstance(value, str) else value
+        for key, value in event.items()
+    }

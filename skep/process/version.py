@@ -1,0 +1,69 @@
+"""The version and Git revision of the running Skep installation."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+_GIT_DIR = Path(__file__).parents[2] / ".git"
+_REVISION_FILE = Path(__file__).with_name("revision")  # written by distribution packages
+
+# The name `skep` on PyPI belongs to an unrelated project.
+DISTRIBUTION = "skep-engine"
+# A copy of the version in pyproject.toml: reading the package's metadata takes 1.5 MB and 25 ms.
+_VERSION = "0.4.0"
+
+
+def installed_version() -> str:
+    """Return the version of the running code, even if an upgrade has replaced its files."""
+    return _VERSION
+
+
+def revision(git_dir: Path = _GIT_DIR) -> str:
+    """Return the short hash of the running commit, "" if it is not recorded.
+
+    `git_dir` is a repository's directory, or the `.git` file of a linked worktree.
+    """
+    git_dir = find_git_dir(git_dir)
+    if _read(git_dir / "HEAD"):
+        return read_head(git_dir)[:7]
+    return (_read(_REVISION_FILE) or _read_installed_commit())[:7]
+
+
+def find_git_dir(dot_git: Path) -> Path:
+    """Return a checkout's Git directory, which the `.git` file of a linked worktree names."""
+    gitdir_line = _read(dot_git)
+    return dot_git.parent / gitdir_line.removeprefix("gitdir: ") if gitdir_line else dot_git
+
+
+def read_head(git_dir: Path) -> str:
+    """Return the commit that is checked out, "" if there is none."""
+    head = _read(git_dir / "HEAD")
+    if head.startswith("ref: "):
+        common_dir = git_dir / (_read(git_dir / "commondir") or ".")
+        head = _resolve_ref(common_dir, head.removeprefix("ref: "))
+    return head
+
+
+def _read_installed_commit() -> str:
+    """Return the commit that pip or uv installed from a repository (PEP 610), "" for none."""
+    from importlib.metadata import PackageNotFoundError, distribution  # noqa: PLC0415 - it is large
+
+    try:
+        direct_url = json.loads(distribution(DISTRIBUTION).read_text("direct_url.json") or "{}")
+        return str(direct_url["vcs_info"]["commit_id"])
+    except (PackageNotFoundError, ValueError, KeyError):
+        return ""
+
+
+def _resolve_ref(git_dir: Path, ref: str) -> str:
+    """Return a branch's commit, from its loose ref or from packed-refs."""
+    packed_refs = (line.split(" ", 1) for line in _read(git_dir / "packed-refs").splitlines())
+    return _read(git_dir / ref) or next((pair[0] for pair in packed_refs if pair[1:] == [ref]), "")
+
+
+def _read(path: Path) -> str:
+    try:
+        return path.read_text(encoding="utf-8", errors="replace").strip()
+    except OSError:
+        return ""

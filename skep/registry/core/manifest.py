@@ -1,0 +1,132 @@
+"""Parse and validate untrusted image manifests and indexes.
+
+Source:  OCI image spec 1.1 (manifest.md, image-index.md), Docker image manifest 2 schema 2.
+"""
+
+from __future__ import annotations
+
+from functools import cache
+from typing import Any
+
+import msgspec
+from msgspec import Struct, field
+
+from skep.api.errors import InvalidArgument
+from skep.api.go_json import Normalizer, build_normalizer
+from skep.api.json_keys import fold_key
+from skep.api.references import is_digest
+
+OCI_INDEX = "application/vnd.oci.image.index.v1+json"
+OCI_MANIFEST = "application/vnd.oci.image.manifest.v1+json"
+OCI_CONFIG = "application/vnd.oci.image.config.v1+json"
+OCI_LAYER = "application/vnd.oci.image.layer.v1.tar"
+DOCKER_LIST = "application/vnd.docker.distribution.manifest.list.v2+json"
+DOCKER_MANIFEST = "application/vnd.docker.distribution.manifest.v2+json"
+
+MAX_LAYERS = 125
+MAX_MANIFEST_BYTES = 4 << 20
+
+_SIZE_LIMIT = 1 << 63
+_SCHEMA_VERSIONS = frozenset({0, 2})  # some tools omit schemaVersion, and other readers ignore it
+
+
+class OciPlatform(Struct, frozen=True, omit_defaults=True, kw_only=True):
+    """The platform of an image, with GOOS and GOARCH values."""
+
+    architecture: str = ""
+    os: str = ""
+    os_version: str = field(default="", name="os.version")
+    os_features: list[str] = field(default_factory=list, name="os.features")
+    variant: str = ""
+
+
+class Descriptor(Struct, frozen=True, omit_defaults=True, kw_only=True):
+    """An OCI descriptor: a reference to a blob; `size` is in bytes."""
+
+    mediaType: str = ""  # noqa: N815 the spec's spelling
+    digest: str
+    size: int
+    urls: list[str] = field(default_factory=list)
+    annotations: dict[str, str] = field(default_factory=dict)
+    platform: OciPlatform | None = None
+    artifactType: str = ""  # noqa: N815 the spec's spelling
+
+
+class Manifest(Struct, frozen=True, omit_defaults=True, kw_only=True):
+    """An image manifest: the descriptors of the config and of the layers, base first."""
+
+    schemaVersion: int = 0  # noqa: N815 the spec's spelling
+    mediaType: str = ""  # noqa: N815 the spec's spelling
+    artifactType: str = ""  # noqa: N815 the spec's spelling
+    config: Descriptor
+    layers: list[Descriptor]
+    annotations: dict[str, str] = field(default_factory=dict)
+
+
+class ImageIndex(Struct, frozen=True, omit_defaults=True, kw_only=True):
+    """An OCI image index or Docker manifest list."""
+
+    schemaVersion: int = 0  # noqa: N815 the spec's spelling
+    mediaType: str = ""  # noqa: N815 the spec's spelling
+    artifactType: str = ""  # noqa: N815 the spec's spelling
+    manifests: list[Descriptor]
+    annotations: dict[str, str] = field(default_factory=dict)
+
+
+def parse_manifest(document: bytes) -> Manifest | ImageIndex:
+    """Parse an image manifest or an index.
+
+    A document that has both `layers` and `manifests`, or whose media type contradicts its content,
+    is rejected, because different clients could interpret it differently (CVE-2021-41190).
+    Errors:  InvalidArgument.
+    """
+    raw = {key: value for key, value in _decode(document).items() if value is not None}
+    keys = set(map(fold_key, raw))
+    is_index = "manifests" in keys
+    if is_index and ("layers" in keys or "config" in keys):
+        raise InvalidArgument("ambiguous manifest: it has both layers and manifests")
+    if not is_index and "fslayers" in keys:
+        raise InvalidArgument(
+            "image manifest version 2, schema 1 is not supported: push the image again with a "
+            "current client"
+        )
+    if not is_index and "layers" not in keys:
+        raw["layers"] = []
+    document_type: type[ImageIndex | Manifest] = ImageIndex if is_index else Manifest
+    try:
+        manifest: Manifest | ImageIndex = msgspec.convert(
+            _get_json_normalizer(document_type)(raw), document_type
+        )
+    except (msgspec.MsgspecError, RecursionError) as error:
+        raise InvalidArgument(f"malformed image manifest: {error}") from error
+    media_types = (OCI_INDEX, DOCKER_LIST, "") if is_index else (OCI_MANIFEST, DOCKER_MANIFEST, "")
+    if manifest.mediaType not in media_types or manifest.schemaVersion not in _SCHEMA_VERSIONS:
+        raise InvalidArgument(f"unsupported image manifest: {manifest.mediaType or 'schema 1'}")
+    _check_descriptors(
+        manifest.manifests
+        if isinstance(manifest, ImageIndex)
+        else [manifest.config, *manifest.layers]
+    )
+    return manifest
+
+
+def _decode(document: bytes) -> dict[str, Any]:
+    if len(document) > MAX_MANIFEST_BYTES:
+        raise InvalidArgument(f"image manifest is larger than {MAX_MANIFEST_BYTES} bytes")
+    try:
+        return msgspec.json.decode(document, type=dict[str, Any])
+    except (msgspec.MsgspecError, RecursionError) as error:
+        raise InvalidArgument(f"malformed image manifest: {error}") from error
+
+
+@cache
+def _get_json_normalizer(document_type: type) -> Normalizer:
+    return build_normalizer(document_type)
+
+
+def _check_descriptors(descriptors: list[Descriptor]) -> None:
+    for descriptor in descriptors:
+        if not is_digest(descriptor.digest):
+            raise InvalidArgument(f"unsupported digest: {descriptor.digest[:100]}")
+        if not 0 <= descriptor.size < _SIZE_LIMIT:
+            raise InvalidArgument(f"invalid size of {descriptor.digest}")

@@ -1,0 +1,95 @@
+"""Try each signature of an image against each signer."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime
+
+from msgspec import Struct, field
+
+from skep.api.types.signers import Signer, SigstoreInstance
+from skep.signatures.core.cosign import parse_cosign_signature
+from skep.signatures.core.errors import SignatureRejected, make_printable
+from skep.signatures.core.keyless import match_identity, prepare_bundle_check
+from skep.signatures.core.keys import fingerprint_key, is_signed_by, load_public_key
+from skep.signatures.core.notation.signature import verify_notation_signature
+from skep.signatures.core.proof import Proof, SignatureFormat, Verified
+from skep.signatures.core.sigstore_messages import BundleCheck
+
+_NOTATION_FORMATS = (SignatureFormat.NOTATION_JWS, SignatureFormat.NOTATION_COSE)
+_LATEST_NS = 2**63 - 1  # certificates may last until the year 9999
+
+
+class KeylessCandidate(Struct, frozen=True, kw_only=True):
+    """A keyless signature of a trusted identity; `result` holds only if `check` passes."""
+
+    instance: SigstoreInstance
+    check: BundleCheck
+    result: Verified
+
+
+class SignatureEvaluation(Struct, kw_only=True):
+    """The first accepted signature; or the keyless candidates, and why the others were rejected."""
+
+    verified: Verified | None = None
+    candidates: list[KeylessCandidate] = field(default_factory=list)
+    reasons: list[str] = field(default_factory=list)
+
+
+def evaluate_signatures(
+    proofs: Sequence[Proof], digest: str, signers: Sequence[Signer], now_ns: int
+) -> SignatureEvaluation:
+    """Search for a signature of the image `digest` by any of the signers, which must be valid."""
+    now = datetime.fromtimestamp(now_ns / 1e9, UTC)
+    evaluation = SignatureEvaluation()
+    for proof in proofs:
+        is_notation = proof.format in _NOTATION_FORMATS
+        eligible = [signer for signer in signers if bool(signer.Notation) == is_notation]
+        reasons = []
+        for signer in eligible:
+            try:
+                result = _verify(proof, digest, signer, now)
+            except SignatureRejected as rejection:
+                reasons.append(str(rejection))
+                continue
+            if isinstance(result, Verified):
+                return SignatureEvaluation(verified=result)
+            evaluation.candidates.append(result)
+        if len(reasons) == len(eligible):
+            reason = ", and ".join(dict.fromkeys(reasons)) or "no trusted signer uses this format"
+            evaluation.reasons.append(f"{proof.describe()}: {reason}")
+    return evaluation
+
+
+def _verify(
+    proof: Proof, digest: str, signer: Signer, now: datetime
+) -> Verified | KeylessCandidate:
+    if signer.Notation:
+        claims = verify_notation_signature(proof, digest, signer.Notation, now)
+        _check_annotations(claims.annotations, signer)
+        expires_ns = min(int(claims.expires.timestamp()) * 10**9, _LATEST_NS)
+        return Verified(
+            signer=signer.Name,
+            identity=make_printable(claims.subject),
+            proof=proof,
+            expires_ns=expires_ns,
+        )
+    signature = parse_cosign_signature(proof, digest)
+    if signer.Keyless:
+        check = prepare_bundle_check(proof, signature)
+        identity = make_printable(match_identity(signer.Keyless, check.certificate))
+        _check_annotations(signature.annotations, signer)
+        result = Verified(signer=signer.Name, identity=identity, proof=proof)
+        return KeylessCandidate(instance=signer.Keyless.Sigstore, check=check, result=result)
+    assert signer.Cosign is not None
+    key = load_public_key(signer.Cosign.PublicKey)
+    if not is_signed_by(key, signature.signature, signature.message):
+        raise SignatureRejected("it was not made with a trusted key")
+    _check_annotations(signature.annotations, signer)
+    return Verified(signer=signer.Name, identity=fingerprint_key(key), proof=proof)
+
+
+def _check_annotations(annotations: Mapping[str, object], signer: Signer) -> None:
+    for name, value in signer.Annotations.items():
+        if annotations.get(name) != value:
+            raise SignatureRejected(f"it lacks the annotation {name}={value}")

@@ -1,0 +1,142 @@
+"""Validate the certificate chain of a Notation signature.
+
+Source:  Notary Project specifications 1.1, signature-specification.md, "Certificate Requirements".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+from functools import lru_cache
+
+from cryptography import x509
+from cryptography.exceptions import InvalidSignature
+from cryptography.x509 import verification
+from cryptography.x509.oid import ExtendedKeyUsageOID
+from cryptography.x509.verification import Criticality, ExtensionPolicy
+
+from skep.api.errors import InvalidArgument
+from skep.signatures.core.decoding import X509_ERRORS, decode_certificate, find_extension
+from skep.signatures.core.errors import SignatureRejected
+from skep.signatures.core.pem import read_der_blocks
+
+_FORBIDDEN_KEY_USAGES = (
+    "key_encipherment",
+    "data_encipherment",
+    "key_agreement",
+    "key_cert_sign",
+    "crl_sign",
+)
+_FORBIDDEN_PURPOSES = {
+    ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE: "any purpose",
+    ExtendedKeyUsageOID.SERVER_AUTH: "TLS servers",
+    ExtendedKeyUsageOID.CLIENT_AUTH: "TLS clients",
+    ExtendedKeyUsageOID.EMAIL_PROTECTION: "email",
+    ExtendedKeyUsageOID.TIME_STAMPING: "time stamps",
+    ExtendedKeyUsageOID.OCSP_SIGNING: "OCSP",
+}
+
+
+@lru_cache(64)
+def load_authorities(text: str) -> tuple[x509.Certificate, ...]:
+    """Parse the certificates of a trust store. Errors: InvalidArgument."""
+    try:
+        authorities = tuple(map(decode_certificate, read_der_blocks(text, "CERTIFICATE")))
+    except SignatureRejected:
+        raise InvalidArgument("it is not an X.509 certificate") from None
+    for authority in authorities:
+        if not _is_ca(authority) and authority.subject != authority.issuer:
+            raise InvalidArgument(
+                f"{name_certificate(authority)} is neither a CA's nor self-signed: use the "
+                "certificate of the CA that issued it"
+            )
+    return authorities
+
+
+def build_trusted_chain(
+    presented: Sequence[x509.Certificate], authorities: Sequence[x509.Certificate], now: datetime
+) -> list[x509.Certificate]:
+    """Return a valid chain from the first certificate to an authority.
+
+    Errors:  SignatureRejected.
+    """
+    leaf, *intermediates = presented
+    _check_leaf(leaf)
+    # The library checks signatures, validity, path lengths, name constraints and critical
+    # extensions. Its default policies are those of TLS.
+    ca_policy = (
+        ExtensionPolicy.permit_all()
+        .require_present(x509.BasicConstraints, Criticality.AGNOSTIC, None)
+        .require_present(x509.KeyUsage, Criticality.CRITICAL, _check_ca_key_usage)
+    )
+    verifier = (
+        verification.PolicyBuilder()
+        .store(verification.Store(list(authorities)))
+        .time(now)
+        .extension_policies(ca_policy=ca_policy, ee_policy=ExtensionPolicy.permit_all())
+        .build_client_verifier()
+    )
+    try:
+        return verifier.verify(leaf, intermediates).chain
+    except (verification.VerificationError, *X509_ERRORS) as error:
+        raise SignatureRejected(_explain_failure(presented, authorities, now, error)) from error
+
+
+def name_certificate(certificate: x509.Certificate) -> str:
+    """Return the name that messages use for a certificate."""
+    return f'the certificate "{certificate.subject.rfc4514_string()}"'
+
+
+def _check_leaf(leaf: x509.Certificate) -> None:
+    name = name_certificate(leaf)
+    if _is_ca(leaf):
+        raise SignatureRejected(f"{name} is a CA's, which may not sign images")
+    usage = find_extension(leaf, x509.KeyUsage)
+    if (
+        usage is None
+        or not leaf.extensions.get_extension_for_class(x509.KeyUsage).critical
+        or not usage.digital_signature
+        or any(getattr(usage, forbidden) for forbidden in _FORBIDDEN_KEY_USAGES)
+    ):
+        raise SignatureRejected(f"{name} needs the critical key usage digitalSignature alone")
+    for purpose in find_extension(leaf, x509.ExtendedKeyUsage) or ():
+        if purpose in _FORBIDDEN_PURPOSES:
+            raise SignatureRejected(f"{name} is for {_FORBIDDEN_PURPOSES[purpose]}, not for code")
+
+
+def _check_ca_key_usage(_policy: object, _certificate: object, usage: x509.KeyUsage) -> None:
+    if not usage.key_cert_sign:
+        raise ValueError("a CA lacks the key usage keyCertSign")
+
+
+def _is_ca(certificate: x509.Certificate) -> bool:
+    constraints = find_extension(certificate, x509.BasicConstraints)
+    return constraints is not None and constraints.ca
+
+
+def _explain_failure(
+    presented: Sequence[x509.Certificate],
+    authorities: Sequence[x509.Certificate],
+    now: datetime,
+    error: Exception,
+) -> str:
+    """Name the two common causes in plain words, and quote the library for the others."""
+    leaf_name = name_certificate(presented[0])
+    issuers = {certificate.issuer for certificate in presented}
+    candidates = [authority for authority in authorities if authority.subject in issuers]
+    if not any(_has_issued(ca, certificate) for ca in candidates for certificate in presented):
+        return f"{leaf_name} was not issued by a trusted authority"
+    for certificate in (*presented, *candidates):
+        start, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
+        if not start <= now <= end:
+            name = name_certificate(certificate)
+            return f"{name} is valid only from {start:%FT%TZ} to {end:%FT%TZ}"
+    return f"the chain of {leaf_name} is invalid: {error}"
+
+
+def _has_issued(authority: x509.Certificate, certificate: x509.Certificate) -> bool:
+    try:
+        certificate.verify_directly_issued_by(authority)
+    except (InvalidSignature, *X509_ERRORS):
+        return False
+    return True

@@ -1,0 +1,51 @@
+"""A signature as the registry stores it, and the result of its verification."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+from msgspec import Struct, field
+
+from skep.registry.core.digest import digest_of, hex_of
+
+
+class SignatureFormat(StrEnum):
+    """The encodings of signatures. The values are stored, and appear in messages."""
+
+    COSIGN_TAG = "cosign signature"
+    COSIGN_BUNDLE = "cosign bundle"
+    NOTATION_JWS = "Notation JWS"
+    NOTATION_COSE = "Notation COSE"
+
+
+class Proof(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """Everything needed to verify one signature without the registry; untrusted until then.
+
+    `content` is the layer's blob. Only cosign's tag format needs the layer's `annotations`.
+    """
+
+    format: SignatureFormat
+    content: bytes
+    annotations: dict[str, str] = field(default_factory=dict)
+
+    def describe(self) -> str:
+        """Return the format and the start of the layer's digest."""
+        return describe_layer(self.format, digest_of(self.content))
+
+
+class Verified(Struct, frozen=True, kw_only=True):
+    """An accepted signature.
+
+    `signer` is the signer's name; `identity` is the key's fingerprint or the certificate's subject.
+    `expires_ns` is the time at which the signature, a certificate or a revocation list expires.
+    """
+
+    signer: str
+    identity: str
+    proof: Proof
+    expires_ns: int | None = None
+
+
+def describe_layer(kind: str, digest: str) -> str:
+    """Return the name that messages use for a signature's layer or manifest."""
+    return f"{kind} {hex_of(digest)[:12]}"

@@ -1,0 +1,202 @@
+"""Download the signatures of an image, in at most three round trips for a usual image.
+
+    manifests/sha256-HEX.sig ------------------------------> blobs   (cosign's tag format)
+    referrers/DIGEST, manifests/sha256-HEX --> manifests --> blobs   (bundles, Notation)
+
+Both lists of referrers are read: a registry that gained the API later has older signatures only
+in the tag. No list waits for another: a list that a mirror lacks is requested from Docker Hub,
+which may never respond.
+
+Referrers that are listed as other artifacts are read only if no signature was accepted, since
+Docker Hub counts each manifest as a pull.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Coroutine, Iterator, Sequence
+from contextlib import contextmanager
+from itertools import filterfalse
+
+from skep.api.errors import SkepError
+from skep.registry.core.link_header import parse_next_page_query
+from skep.registry.core.manifest import OCI_INDEX, Descriptor, ImageIndex, Manifest
+from skep.registry.core.media_types import ACCEPTED_MANIFESTS
+from skep.signatures.core import artifacts
+from skep.signatures.core.artifacts import (
+    MAX_LIST_BYTES,
+    MAX_PAGES,
+    MAX_SIGNATURE_BYTES,
+    MAX_SIGNATURES,
+)
+from skep.signatures.core.errors import SignatureRejected, VerificationUnavailable
+from skep.signatures.core.proof import Proof, SignatureFormat, describe_layer
+from skep.signatures.repository import Document, Repository
+
+_MAX_PARALLEL_REQUESTS = 8
+_SIGNATURES_TIME_SHARE = 0.25
+_ACCEPT_MANIFEST = ", ".join(ACCEPTED_MANIFESTS)
+
+
+class SignatureSearch:
+    """One search for the signatures of an image. No problem with one part stops the others.
+
+    `reasons` names the parts that were rejected or left out. `failure` is the registry's first
+    error; if there is one, a valid signature may have been missed.
+    """
+
+    def __init__(self, repository: Repository, digest: str) -> None:
+        self.reasons: list[str] = []
+        self.failure: SkepError | None = None
+        self._repository = repository
+        self._digest = digest
+        self._tag = artifacts.format_referrers_tag(digest)
+        self._slots = asyncio.Semaphore(_MAX_PARALLEL_REQUESTS)
+        self._seen_referrers: set[str] = set()
+        self._proofs: list[Proof] = []
+        self._has_update = asyncio.Event()
+        self._others: list[Descriptor] = []
+        self._are_proofs_rejected = asyncio.Event()
+        self._is_done = False
+
+    async def run(self, timeout_s: float) -> None:
+        """Collect the signatures that the registry delivers in time."""
+        try:
+            async with asyncio.timeout(timeout_s), asyncio.TaskGroup() as group:
+                lists = group.create_task(
+                    _run_all(
+                        self._search_signature_tag(),
+                        self._search_referrers_tag(),
+                        self._search_api(),
+                    )
+                )
+                # A list that hangs must not keep the other lists' referrers from being read.
+                await asyncio.wait([lists], timeout=timeout_s * _SIGNATURES_TIME_SHARE)
+                await self._fetch_others()
+                await lists
+                await self._fetch_others()
+        except TimeoutError:
+            self.failure = self.failure or VerificationUnavailable(
+                f"the registry did not deliver the signatures within {timeout_s:g} s"
+            )
+        self._is_done = True
+        self._has_update.set()
+
+    async def take_proofs(self) -> list[Proof]:
+        """Wait for signatures, and return each only once; return [] when `run` has ended."""
+        while not self._proofs and not self._is_done:
+            self._are_proofs_rejected.set()  # the caller asks again only then
+            self._has_update.clear()
+            await self._has_update.wait()
+        proofs, self._proofs = self._proofs, []
+        return proofs
+
+    async def _search_signature_tag(self) -> None:
+        with self._record_problems("cosign's signature tag"):
+            document = await self._read(f"manifests/{self._tag}.sig", _ACCEPT_MANIFEST)
+            if document is None:
+                return
+            manifest = artifacts.parse_document(document.body, Manifest)
+            layers = self._limit(manifest.layers[::-1], "signatures in cosign's tag")
+            await _run_all(*(self._fetch_tag_layer(manifest, layer) for layer in layers))
+
+    async def _fetch_tag_layer(self, manifest: Manifest, layer: Descriptor) -> None:
+        with self._record_problems(describe_layer(SignatureFormat.COSIGN_TAG, layer.digest)):
+            if not await self._fetch_signature(manifest, layer):
+                raise SignatureRejected(f"its type is {layer.mediaType!r}, not an image signature")
+
+    async def _search_referrers_tag(self) -> None:
+        with self._record_problems("the tag of the referrers"):
+            if document := await self._read(f"manifests/{self._tag}", _ACCEPT_MANIFEST):
+                index = artifacts.parse_document(document.body, ImageIndex)
+                await self._fetch_referrers(index.manifests)
+
+    async def _search_api(self) -> None:
+        referrers: list[Descriptor] = []
+        await self._list_from_api(referrers)
+        await self._fetch_referrers(referrers)
+
+    async def _list_from_api(self, referrers: list[Descriptor]) -> None:
+        path = first_path = f"referrers/{self._digest}"
+        with self._record_problems("the list of referrers"):
+            for _ in range(MAX_PAGES):
+                if (page := await self._read(path, OCI_INDEX)) is None:
+                    return
+                referrers += artifacts.parse_document(page.body, ImageIndex).manifests
+                if not (query := parse_next_page_query([page.link])):
+                    return
+                path = f"{first_path}?{query}"
+            raise SignatureRejected(f"only its first {MAX_PAGES} pages were read")
+
+    async def _fetch_referrers(self, listed: Sequence[Descriptor]) -> None:
+        referrers = self._limit(artifacts.order_referrers(listed), "referrers")
+        unseen = [item for item in referrers if item.digest not in self._seen_referrers]
+        self._seen_referrers.update(item.digest for item in unseen)
+        self._others += filter(artifacts.is_other_artifact, unseen)
+        await _run_all(*map(self._fetch_referrer, filterfalse(artifacts.is_other_artifact, unseen)))
+
+    async def _fetch_others(self) -> None:
+        """Read the other referrers, since clients list signatures under wrong types."""
+        if self._others:
+            await self._are_proofs_rejected.wait()
+            others, self._others = self._others, []
+            await _run_all(*map(self._fetch_referrer, others))
+
+    async def _fetch_referrer(self, referrer: Descriptor) -> None:
+        with self._record_problems(describe_layer("referrer", referrer.digest)):
+            content = await self._read_content("manifests", referrer, _ACCEPT_MANIFEST)
+            manifest = artifacts.parse_document(content, Manifest)
+            if manifest.layers:  # the specifications allow a signature one layer
+                await self._fetch_signature(manifest, manifest.layers[0])
+
+    async def _fetch_signature(self, manifest: Manifest, layer: Descriptor) -> bool:
+        """Download a layer if it is a signature, and return whether it is."""
+        signature_format = artifacts.detect_format(manifest, layer)
+        if signature_format is None:
+            return False
+        annotations = layer.annotations if signature_format is SignatureFormat.COSIGN_TAG else {}
+        annotations_size = sum(len(name) + len(value) for name, value in annotations.items())
+        artifacts.check_size(layer.size + annotations_size, MAX_SIGNATURE_BYTES)
+        content = await self._read_content("blobs", layer, "*/*")
+        proof = Proof(format=signature_format, content=content, annotations=annotations)
+        self._proofs.append(proof)
+        self._are_proofs_rejected.clear()
+        self._has_update.set()
+        return True
+
+    async def _read_content(self, folder: str, descriptor: Descriptor, accept: str) -> bytes:
+        artifacts.check_size(descriptor.size, MAX_SIGNATURE_BYTES)
+        document = await self._read(f"{folder}/{descriptor.digest}", accept, MAX_SIGNATURE_BYTES)
+        if document is None:
+            raise SignatureRejected("it is listed, but the registry does not have it")
+        artifacts.check_content(document.body, descriptor)
+        return document.body
+
+    async def _read(
+        self, path: str, accept: str, max_bytes: int = MAX_LIST_BYTES
+    ) -> Document | None:
+        async with self._slots:
+            document = await self._repository.read(path, accept=accept, max_bytes=max_bytes)
+        if document is not None:
+            artifacts.check_size(len(document.body), max_bytes)
+        return document
+
+    def _limit(self, descriptors: list[Descriptor], kind: str) -> list[Descriptor]:
+        if len(descriptors) > MAX_SIGNATURES:
+            self.reasons.append(f"{len(descriptors)} {kind}: only {MAX_SIGNATURES} were read")
+        return descriptors[:MAX_SIGNATURES]
+
+    @contextmanager
+    def _record_problems(self, part: str) -> Iterator[None]:
+        try:
+            yield
+        except SignatureRejected as rejection:
+            self.reasons.append(f"{part}: {rejection}")
+        except SkepError as error:
+            self.failure = self.failure or error
+
+
+async def _run_all(*steps: Coroutine[None, None, None]) -> None:
+    async with asyncio.TaskGroup() as group:
+        for step in steps:
+            group.create_task(step)

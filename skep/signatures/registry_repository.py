@@ -1,0 +1,36 @@
+"""Read a repository's signatures with the registry client."""
+
+from __future__ import annotations
+
+from http import HTTPStatus
+from typing import Final
+
+from skep.api.references import Reference
+from skep.api.types.registry import AuthConfig
+from skep.registry.port import Registry
+from skep.signatures.repository import Document
+
+_ABSENT: Final = frozenset({HTTPStatus.NOT_FOUND})
+# Registries without the referrers API send any of these.
+_NO_REFERRERS: Final = _ABSENT | {
+    HTTPStatus.BAD_REQUEST,
+    HTTPStatus.METHOD_NOT_ALLOWED,
+    HTTPStatus.NOT_ACCEPTABLE,
+}
+
+
+class RegistryRepository:
+    """Implements `Repository` for the repository of an image."""
+
+    def __init__(self, registry: Registry, image: Reference, auth: AuthConfig | None) -> None:
+        self._registry = registry
+        self._repository = image.bare()
+        self._auth = auth
+
+    async def read(self, path: str, *, accept: str, max_bytes: int) -> Document | None:
+        """Implement `Repository.read`."""
+        absent = _NO_REFERRERS if path.startswith("referrers/") else _ABSENT
+        page = await self._registry.read_page(
+            self._repository, path, self._auth, accept=accept, max_bytes=max_bytes, absent=absent
+        )
+        return None if page is None else Document(page.body, link=page.link)

@@ -1,0 +1,138 @@
+"""Find out when credentials stop working. Apart from leases, each engine says so in its own way."""
+
+from __future__ import annotations
+
+import json
+import re
+from base64 import b64decode, urlsafe_b64decode
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from datetime import datetime
+from itertools import islice
+from typing import Any, Final
+
+from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives.serialization import load_ssh_public_identity
+
+from skep.api.label_values import parse_duration
+from skep.vault.core.responses import VaultResponse
+from skep.vault.core.values import get_version
+
+_STORES: Final = ("kv", "generic", "cubbyhole")
+_DURATION_FIELDS: Final = ("ttl", "token_ttl", "expires_in")
+_TIME_FIELDS: Final = (
+    "expiration",
+    "expiration_time",
+    "expire_time",
+    "expires_at",
+    "expires_at_seconds",
+)
+_MAX_SECONDS: Final = 10**11
+# The search runs on the event loop, so it has limits.
+_MAX_MATCHES: Final = 20
+_MAX_SEARCHED_BYTES: Final = 256 << 10
+_JWT_CLAIMS: Final = re.compile(rb"(?<![\w-])eyJ[\w-]++\.([\w-]++)\.")
+_SSH_CERTIFICATE: Final = re.compile(
+    rb"(?:ssh|ecdsa)-[\w-]{1,20}-cert-v01@openssh\.com [A-Za-z0-9+/=]++"
+)
+_PEM_BODY: Final = re.compile(rb"-----BEGIN CERTIFICATE-----([^-]*+)")
+# Vault rotates a static role a little after its countdown has ended.
+_AFTER_ROTATION_S: Final = 1.0
+_MAX_ROTATION_POLL_S: Final = 60.0
+_POLLED_SHARE_OF_DELAY: Final = 0.25
+
+
+def is_stored(response: VaultResponse) -> bool:
+    """Return whether users have stored the fields, so that their names mean nothing."""
+    if response.mount_type:
+        return response.mount_type in _STORES
+    # An older Vault does not name the engine. KV 1 has a duration without a lease.
+    return get_version(response) is not None or (response.ttl_s > 0 and not response.lease_id)
+
+
+def find_rotation_s(response: VaultResponse, epoch_s: float) -> float | None:
+    """Return the seconds until a static role has a new password; None for other responses."""
+    data = response.data or {}
+    countdown_s = _parse_seconds(data.get("ttl"))
+    if "last_vault_rotation" not in data or countdown_s is None or is_stored(response):
+        return None
+    last_s = _parse_time(data["last_vault_rotation"])
+    period_s = _parse_seconds(data.get("rotation_period"))
+    if countdown_s > 0 or not (last_s and period_s):
+        return max(countdown_s, 1) + _AFTER_ROTATION_S
+    # A rotation that keeps failing must not cost a request each second.
+    poll_s = (epoch_s - last_s - period_s) * _POLLED_SHARE_OF_DELAY
+    return min(max(poll_s, _AFTER_ROTATION_S), _MAX_ROTATION_POLL_S)
+
+
+def find_lifetime_s(
+    response: VaultResponse, values: Iterable[bytes], epoch_s: float
+) -> float | None:
+    """Return the seconds until the first expiry that no renewal of a lease moves, if there is any.
+
+    The result is not positive if the credentials have expired.
+    values:  the data of the secrets that were made of the response.
+    """
+    data = {} if is_stored(response) else response.data or {}
+    texts = [*values, *(value.encode() for value in data.values() if isinstance(value, str))]
+    times_s = [*_iter_expiries(b"\n".join(texts)[:_MAX_SEARCHED_BYTES])]
+    durations_s: list[float] = []
+    if not response.lease_id and "last_vault_rotation" not in data:
+        times_s += filter(None, (_parse_time(data.get(name)) for name in _TIME_FIELDS))
+        durations_s += filter(None, (_parse_seconds(data.get(name)) for name in _DURATION_FIELDS))
+    lifetimes_s = [time_s - epoch_s for time_s in times_s]
+    if durations_s or response.lease_id:  # unlike a time, these hold if the clocks disagree
+        lifetimes_s = [lifetime_s for lifetime_s in lifetimes_s if lifetime_s > 0]
+    return min([*durations_s, *lifetimes_s], default=None)
+
+
+def _iter_expiries(text: bytes) -> Iterator[float]:
+    """Yield the expiries of the JWTs, SSH certificates and X.509 leaf certificates in a text."""
+    for pattern, read in (
+        (_JWT_CLAIMS, _read_jwt),
+        (_SSH_CERTIFICATE, _read_ssh_certificate),
+        (_PEM_BODY, _read_certificate),
+    ):
+        for found in islice(pattern.finditer(text), _MAX_MATCHES):
+            with suppress(ValueError, RecursionError, UnsupportedAlgorithm, x509.InvalidVersion):
+                if time_s := _parse_seconds(read(found)):
+                    yield time_s
+
+
+def _read_jwt(found: re.Match[bytes]) -> Any:
+    claims = json.loads(urlsafe_b64decode(found[1] + b"=="))
+    return claims.get("exp") if isinstance(claims, Mapping) else None
+
+
+def _read_ssh_certificate(found: re.Match[bytes]) -> Any:
+    return getattr(load_ssh_public_identity(found[0]), "valid_before", None)
+
+
+def _read_certificate(found: re.Match[bytes]) -> Any:
+    body = found[1].replace(rb"\r", b"").replace(rb"\n", b"")  # JSON escapes line breaks
+    certificate = x509.load_der_x509_certificate(b64decode(body))
+    with suppress(x509.ExtensionNotFound, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):
+        if certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca:
+            return None  # a bundle may keep a CA that has expired
+    return certificate.not_valid_after_utc.timestamp()
+
+
+def _parse_seconds(value: object) -> float | None:
+    """Return a number, or a duration such as `1h`. One that is far too large means never."""
+    if isinstance(value, str):
+        duration_ns = parse_duration(f"{value[:20]}s" if value.isdecimal() else value[:100])
+        value = None if duration_ns is None else duration_ns / 1e9
+    if isinstance(value, bool) or not isinstance(value, int | float):
+        return None
+    return float(value) if 0 <= value < _MAX_SECONDS else None
+
+
+def _parse_time(value: object) -> float | None:
+    """Return seconds since the epoch, given these or RFC 3339. Go's zero time means never."""
+    if isinstance(value, str) and not value.isdecimal():
+        with suppress(ValueError, OverflowError):
+            time = datetime.fromisoformat(value)
+            return _parse_seconds(time.timestamp()) if time.tzinfo else None
+        return None
+    return _parse_seconds(value)

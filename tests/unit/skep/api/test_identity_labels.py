@@ -1,0 +1,56 @@
+"""The labels of a service's token file."""
+
+from __future__ import annotations
+
+import pytest
+
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.identity_labels import (
+    AUDIENCE,
+    FILE,
+    LIFETIME,
+    TokenSettings,
+    check_identity_labels,
+    parse_token_settings,
+)
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.containers import Mount
+from skep.api.types.secrets import FileTarget, SecretReference
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskSpec
+
+
+def test_audience_alone_gives_the_defaults() -> None:
+    assert parse_token_settings({}) is None
+    assert parse_token_settings({AUDIENCE: '"api://a"'}) == TokenSettings("api://a", "token", 3600)
+
+
+@pytest.mark.parametrize(
+    ("labels", "reason"),
+    [
+        ({LIFETIME: "1h"}, "it needs the label skep.identity.audience"),
+        ({AUDIENCE: "a,b"}, "write one audience"),
+        ({AUDIENCE: "skep-sync"}, "reserved for the managers"),
+        ({AUDIENCE: "a", FILE: "../token"}, "without the directory"),
+        ({AUDIENCE: "a", LIFETIME: "9s"}, "from 10s to 24h"),
+        ({AUDIENCE: "a", LIFETIME: "25h"}, "from 10s to 24h"),
+        ({AUDIENCE: "a", LIFETIME: "soon"}, "from 10s to 24h"),
+    ],
+)
+def test_invalid_label_is_refused(labels: dict[str, str], reason: str) -> None:
+    with pytest.raises(InvalidSpec, match=reason):
+        parse_token_settings(labels)
+
+
+@pytest.mark.parametrize(
+    "container",
+    [
+        ContainerSpec(Mounts=[Mount(Target="/run/identity/")]),
+        ContainerSpec(Secrets=[SecretReference(File=FileTarget(Name="../identity/key"))]),
+    ],
+)
+def test_other_file_in_the_tokens_directory_is_refused(container: ContainerSpec) -> None:
+    spec = ServiceSpec(Labels={AUDIENCE: "a"}, TaskTemplate=TaskSpec(ContainerSpec=container))
+
+    with pytest.raises(InvalidSpec, match="the token needs /run/identity"):
+        check_identity_labels(spec)

@@ -1,0 +1,16 @@
+"""`skep claim move` prints the manager's warnings."""
+
+from skep.client.main import main
+
+
+def test_warning_is_printed_and_the_command_succeeds(scripted_daemon, capsys):
+    def respond(handler):
+        handler.send_response(204)
+        handler.send_header("Skep-Warning", "db.1%20still%20serves")
+        handler.end_headers()
+
+    scripted_daemon.responses["/cluster/claims/db.1/move"] = respond
+
+    assert main(["claim", "move", "db.1", "w2"]) == 0
+    output = capsys.readouterr()
+    assert (output.out, output.err.splitlines()[-1]) == ("db.1\n", "Warning: db.1 still serves")

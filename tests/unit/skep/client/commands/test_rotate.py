@@ -1,0 +1,72 @@
+"""The output and exit codes of `skep secret rotate` and `rollback`, against a scripted daemon."""
+
+from __future__ import annotations
+
+import pytest
+
+from skep.client import waiting
+from tests.unit.skep.client.commands.scripted_daemon import ScriptedResponse, run_scripted
+
+ROTATED = (200, {"ID": "id2", "Version": 2, "Services": ["web"]})
+UNCHANGED = (200, {"ID": "id2", "Version": 2, "Services": [], "Unchanged": True})
+
+
+def status(state: str, *, is_current: bool = True, is_pending: bool = False) -> ScriptedResponse:
+    web = {"Service": "web", "State": state, "Message": "why", "IsPending": is_pending}
+    return 200, {"IsCurrent": is_current, "Services": [web]}
+
+
+@pytest.fixture(autouse=True)
+def _poll_without_pause(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(waiting, "_POLL_S", 0)
+
+
+@pytest.mark.parametrize(
+    ("responses", "flags", "exit_code"),
+    [
+        ([status("updating"), None, (503, {}), status("done")], [], 0),
+        ([status("updating"), status("paused")], [], 0),
+        ([status("rolling back"), status("rolled back")], [], 1),
+        ([status("updating", is_current=False)], [], 1),
+        ([status("halted")], [], 3),
+        ([status("updating")], ["--timeout=10ms"], 4),
+        ([(404, {"message": "secret id2 not found"})], [], 5),
+        ([(404, {"message": "page not found"})], [], 0),
+        ([], ["--detach"], 0),
+    ],
+)
+def test_wait_ends_with_the_result_and_leaves_the_output_as_in_release_0_2(
+    responses: list, flags: list[str], exit_code: int, capsys: pytest.CaptureFixture[str]
+) -> None:
+    words = ("secret", "rotate", "key", *flags, __file__)
+
+    assert run_scripted([ROTATED, *responses], *words) == exit_code
+    assert capsys.readouterr().out == "key has a new version; it goes to web.\n"
+
+
+@pytest.mark.parametrize(("is_pending", "exit_code"), [(True, 3), (False, 0)])
+def test_repeated_rotation_waits_only_for_an_unfinished_rotation(
+    is_pending: bool, exit_code: int
+) -> None:
+    responses = [UNCHANGED, status("halted", is_pending=is_pending)]
+
+    assert run_scripted(responses, "secret", "rotate", "key", __file__) == exit_code
+
+
+def test_dry_run_prints_the_effects(capsys: pytest.CaptureFixture[str]) -> None:
+    web = {"Service": "web", "Action": "restart", "Tasks": 3, "Strategy": "canary"}
+    plan = {"Version": 2, "Unchanged": False, "Updates": [web], "Warnings": []}
+
+    assert run_scripted([(200, plan)], "secret", "rotate", "--dry-run", "key") == 0
+    assert capsys.readouterr().out.splitlines() == [
+        "key would get version 2.",
+        "web: 3 tasks would be restarted, in a canary rollout",
+    ]
+
+
+@pytest.mark.parametrize("command", ["rollback", "history", "usage", "rotate"])
+def test_older_manager_is_named_as_the_reason(
+    command: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert run_scripted([(404, {"message": "page not found"})], "secret", command, "key") == 1
+    assert "too old for this command" in capsys.readouterr().err

@@ -1,0 +1,65 @@
+"""`skep status` where no leader answers: the node's own view."""
+
+import threading
+
+import pytest
+
+from skep.client.commands import status
+from skep.client.main import main
+from tests.fakes.scripted_daemon import ScriptedDaemon
+from tests.unit.skep.client.commands.scripted_daemon import run_scripted
+from tests.unit.skep.client.commands.test_doctor import CLOSED, HEALTHY, report
+
+ON_A_WORKER = 503, {"message": "This node is not a swarm manager."}
+
+
+@pytest.fixture(autouse=True)
+def _keep_the_order_of_requests(monkeypatch):
+    monkeypatch.setattr(status, "_SLOW_ANSWER_S", 60)
+
+
+def test_worker_names_the_peers_that_it_cannot_reach(capsys):
+    assert run_scripted([ON_A_WORKER, report(("path-blocked", CLOSED))], "status") == 1
+
+    output = capsys.readouterr()
+    assert CLOSED in output.out
+    assert "not a swarm manager" in output.err
+
+
+def test_healthy_worker_does_not_vouch_for_the_cluster(capsys):
+    assert run_scripted([ON_A_WORKER, HEALTHY], "status") == 1
+
+    assert capsys.readouterr().out == ""
+
+
+def test_manager_without_a_leader_adds_its_broken_paths(capsys):
+    overview = {
+        **report(("no-leader", "no leader: unreachable: m2"))[1],
+        "IsStale": True,
+        "Nodes": 3,
+        "Services": 0,
+        "Counts": {"error": 1, "warning": 0, "waiting": 0, "progress": 0},
+        "Changes": [],
+    }
+    own = report(("no-session", "it has no session"), ("path-blocked", CLOSED))
+
+    assert run_scripted([(200, overview), own], "status") == 1
+
+    errors = [line for line in capsys.readouterr().out.splitlines() if "error" in line]
+    assert [line.partition(": ")[2] for line in errors] == ["no leader: unreachable: m2", CLOSED]
+
+
+def test_manager_that_hangs_is_named(scripted_daemon: ScriptedDaemon, monkeypatch, capsys):
+    monkeypatch.setattr(status, "_SLOW_ANSWER_S", 0)
+    monkeypatch.setattr(status, "_HANGING_MANAGER_S", 0)
+    released = threading.Event()
+    scripted_daemon.responses = {
+        "/cluster/overview": lambda _: released.wait(),
+        "/skep/health": report(("manager-silent", "its own manager is unreachable"))[1],
+    }
+    try:
+        assert main(["status", "-H", scripted_daemon.url]) == 1
+    finally:
+        released.set()
+
+    assert "its own manager is unreachable" in capsys.readouterr().out

@@ -1,0 +1,12 @@
+"""The page's TypeScript types follow the API's Structs."""
+
+from __future__ import annotations
+
+import runpy
+from pathlib import Path
+
+
+def test_generated_types_are_up_to_date() -> None:
+    script = runpy.run_path(str(Path(__file__).parents[4] / "packaging/dashboard_types.py"))
+
+    assert script["TARGET"].read_text() == script["render"](), "run make dashboard"

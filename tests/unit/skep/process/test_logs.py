@@ -1,0 +1,34 @@
+"""The log format for systemd's journal and for other destinations."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+
+_LOG = """
+import os, sys, structlog
+from skep.process.logs import configure_logging
+stderr = os.fstat(2)
+os.environ["JOURNAL_STREAM"] = f"{stderr.st_dev}:{stderr.st_ino + int(sys.argv[1])}"
+configure_logging("info", "text")
+structlog.get_logger().warning("disk.full", path="/a b")
+"""
+
+
+def _log_in_child(offset: str) -> str:
+    return subprocess.run(
+        [sys.executable, "-c", _LOG, offset], stderr=subprocess.PIPE, text=True, check=True,
+        env={**os.environ, "PYTHONPATH": os.getcwd()},
+    ).stderr  # fmt: skip
+
+
+def test_journal_gets_priority_instead_of_time_and_level() -> None:
+    assert "<4>disk.full path='/a b'\n" == _log_in_child("0")
+
+
+def test_other_files_get_time_and_level() -> None:
+    logged = _log_in_child("1")
+
+    assert logged[:2] == "20"
+    assert "[warning  ] disk.full" in logged
