@@ -72,7 +72,7 @@ test-keycloak: environment ## log in to a real Keycloak, which it installs with 
 	@SKEP_KEYCLOAK=1 $(BIN)/pytest tests/integration/oidc -k Keycloak
 
 flaky: test-environment ## repeat tests under CPU load and list those that failed; RUNS=10 LOAD=2 TESTS=...
-	@$(WITH_DOCKER) $(BIN)/python -m tests.flaky --runs $(or $(RUNS),10) --load $(or $(LOAD),2) \
+	@$(WITH_DOCKER) $(BIN)/python -m tests.support.flaky --runs $(or $(RUNS),10) --load $(or $(LOAD),2) \
 		-- $(SPREAD) $(TESTS)
 
 test-clients: test-environment ## run third-party programs against a node (root, micromamba); DAEMON=dockerd compares

@@ -15,9 +15,9 @@ from functools import partial
 import msgspec
 
 from bench.store import Report
-from manager.core.objects.config import Config
-from manager.core.objects.service import Service
-from manager.core.store.transaction import Transaction
+from manager.state.core.transaction import Transaction
+from manager.state.objects.config import Config
+from manager.state.objects.service import Service
 from skep.api.ids import new_object_id
 from skep.api.types.access import AccessPolicy, AccessScope, Grant
 from skep.api.types.configs import ConfigSpec
@@ -27,7 +27,7 @@ from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskSpec
 from tests.fakes.scoped_app import ScopedApp
 from tests.fakes.small_cluster import SmallCluster, small_cluster
-from tests.unit.manager.core.store.builders import task
+from tests.unit.manager.state.core.builders import task
 
 _SERVICES_PER_STACK = 10
 _LARGE = 10_000

@@ -20,14 +20,14 @@ from agent.access.replica import AccessReplica
 from bench.store import Report
 from manager.access.core.documents import encode_all
 from manager.access.source import ManagerAccess
-from manager.core.objects.access import (
+from manager.state.core.transaction import Transaction
+from manager.state.objects.access import (
     ACCESS_SETTINGS_ID,
     AccessSettings,
     StoredCredential,
     StoredUser,
 )
-from manager.core.objects.service import Service
-from manager.core.store.transaction import Transaction
+from manager.state.objects.service import Service
 from skep.api.access.control import AccessControl
 from skep.api.access.documents import AccessUpdate
 from skep.api.access.principal import Principal, PrincipalKind

@@ -16,7 +16,7 @@ from bench.builds.steps import twelve_steps
 from bench.cases import seconds
 from bench.measure import Case
 from bench.servers import Server
-from tests.docker_plugins import CONFIGS
+from tests.support.docker_plugins import CONFIGS
 
 
 class BuildCases:

@@ -17,7 +17,7 @@ from bench.dashboard_cluster import Shop, run_shop, serve_dashboard
 from bench.dashboard_tab import Tab
 from bench.scale.managers import build_spec
 from bench.store import Report
-from tests.browser import launch_chromium
+from tests.support.browser import launch_chromium
 
 # Agents and tasks.
 SIZES = {"small": (3, 60), "large": (1_000, 20_000)}

@@ -23,14 +23,14 @@ from agent.adapters.engine_overlay import EngineOverlay
 from agent.overlay.sync import OverlaySync
 from bench.store import Cluster, Report
 from engine.ports.overlay import NftTransaction
-from manager.core.dispatcher.node_status import Registration
-from manager.core.objects.network import Network
-from manager.core.objects.node import Node
-from manager.core.objects.service import Service
-from manager.core.objects.task import Task, TaskNetwork
-from manager.loops.agent_sessions import AgentSessions
-from manager.loops.overlays import OverlayLoop
-from manager.rpc.overlay_messages import split_update
+from manager.dispatcher.agent_sessions import AgentSessions
+from manager.dispatcher.overlay_messages import split_update
+from manager.dispatcher.overlays import OverlayLoop
+from manager.state.core.node_status import Registration
+from manager.state.objects.network import Network
+from manager.state.objects.node import Node
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task, TaskNetwork
 from protos.overlay import from_wire
 from protos.skep.v1 import overlay_pb2 as wire
 from skep.api.types.cluster_networks import (

@@ -16,16 +16,16 @@ from functools import partial
 from msgspec.structs import replace
 
 from bench.scale.managers import read_memory_bytes
-from manager.cluster.networks.create import add_network, new_ingress_network
-from manager.core.dispatcher.node_status import Registration, mark_ready
-from manager.core.objects.network import Network
-from manager.core.objects.service import Service
-from manager.core.objects.task import Task
-from manager.core.store.transaction import Transaction
-from manager.loops.allocate import AllocateLoop
-from manager.loops.overlays import OverlayLoop
-from manager.rpc.overlay_messages import split_update
-from manager.store.replicated_store import ReplicatedStore
+from manager.allocator.loop import AllocateLoop
+from manager.dispatcher.overlay_messages import split_update
+from manager.dispatcher.overlays import OverlayLoop
+from manager.networks.create import add_network, new_ingress_network
+from manager.state.core.node_status import Registration, mark_ready
+from manager.state.core.transaction import Transaction
+from manager.state.objects.network import Network
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
+from manager.state.replicated_store import ReplicatedStore
 from skep.api.types.cluster_networks import (
     ClusterIPAMConfig,
     EndpointSpec,

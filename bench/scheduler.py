@@ -14,10 +14,10 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
-from manager.core.objects.node import Node
-from manager.core.objects.task import Task
-from manager.core.scheduler.place import Assignment
-from manager.core.scheduler.scheduler import Scheduler
+from manager.scheduler.core.place import Assignment
+from manager.scheduler.core.scheduler import Scheduler
+from manager.state.objects.node import Node
+from manager.state.objects.task import Task
 from skep.api.types.nodes import NodeDescription, NodeRole, NodeSpec, NodeStatus
 from skep.api.types.resources import ResourceObject, ResourceRequirements
 from skep.api.types.tasks import (

@@ -32,9 +32,9 @@ from tests.integration.cluster.host import Host
 from tests.integration.cluster.lan_registry import LanRegistry, run_lan_registry
 from tests.integration.cluster.services import wait_for_tasks
 from tests.integration.node.images import ImageFile, busybox_layer, make_layer
-from tests.private_sigstore import PrivateSigstore, keyless_signer
-from tests.signing import Cosign
-from tests.trust_policies import policy
+from tests.support.private_sigstore import PrivateSigstore, keyless_signer
+from tests.support.signing import Cosign
+from tests.support.trust_policies import policy
 
 _DEPLOYS = 11
 _RESTARTS = 41

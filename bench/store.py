@@ -24,18 +24,18 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from manager.core.objects.config import Config
-from manager.core.objects.node import Node
-from manager.core.objects.secret import Secret
-from manager.core.objects.service import Service
-from manager.core.objects.task import Task
-from manager.core.store.entry import Change
-from manager.core.store.migrate import SCHEMA
-from manager.core.store.tables import NODES, SERVICES, TASKS
-from manager.core.store.transaction import Transaction
-from manager.core.store.watch import WatchFilter
 from manager.startup.gc_tuning import tuned_gc
-from manager.store.replicated_store import ReplicatedStore
+from manager.state.core.entry import Change
+from manager.state.core.migrate import SCHEMA
+from manager.state.core.tables import NODES, SERVICES, TASKS
+from manager.state.core.transaction import Transaction
+from manager.state.core.watch import WatchFilter
+from manager.state.objects.config import Config
+from manager.state.objects.node import Node
+from manager.state.objects.secret import Secret
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
+from manager.state.replicated_store import ReplicatedStore
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.nodes import NodeDescription
 from skep.api.types.secrets import SecretSpec

@@ -15,8 +15,8 @@ from skep.api.types.stacks import NAMESPACE_LABEL
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.swarm import create_swarm
-from tests.vault_server import VaultServer, run_vault
-from tests.vault_setup import trust_cluster
+from tests.support.vault_server import VaultServer, run_vault
+from tests.support.vault_setup import trust_cluster
 
 _STACKS = 20
 _CPU_LIMIT_PERCENT = 2.0

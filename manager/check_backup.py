@@ -11,10 +11,10 @@ from pathlib import Path
 
 import msgspec
 
-from manager.adapters.backup_file import AesGcmBackupCodec, BadBackup
-from manager.core.store.codec import FieldReader
-from manager.core.store.query import View
-from manager.core.store.snapshot import decode_snapshot
+from manager.state.core.codec import FieldReader
+from manager.state.core.query import View
+from manager.state.core.snapshot import decode_snapshot
+from manager.swarm.backup_file import AesGcmBackupCodec, BadBackup
 from skep.api.errors import SkepError
 
 

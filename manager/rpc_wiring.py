@@ -5,28 +5,28 @@ from __future__ import annotations
 from functools import partial
 
 from manager.access.rpc import AccessService
-from manager.adapters.leader_ca import GrpcLeaderCA
-from manager.cluster.env import ClusterEnv
-from manager.consensus.consensus import Consensus
+from manager.ca.leader_ca import GrpcLeaderCA
+from manager.ca.rpc import CAService
+from manager.dispatcher.overlay_rpc import OverlayRpcService
+from manager.dispatcher.rpc import DispatcherService
 from manager.identity.rpc import IdentityService
 from manager.leader.services import CurrentLeaderServices
+from manager.logs.rpc import LogsService
+from manager.raft.consensus import Consensus
+from manager.raft.transport.rpc import RaftService
 from manager.relay.cut_off import get_node_name
 from manager.relay.rpc import RelayService
-from manager.routes.app import ManagerHttpApi
-from manager.routes.local_call import serve_forwarded
-from manager.rpc.ca import CAService
-from manager.rpc.control import ManagerControlService
-from manager.rpc.dispatcher import DispatcherService
-from manager.rpc.logs import LogsService
-from manager.rpc.membership import MembershipService
-from manager.rpc.overlay import OverlayRpcService
-from manager.rpc.raft import RaftService
-from manager.rpc.volumes import VolumesService
+from manager.routing.env import ClusterEnv
+from manager.server.app import ManagerHttpApi
+from manager.server.control_rpc import ManagerControlService
+from manager.server.local_call import serve_forwarded
+from manager.server.membership_rpc import MembershipService
 from manager.server.raft_status import RaftStatusView
 from manager.server.tls_identity import TlsState
-from manager.store.replicated_store import ReplicatedStore
+from manager.state.replicated_store import ReplicatedStore
 from manager.tunnel.rpc import TunnelService
 from manager.tunnel.tunnels import Tunnels
+from manager.volumes.rpc import VolumesService
 from skep.process.clock import Clock
 
 

@@ -9,46 +9,51 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
+from manager.access.oidc.lazy_id_token_verifier import LazyIdTokenVerifier
 from manager.access.source import ManagerAccess
-from manager.adapters.backup_file import AesGcmBackupCodec
-from manager.adapters.external_issuer import CfsslIssuer
-from manager.adapters.host_probe import is_host_up
-from manager.adapters.http_metrics_provider import HttpMetricsProvider
-from manager.adapters.instrumented import InstrumentedProposer, InstrumentedStorage
-from manager.adapters.issuer import LocalIssuer
-from manager.adapters.keys import Keys
-from manager.adapters.lazy_id_token_verifier import LazyIdTokenVerifier
-from manager.adapters.lazy_image_verifier import LazyImageVerifier
-from manager.adapters.leader_logs import LeaderLogs
-from manager.adapters.manager_client import ManagerClient
-from manager.adapters.membership_client import MembershipClient
-from manager.adapters.prometheus import PrometheusMetrics
-from manager.adapters.raft_transport import GrpcRaftTransport
-from manager.adapters.unlock_key_client import announce_unlock_key
-from manager.cluster.env import ClusterEnv
-from manager.cluster.manager_env import ManagerEnv
-from manager.consensus.consensus import Consensus
-from manager.core.store.entry import EntryLimits
-from manager.events.env import EventsEnv
+from manager.ca.external_issuer import CfsslIssuer
+from manager.ca.issuer import LocalIssuer
+from manager.ca.issuer_interface import Issuer
+from manager.dispatcher.host_probe import is_host_up
 from manager.gateway.acme_session import connect_acme
 from manager.leader.services import CurrentLeaderServices, LeaderEnv
 from manager.lifecycle.components import ManagerComponents
 from manager.lifecycle.process import ReadyNotice, run_process
+from manager.logs.leader_logs import LeaderLogs
+from manager.monitoring.events.env import EventsEnv
+from manager.monitoring.prometheus import PrometheusMetrics
+from manager.networks import routes as networks
+from manager.nodes import routes as nodes
 from manager.overload.heartbeat_repeater import HeartbeatRepeater
 from manager.overload.monitor import LoadMonitor
-from manager.ports.issuer import Issuer
+from manager.raft.consensus import Consensus
+from manager.raft.storage.keys import Keys
+from manager.raft.transport.grpc_transport import GrpcRaftTransport
 from manager.relay.cut_off import CutOffExplainer
-from manager.routes import cluster, networks, nodes, services, swarm, tasks
-from manager.routes.app import ManagerHttpApi
+from manager.rollouts.http_metrics_provider import HttpMetricsProvider
+from manager.routing.env import ClusterEnv
+from manager.routing.manager_env import ManagerEnv
 from manager.rpc_wiring import create_grpc_services
+from manager.server.app import ManagerHttpApi
+from manager.server.instrumented import InstrumentedProposer, InstrumentedStorage
+from manager.server.manager_client import ManagerClient
+from manager.server.membership_client import MembershipClient
 from manager.server.metrics import collect_gauges, read_disk_gauges
 from manager.server.raft_status import RaftStatusView
 from manager.server.tls_identity import TlsState
+from manager.server.unlock_key_client import announce_unlock_key
+from manager.services import routes as services
 from manager.startup.autolock import AutolockWatcher
 from manager.startup.bootstrap import BootstrapResult, bootstrap
 from manager.startup.options import InitConfig, ManagerOptions
 from manager.startup.state_directory import StateDirectory
-from manager.store.replicated_store import ReplicatedStore
+from manager.state.core.entry import EntryLimits
+from manager.state.replicated_store import ReplicatedStore
+from manager.swarm import cluster_routes
+from manager.swarm import routes as swarm
+from manager.swarm.backup_file import AesGcmBackupCodec
+from manager.tasks import routes as tasks
+from manager.trust.lazy_image_verifier import LazyImageVerifier
 from manager.tunnel.forwarder import TunnelForwarder
 from manager.tunnel.rpc import order_dial
 from manager.tunnel.tunnels import Tunnels
@@ -69,39 +74,37 @@ if TYPE_CHECKING:
     from manager.unlock.auto_unlock import AutoUnlock, UnlockKeyCipher
 
 with lazy_imports():
-    from manager.routes import access as access_routes
-    from manager.routes import (
-        audit,
-        autoscalers,
-        claims,
-        events,
-        gateway,
-        health,
-        identity,
-        logins,
-        logs,
-        openapi,
-        overview,
-        providers,
-        rollouts,
-        runs,
-        secret_versions,
-        secrets_and_configs,
-        service_volumes,
-        stacks,
-        stats,
-        summaries,
-        traefik,
-        trust,
-        volumes,
-    )
+    from manager.access import audit_routes
+    from manager.access import routes as access_routes
+    from manager.access.logins import routes as logins
+    from manager.access.oidc import routes as providers
+    from manager.autoscale import routes as autoscalers
+    from manager.gateway import routes as gateway
+    from manager.gateway import traefik_routes
+    from manager.identity import routes as identity
+    from manager.logs import routes as logs
+    from manager.monitoring import routes as health
+    from manager.monitoring.events import routes as events
+    from manager.monitoring.overview import routes as overview
+    from manager.monitoring.stats import routes as stats
+    from manager.monitoring.summaries import routes as summaries
+    from manager.orchestrator.claims import routes as claims
+    from manager.rollouts import routes as rollouts
+    from manager.runs import routes as runs
+    from manager.secrets import routes as secrets_and_configs
+    from manager.secrets import version_routes
+    from manager.server import openapi
+    from manager.services import volume_routes
+    from manager.stacks import routes as stacks
+    from manager.trust import routes as trust
+    from manager.volumes import routes as volumes
     from skep.api.http import auth_routes
 
 # These routes are ready at once, so an upgrade that has replaced the files can still use them.
-ROUTES = (cluster, networks, nodes, services, swarm, tasks)
+ROUTES = (cluster_routes, networks, nodes, services, swarm, tasks)
 LAZY_ROUTES: LazyRoutes = {
     access_routes: ("/cluster/access", "/cluster/access/scopes", "/cluster/access/grants*"),
-    audit: ("/cluster/audit", "/skep/audit"),
+    audit_routes: ("/cluster/audit", "/skep/audit"),
     auth_routes: ("/access/*",),
     autoscalers: ("/cluster/autoscalers", "/services/*/autoscaler"),
     claims: ("/cluster/claims*",),
@@ -116,13 +119,13 @@ LAZY_ROUTES: LazyRoutes = {
     providers: ("/cluster/access/login/*",),
     rollouts: ("/cluster/rollouts", "/services/*/rollout*"),
     runs: ("/services/*/one-off", "/services/*/job-run", "/tasks/*/start", "/tasks/*/re*"),
-    secret_versions: ("/secrets/*/*", "/configs/*/*", "/cluster/*/usage"),
+    version_routes: ("/secrets/*/*", "/configs/*/*", "/cluster/*/usage"),
     secrets_and_configs: ("/secrets*", "/configs*"),
-    service_volumes: ("/services/*/volumes",),
+    volume_routes: ("/services/*/volumes",),
     stacks: ("/stacks*",),
     stats: ("/cluster/stats/*",),
     summaries: ("/cluster/summary*",),
-    traefik: ("/cluster/traefik",),
+    traefik_routes: ("/cluster/traefik",),
     trust: ("/cluster/trust*",),
     volumes: ("/volumes*",),
 }

@@ -8,7 +8,7 @@ from typing import Any
 
 from msgspec import inspect
 
-from manager.cluster.status import ClusterStatus
+from manager.swarm.status import ClusterStatus
 from skep.api.types import (
     access_status,
     audit,

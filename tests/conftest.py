@@ -11,7 +11,7 @@ import pytest
 import structlog
 from hypothesis import HealthCheck, settings
 
-from tests.examples import IS_LONG, scaled
+from tests.support.examples import IS_LONG, scaled
 
 pytest_plugins = [f"tests.suite.{name}" for name in ("namespaces", "tiers", "skips", "durations")]
 

@@ -7,9 +7,9 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from msgspec import Struct
 
 from agent.core.upgrade import UpgradeFinding
-from manager.core.features import WriteRequest, find_missing_feature
-from manager.drain.core.order import explain_stop_first
 from manager.gateway.core.stop_delay import get_stop_delay_ns
+from manager.orchestrator.drain.core.order import explain_stop_first
+from manager.upgrades.core.features import WriteRequest, find_missing_feature
 from skep.api import compatibility as changes
 from skep.api.compatibility import (
     CHANGES,

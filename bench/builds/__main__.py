@@ -21,7 +21,7 @@ from bench.builds.comparison import Project, is_same
 from bench.builds.context import make_context
 from bench.builds.originals.projects import original_projects
 from bench.servers import Reference, Server, Skep
-from tests.docker_plugins import CONFIGS
+from tests.support.docker_plugins import CONFIGS
 
 _PROJECTS = Path(__file__).parent / "projects"
 _DOCKER = BUILDERS / "docker-26.1"

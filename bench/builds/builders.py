@@ -18,8 +18,8 @@ from pathlib import Path
 from typing import NamedTuple, Protocol
 
 from bench.servers import Reference, Server, Skep
-from tests.docker_plugins import CONFIGS
 from tests.integration.node.images import busybox_archive
+from tests.support.docker_plugins import CONFIGS
 
 BUILDERS = Path(__file__).parents[2] / "build/builders"
 _TICKS = os.sysconf("SC_CLK_TCK")

@@ -9,7 +9,7 @@ from pathlib import Path
 from bench.builds.differences import differences
 from bench.builds.saved_image import SavedImage, read_image
 from bench.servers import Server
-from tests.docker_plugins import CONFIGS
+from tests.support.docker_plugins import CONFIGS
 
 _MAX_LINES = 20  # of differences, for each image
 _BUILD_TIMEOUT_S = 1800

@@ -12,9 +12,9 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from manager.core.objects.node import Node
-from manager.ports.leadership import ApiRequest, ApiResponse, LeaderClient
-from manager.ports.outcomes import NotDone, OutcomeUnknown
+from manager.raft.leader_interface import ApiRequest, ApiResponse, LeaderClient
+from manager.raft.outcomes import NotDone, OutcomeUnknown
+from manager.state.objects.node import Node
 from protos.skep.v1.tunnel_pb2 import RequestHead
 from protos.tunnel import StreamBroken, TunnelStream
 from skep.api.access.principal import SYSTEM, encode_principal

@@ -10,13 +10,13 @@ from typing import Final, TypeVar
 import structlog
 
 from manager.access.core.audit_states import describe_writes
-from manager.core.store.command import Difference
-from manager.core.store.entry import Change
-from manager.core.store.query import View
-from manager.core.store.tables import T, Table
-from manager.core.store.transaction import Transaction
-from manager.ports.outcomes import OutcomeUnknown
-from manager.store.interface import Store
+from manager.raft.outcomes import OutcomeUnknown
+from manager.state.core.command import Difference
+from manager.state.core.entry import Change
+from manager.state.core.query import View
+from manager.state.core.tables import T, Table
+from manager.state.core.transaction import Transaction
+from manager.state.interface import Store
 from skep.api.access.request import AuditAnnotations, ObjectChange
 
 log = structlog.get_logger(__name__)

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any, TypeVar
 
-from manager.core.store.entry import Change
-from manager.core.store.query import View
-from manager.core.store.tables import T, Table
-from manager.core.store.transaction import Transaction
-from manager.store.interface import Store
+from manager.state.core.entry import Change
+from manager.state.core.query import View
+from manager.state.core.tables import T, Table
+from manager.state.core.transaction import Transaction
+from manager.state.interface import Store
 
 R = TypeVar("R")
 

@@ -10,15 +10,15 @@ from dataclasses import dataclass, field
 from manager.access.core.documents import encode_all, encode_excluded_scopes, encode_object
 from manager.access.core.state import get_access_policy
 from manager.access.source import ACCESS_CHANGES
-from manager.core.objects.node import Node
-from manager.core.store.apply import StoreEvent
-from manager.core.store.command import Action
-from manager.core.store.errors import LaggedBehind
-from manager.core.store.tables import ACCESS_SETTINGS, NODES
-from manager.core.store.watch import WatchFilter
-from manager.loops.agent_sessions import AgentSessions
+from manager.dispatcher.agent_sessions import AgentSessions
 from manager.loops.on_demand import wait_for_object
-from manager.store.replicated_store import ReplicatedStore, StoreWatch
+from manager.state.core.apply import StoreEvent
+from manager.state.core.command import Action
+from manager.state.core.errors import LaggedBehind
+from manager.state.core.tables import ACCESS_SETTINGS, NODES
+from manager.state.core.watch import WatchFilter
+from manager.state.objects.node import Node
+from manager.state.replicated_store import ReplicatedStore, StoreWatch
 from skep.api.access.documents import (
     EXCLUDED_SCOPES_KEY,
     POLICY_KEY,

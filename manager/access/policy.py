@@ -18,11 +18,11 @@ from manager.access.core.state import get_access_policy
 from manager.access.core.validate import check_size, validate_policy
 from manager.access.oidc.core.orphans import list_orphaned_users, remove_orphaned_users
 from manager.access.propagation import wait_for_nodes
-from manager.cluster.env import ClusterEnv
-from manager.core.objects.access import ACCESS_SETTINGS_ID, AccessSettings
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
-from manager.overview.core.finding import join_names
+from manager.reporting.finding import join_names
+from manager.routing.env import ClusterEnv
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.access import ACCESS_SETTINGS_ID, AccessSettings
 from skep.api.access.grants import NO_POLICY
 from skep.api.access.identity import ANONYMOUS_USER
 from skep.api.access.rights import Rights

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from manager.cluster.env import ClusterEnv
-from manager.core.objects.node import Node
-from manager.overview.core.finding import join_names
+from manager.reporting.finding import join_names
+from manager.routing.env import ClusterEnv
+from manager.state.objects.node import Node
 from manager.trust.core.checks import list_older_nodes
 from skep.api.engineless import has_engine
 from skep.api.types.nodes import NodeState

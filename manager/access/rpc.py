@@ -7,7 +7,7 @@ from contextlib import aclosing
 from typing import Final
 
 from manager.access.feed import AccessFeed
-from manager.ports.outcomes import NotLeader
+from manager.raft.outcomes import NotLeader
 from manager.rpc.auth import caller
 from protos.skep.v1 import access_pb2 as wire
 from skep.api.access.documents import AccessUpdate

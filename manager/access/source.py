@@ -10,13 +10,13 @@ from pathlib import Path
 from typing import Final
 
 from manager.access.core.state import get_access_policy
-from manager.core.objects.access import ACCESS_SETTINGS_ID
-from manager.core.store.errors import LaggedBehind
-from manager.core.store.query import View
-from manager.core.store.tables import ACCESS_SETTINGS, CREDENTIALS, USERS
-from manager.core.store.watch import WatchFilter
-from manager.ports.outcomes import NotDone, OutcomeUnknown
-from manager.store.replicated_store import ReplicatedStore
+from manager.raft.outcomes import NotDone, OutcomeUnknown
+from manager.state.core.errors import LaggedBehind
+from manager.state.core.query import View
+from manager.state.core.tables import ACCESS_SETTINGS, CREDENTIALS, USERS
+from manager.state.core.watch import WatchFilter
+from manager.state.objects.access import ACCESS_SETTINGS_ID
+from manager.state.replicated_store import ReplicatedStore
 from skep.api.access.control import AccessControl
 from skep.api.access.request import AccessRequest, OwnedObject
 from skep.api.audit.recorder import MANAGER, AuditEnv, AuditRecorder

@@ -9,12 +9,12 @@ from manager.access.admission.changes import admit_changes
 from manager.access.checked_store import CheckedStore
 from manager.access.core.redaction import hide_service_names
 from manager.access.core.view import ScopedView, Stacks
-from manager.cluster.env import ClusterEnv
-from manager.core.store.entry import Change
-from manager.core.store.query import View
-from manager.core.store.tables import CONFIGS, SECRETS, SYNC_PROBLEMS, Table
-from manager.core.store.transaction import Transaction
-from manager.store.interface import Store
+from manager.routing.env import ClusterEnv
+from manager.state.core.entry import Change
+from manager.state.core.query import View
+from manager.state.core.tables import CONFIGS, SECRETS, SYNC_PROBLEMS, Table
+from manager.state.core.transaction import Transaction
+from manager.state.interface import Store
 from skep.api.access.operation import Operation, Resource
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted

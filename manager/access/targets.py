@@ -7,16 +7,16 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from manager.access.core.view import list_shared_names
-from manager.claims.operations import resolve_claims
-from manager.cluster.refs import resolve
-from manager.cluster.services.refs import resolve_service
-from manager.cluster.tasks.refs import resolve_task
-from manager.core.objects.owners import get_owner
-from manager.core.objects.task import Task
-from manager.core.store.query import View
-from manager.core.store.tables import CONFIGS, NETWORKS, NODES, SECRETS, Table
+from manager.orchestrator.claims.operations import resolve_claims
 from manager.secrets.core.history import list_versions
 from manager.secrets.core.names import get_original_name
+from manager.services.refs import resolve_service
+from manager.state.core.query import View
+from manager.state.core.tables import CONFIGS, NETWORKS, NODES, SECRETS, Table
+from manager.state.objects.owners import get_owner
+from manager.state.objects.task import Task
+from manager.state.refs import resolve
+from manager.tasks.refs import resolve_task
 from manager.tunnel.core.references import require_exec_task, require_task
 from skep.api.access.request import AccessRequest, OwnedObject
 from skep.api.access.unrestricted import UNRESTRICTED

@@ -18,20 +18,20 @@ from manager.autoscale.core.request_rates import Gateways, RequestMeter, find_ga
 from manager.autoscale.core.resources import collect_usage, read_resource
 from manager.autoscale.core.targets import iter_task_targets
 from manager.autoscale.queries import QueryPoller
-from manager.core.objects.service import Service
-from manager.core.orchestrator.replicated import get_replicas
-from manager.core.rollout.changes import active_rollout
-from manager.core.store.apply import StoreEvent
-from manager.core.store.query import View
-from manager.core.store.tables import SERVICES
-from manager.core.store.transaction import Transaction
-from manager.core.store.watch import WatchFilter
-from manager.gateway.core.reports import GatewayReports
 from manager.loops.controller import NEVER, run_controller
 from manager.loops.isolation import isolate
-from manager.ports.metrics_provider import MetricsProvider
-from manager.stats.core.store import StatsStore
-from manager.store.replicated_store import ReplicatedStore
+from manager.monitoring.stats.core.store import StatsStore
+from manager.orchestrator.core.replicated import get_replicas
+from manager.rollouts.analysis.core.reports import GatewayReports
+from manager.rollouts.core.changes import active_rollout
+from manager.rollouts.metrics_provider import MetricsProvider
+from manager.state.core.apply import StoreEvent
+from manager.state.core.query import View
+from manager.state.core.tables import SERVICES
+from manager.state.core.transaction import Transaction
+from manager.state.core.watch import WatchFilter
+from manager.state.objects.service import Service
+from manager.state.replicated_store import ReplicatedStore
 from skep.api.types.autoscale import ScalingDecision
 from skep.api.types.gateway import GatewayReport
 from skep.process.clock import Clock

@@ -10,9 +10,9 @@ import structlog
 
 from manager.autoscale.core.policy import AutoscalePolicy
 from manager.autoscale.core.reading import Reading, read_query_value
-from manager.core.secret_labels import read_credentials
-from manager.ports.metrics_provider import MetricsProvider
-from manager.store.replicated_store import ReplicatedStore
+from manager.rollouts.metrics_provider import MetricsProvider
+from manager.secrets.core.references_in_labels import read_credentials
+from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import SkepError
 from skep.api.types.autoscale import Metric
 from skep.process.clock import Clock

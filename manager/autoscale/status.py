@@ -6,11 +6,11 @@ from manager.autoscale.core.admission import describe_fault
 from manager.autoscale.core.autoscaler import Evaluation
 from manager.autoscale.core.count import can_store_decisions
 from manager.autoscale.core.policy import MAX_LABEL, get_policy
-from manager.cluster.env import ClusterEnv
-from manager.cluster.services.refs import resolve_service
-from manager.core.objects.service import Service
-from manager.core.orchestrator.replicated import get_replicas
-from manager.core.store.query import View
+from manager.orchestrator.core.replicated import get_replicas
+from manager.routing.env import ClusterEnv
+from manager.services.refs import resolve_service
+from manager.state.core.query import View
+from manager.state.objects.service import Service
 from skep.api.errors import NotFound
 from skep.api.types.autoscale import AutoscalerStatus
 from skep.api.types.tasks import TaskState

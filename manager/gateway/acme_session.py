@@ -15,10 +15,10 @@ from typing import TypeVar
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from manager.core.objects.certificate import ACCOUNT_ID, AcmeAccount
 from manager.gateway.acme_server import AcmeServer, ConnectAcme
 from manager.gateway.core.acme_settings import AcmeSettings
 from manager.gateway.core.orders import AcmeError
+from manager.state.objects.certificate import ACCOUNT_ID, AcmeAccount
 
 T = TypeVar("T")
 

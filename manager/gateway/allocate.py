@@ -8,18 +8,18 @@ from functools import partial
 import structlog
 from msgspec.structs import replace
 
-from manager.core.allocator.allocation import Allocation
-from manager.core.dispatcher.network_members import is_member
-from manager.core.objects.network import Network
-from manager.core.objects.node import Node
-from manager.core.objects.service import Service
-from manager.core.objects.task import Task, TaskNetwork
-from manager.core.store.additions import FIELDS
-from manager.core.store.apply import StoreEvent
-from manager.core.store.command import Action
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
+from manager.allocator.core.allocation import Allocation
+from manager.dispatcher.core.network_members import is_member
 from manager.gateway.core.networks import GatewayNetworks
+from manager.state.core.additions import FIELDS
+from manager.state.core.apply import StoreEvent
+from manager.state.core.command import Action
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.network import Network
+from manager.state.objects.node import Node
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task, TaskNetwork
 from skep.api.errors import SkepError
 from skep.api.types.gateway import PORT_LABEL, gateway_id
 from skep.process.clock import Clock

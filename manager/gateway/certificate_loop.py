@@ -11,14 +11,6 @@ from typing import TypeVar
 import structlog
 from msgspec.structs import replace
 
-from manager.core.objects.certificate import ACCOUNT_ID, Certificate, PendingOrder, certificate_id
-from manager.core.objects.service import Service
-from manager.core.store.additions import KINDS
-from manager.core.store.apply import StoreEvent
-from manager.core.store.query import View
-from manager.core.store.tables import CERTIFICATES, CLUSTERS, CONFIGS, SECRETS, SERVICES
-from manager.core.store.transaction import Transaction
-from manager.core.store.watch import WatchFilter
 from manager.gateway.acme_server import AcmeServer, ConnectAcme
 from manager.gateway.acme_session import AcmeSession, generate_account, generate_key
 from manager.gateway.core import orders
@@ -27,7 +19,15 @@ from manager.gateway.core.certificate_label import CERTIFICATE, list_host_names
 from manager.gateway.core.certificates import are_gateways_attached, get_acme_service_update_ns
 from manager.gateway.core.orders import AcmeError, OrderStatus, OrderStep, RenewalInfo
 from manager.loops.controller import NEVER, run_controller
-from manager.store.replicated_store import ReplicatedStore
+from manager.state.core.additions import KINDS
+from manager.state.core.apply import StoreEvent
+from manager.state.core.query import View
+from manager.state.core.tables import CERTIFICATES, CLUSTERS, CONFIGS, SECRETS, SERVICES
+from manager.state.core.transaction import Transaction
+from manager.state.core.watch import WatchFilter
+from manager.state.objects.certificate import ACCOUNT_ID, Certificate, PendingOrder, certificate_id
+from manager.state.objects.service import Service
+from manager.state.replicated_store import ReplicatedStore
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import Unavailable
 from skep.process.clock import Clock

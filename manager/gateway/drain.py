@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Final
 
 from manager.gateway.core.drain import DrainPolicy, compute_drain_policy
-from manager.store.replicated_store import ReplicatedStore
+from manager.state.replicated_store import ReplicatedStore
 from skep.api.types.gateway import streams_marker
 from skep.process.clock import Clock
 

@@ -9,7 +9,7 @@ import structlog
 
 from manager.health.core.cut_off import CutOffTracker, find_cut_off
 from manager.health.core.reports import HealthReports
-from manager.store.replicated_store import ReplicatedStore
+from manager.state.replicated_store import ReplicatedStore
 from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)

@@ -10,14 +10,14 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Final
 
-from manager.core.objects.signing_key import SigningKey
-from manager.core.store.query import View
 from manager.gateway.core.ca_labels import get_swarm_labels
 from manager.identity.core.claims import TokenRequest
 from manager.identity.tokens import issue_token
 from manager.secrets.vault.core.settings import load_settings
 from manager.secrets.vault.reader import create_client
-from manager.store.replicated_store import ReplicatedStore
+from manager.state.core.query import View
+from manager.state.objects.signing_key import SigningKey
+from manager.state.replicated_store import ReplicatedStore
 from skep.api.cluster_errors import InvalidSpec
 from skep.vault.core.hints import UNKNOWN_KEY_HINT, is_unknown_key
 from skep.vault.core.settings import ADDRESS, VaultSettings

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from manager.core.features import IDENTITY, FeatureUnavailable
-from manager.core.objects.signing_key import SigningKey
-from manager.core.store.transaction import Transaction
 from manager.identity.core.documents import describe_keys
 from manager.identity.core.keyring import find_key, publish_key, rotate_keys
 from manager.identity.signing import generate_key
-from manager.store.interface import Store
+from manager.state.core.transaction import Transaction
+from manager.state.interface import Store
+from manager.state.objects.signing_key import SigningKey
+from manager.upgrades.core.features import IDENTITY, FeatureUnavailable
 from skep.api.types.identity import SigningKeyState, SigningKeyStatus
 
 

@@ -7,13 +7,6 @@ from typing import Final
 
 import structlog
 
-from manager.core.features import IDENTITY
-from manager.core.objects.signing_key import SigningKey
-from manager.core.store.apply import StoreEvent
-from manager.core.store.query import View
-from manager.core.store.tables import CLUSTERS, SIGNING_KEYS
-from manager.core.store.transaction import Transaction
-from manager.core.store.watch import WatchFilter
 from manager.identity.core.keyring import (
     KeyAction,
     KeyStep,
@@ -24,7 +17,14 @@ from manager.identity.core.keyring import (
 )
 from manager.identity.signing import generate_key
 from manager.loops.controller import NEVER, run_controller
-from manager.store.replicated_store import ReplicatedStore
+from manager.state.core.apply import StoreEvent
+from manager.state.core.query import View
+from manager.state.core.tables import CLUSTERS, SIGNING_KEYS
+from manager.state.core.transaction import Transaction
+from manager.state.core.watch import WatchFilter
+from manager.state.objects.signing_key import SigningKey
+from manager.state.replicated_store import ReplicatedStore
+from manager.upgrades.core.features import IDENTITY
 from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)

@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
-from manager.core.objects.signing_key import SigningKey
 from manager.identity.core.documents import ALGORITHM
+from manager.state.objects.signing_key import SigningKey
 from skep.api.ids import new_object_id
 
 if TYPE_CHECKING:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from manager.cluster.swarm.cluster_object import get_cluster
-from manager.core.objects.signing_key import SigningKey
 from manager.identity.core.claims import TokenRequest, build_claims
 from manager.identity.keys import ensure_active_key
 from manager.identity.signing import sign_claims
-from manager.store.replicated_store import ReplicatedStore
+from manager.state.cluster_object import get_cluster
+from manager.state.objects.signing_key import SigningKey
+from manager.state.replicated_store import ReplicatedStore
 from skep.api.ids import new_object_id
 
 

@@ -5,18 +5,18 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from manager.claims.core.homes import get_service_user, has_home, list_followed_claims
-from manager.claims.core.placement import get_hostname
-from manager.cluster.env import ClusterEnv
-from manager.cluster.services.refs import resolve_service
-from manager.core.objects.owners import get_owner
-from manager.core.objects.service import Service
-from manager.core.orchestrator.replicated import get_replicas
-from manager.core.store.query import View
 from manager.inventory.core.exposure import get_node_name
 from manager.inventory.core.hazards import list_service_hazards
 from manager.inventory.core.locations import locate_volume
 from manager.inventory.core.mounts import VolumeMount, list_service_mounts
+from manager.orchestrator.claims.core.homes import get_service_user, has_home, list_followed_claims
+from manager.orchestrator.claims.core.placement import get_hostname
+from manager.orchestrator.core.replicated import get_replicas
+from manager.routing.env import ClusterEnv
+from manager.services.refs import resolve_service
+from manager.state.core.query import View
+from manager.state.objects.owners import get_owner
+from manager.state.objects.service import Service
 from skep.api.types.node_volumes import VolumeStorage
 from skep.api.types.service_volumes import ServiceVolume, ServiceVolumes, VolumePlacement
 

@@ -6,7 +6,32 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from secrets import token_bytes
 
-from manager.core.store.tables import (
+from manager.allocator.loop import AllocateLoop
+from manager.health.core.cut_off import CutOffTracker
+from manager.health.core.reports import HealthReports
+from manager.health.loop import track_cut_off_nodes
+from manager.leader.run_loops import Loop
+from manager.loops.on_demand import run_on_demand, wait_for_object
+from manager.orchestrator.cron_jobs import CronJobLoop
+from manager.orchestrator.drain.loop import DrainLoop, is_draining
+from manager.orchestrator.enforce_constraints import ConstraintEnforcerLoop
+from manager.orchestrator.orchestrate import OrchestrateLoop
+from manager.orchestrator.orphans import OrphanLoop
+from manager.orchestrator.reap import ReapLoop
+from manager.rollouts.analysis.analyse import AnalysisLoop
+from manager.rollouts.analysis.analyse_connections import ConnectionAnalysisLoop
+from manager.rollouts.analysis.analyse_requests import RequestAnalysisLoop
+from manager.rollouts.analysis.core.monitor import RolloutMonitor
+from manager.rollouts.analysis.record_results import RolloutResultLoop
+from manager.rollouts.loop import RolloutLoop
+from manager.rollouts.metrics_provider import MetricsProvider
+from manager.rollouts.notifications.loop import NotificationLoop
+from manager.scheduler.loop import ScheduleLoop
+from manager.secrets.core.history import T
+from manager.secrets.core.names import is_older_version
+from manager.secrets.generate.core.settings import is_generated
+from manager.secrets.retention_loop import RetentionLoop
+from manager.state.core.tables import (
     CONFIGS,
     CREDENTIALS,
     NODES,
@@ -16,39 +41,14 @@ from manager.core.store.tables import (
     STACK_REVISIONS,
     Table,
 )
-from manager.drain.loop import DrainLoop, is_draining
-from manager.gateway.analyse_requests import RequestAnalysisLoop
-from manager.gateway.core.monitor import RolloutMonitor
-from manager.gateway.record_results import RolloutResultLoop
-from manager.health.core.cut_off import CutOffTracker
-from manager.health.core.reports import HealthReports
-from manager.health.loop import track_cut_off_nodes
-from manager.leader.run_loops import Loop
-from manager.loops.allocate import AllocateLoop
-from manager.loops.analyse import AnalysisLoop
-from manager.loops.analyse_connections import ConnectionAnalysisLoop
-from manager.loops.cron_jobs import CronJobLoop
-from manager.loops.enforce_constraints import ConstraintEnforcerLoop
-from manager.loops.on_demand import run_on_demand, wait_for_object
-from manager.loops.orchestrate import OrchestrateLoop
-from manager.loops.orphans import OrphanLoop
-from manager.loops.reap import ReapLoop
-from manager.loops.rollouts import RolloutLoop
-from manager.loops.schedule import ScheduleLoop
-from manager.notifications.loop import NotificationLoop
-from manager.ports.metrics_provider import MetricsProvider
-from manager.secrets.core.history import T
-from manager.secrets.core.names import is_older_version
-from manager.secrets.generate.core.settings import is_generated
-from manager.secrets.retention_loop import RetentionLoop
-from manager.store.replicated_store import ReplicatedStore
+from manager.state.replicated_store import ReplicatedStore
 from manager.tunnel.tunnels import OpenStream
 from skep.process.clock import Clock
 from skep.process.lazy_imports import lazy_imports, load
 
 with lazy_imports():
     from manager.access.logins import loop as credential_loop
-    from manager.rollout_series import loop as series_loop
+    from manager.rollouts.series import loop as series_loop
     from manager.secrets.generate import loop as renewal_loop
     from manager.stacks import loop as stack_loop
 

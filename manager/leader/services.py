@@ -9,44 +9,44 @@ from secrets import token_bytes
 from typing import TypeVar
 
 from manager.access.feed import AccessFeed
+from manager.allocator.core.network_keys import SECRET_BYTES
+from manager.allocator.network_keys import NetworkKeyLoop
 from manager.autoscale.loop import AutoscaleLoop
-from manager.core.network_keys import SECRET_BYTES
-from manager.core.rollout.results import CheckResultCache
-from manager.core.store.tables import SECRETS, VOLUMES
+from manager.ca.expire_join_tokens import JoinTokenLoop
+from manager.ca.issuer_interface import Issuer
+from manager.ca.rotate_ca import RootRotationLoop
+from manager.dispatcher.agent_sessions import AgentSessions
+from manager.dispatcher.loop import DispatchLoop
+from manager.dispatcher.overlays import OverlayLoop
 from manager.gateway.acme_server import ConnectAcme
 from manager.gateway.certificate_loop import CertificateLoop
-from manager.gateway.core.monitor import RolloutMonitor
-from manager.gateway.core.reports import GatewayReports
 from manager.identity.key_check import check_key
 from manager.identity.loop import SigningKeyLoop
 from manager.leader.run_loops import Loop, TermLoops
 from manager.leader.service_loops import create_service_loops
-from manager.loops.agent_sessions import AgentSessions
-from manager.loops.dispatch import DispatchLoop
-from manager.loops.expire_join_tokens import JoinTokenLoop
-from manager.loops.log_broker import LogBroker
-from manager.loops.network_keys import NetworkKeyLoop
+from manager.logs.broker import LogBroker
 from manager.loops.on_demand import run_on_demand
-from manager.loops.overlays import OverlayLoop
-from manager.loops.raise_schema import SchemaLoop
-from manager.loops.roles import RoleLoop
-from manager.loops.rotate_ca import RootRotationLoop
+from manager.monitoring.stats.core.store import StatsStore
+from manager.monitoring.stats.loop import StatsLoop
+from manager.nodes.role_loop import RoleLoop
 from manager.overload.announce import announce_overload
 from manager.overload.monitor import LoadMonitor
-from manager.ports.issuer import Issuer
 from manager.ports.manager_status import StatusSource
-from manager.ports.members import RaftMembers
-from manager.ports.metrics_provider import MetricsProvider
+from manager.raft.members_interface import RaftMembers
+from manager.rollouts.analysis.core.monitor import RolloutMonitor
+from manager.rollouts.analysis.core.reports import GatewayReports
+from manager.rollouts.core.results import CheckResultCache
+from manager.rollouts.metrics_provider import MetricsProvider
 from manager.runs.loop import OneOffLoop
 from manager.secrets.drivers.core.admission import is_plugin_secret
 from manager.secrets.vault.core.groups import is_current_synced
 from manager.secrets.vault.reader import VaultReader
-from manager.stats.core.store import StatsStore
-from manager.stats.loop import StatsLoop
-from manager.store.replicated_store import ReplicatedStore
+from manager.state.core.tables import SECRETS, VOLUMES
+from manager.state.replicated_store import ReplicatedStore
 from manager.trust.standby import run_verifier_standby
 from manager.tunnel.broker import NodeBroker
 from manager.tunnel.tunnels import OpenStream
+from manager.upgrades.raise_schema import SchemaLoop
 from skep.process.clock import Clock
 from skep.process.lazy_imports import lazy_imports, load
 

@@ -12,19 +12,15 @@ from typing import TYPE_CHECKING
 from starlette.types import ASGIApp
 
 from manager.access.source import follow_access_changes
-from manager.adapters.lazy_image_verifier import LazyImageVerifier
-from manager.adapters.manager_client import ManagerClient
-from manager.adapters.membership_client import MembershipClient
-from manager.consensus.consensus import Consensus
-from manager.core.store.errors import LaggedBehind
-from manager.core.store.tables import CLUSTERS
-from manager.core.store.watch import WatchFilter
 from manager.leader.run_loops import TermLoops, run_leader_loops
 from manager.overload.monitor import LoadMonitor
-from manager.ports.proposer import Proposer
-from manager.ports.raft_storage import RaftStorage
-from manager.routes.local_call import serve_local
+from manager.raft.consensus import Consensus
+from manager.raft.proposer import Proposer
+from manager.raft.storage.interface import RaftStorage
 from manager.server.listeners import serve_grpc
+from manager.server.local_call import serve_local
+from manager.server.manager_client import ManagerClient
+from manager.server.membership_client import MembershipClient
 from manager.server.raft_status import RaftStatusView
 from manager.server.tls_identity import TlsState
 from manager.startup.autolock import AutolockWatcher
@@ -33,8 +29,12 @@ from manager.startup.gc_tuning import collect_after_terms
 from manager.startup.join import join_cluster
 from manager.startup.options import ManagerOptions
 from manager.startup.state_directory import StateDirectory
-from manager.store.raft_config import watch_raft_config
-from manager.store.replicated_store import ReplicatedStore
+from manager.state.core.errors import LaggedBehind
+from manager.state.core.tables import CLUSTERS
+from manager.state.core.watch import WatchFilter
+from manager.state.raft_config import watch_raft_config
+from manager.state.replicated_store import ReplicatedStore
+from manager.trust.lazy_image_verifier import LazyImageVerifier
 from skep.api.errors import Conflict, SkepError, Unavailable
 from skep.api.http.enforcer import PolicyEnforcer
 from skep.process.clock import Clock

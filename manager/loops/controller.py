@@ -11,11 +11,11 @@ from typing import Any, Protocol
 
 import structlog
 
-from manager.core.store.apply import StoreEvent
-from manager.core.store.errors import LaggedBehind
-from manager.core.store.query import View
-from manager.core.store.watch import WatchFilter
-from manager.store.replicated_store import ReplicatedStore, StoreWatch
+from manager.state.core.apply import StoreEvent
+from manager.state.core.errors import LaggedBehind
+from manager.state.core.query import View
+from manager.state.core.watch import WatchFilter
+from manager.state.replicated_store import ReplicatedStore, StoreWatch
 from skep.process.clock import Clock
 from skep.process.tasks import wait_first
 from skep.process.time_slice import TimeSlice, wait_for_turn

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
-from manager.core.store.errors import LaggedBehind
-from manager.core.store.tables import T, Table
-from manager.core.store.watch import WatchFilter
-from manager.store.replicated_store import ReplicatedStore
+from manager.state.core.errors import LaggedBehind
+from manager.state.core.tables import T, Table
+from manager.state.core.watch import WatchFilter
+from manager.state.replicated_store import ReplicatedStore
 
 
 async def run_on_demand(

@@ -5,10 +5,10 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
-from manager.core.dispatcher.node_status import mark_overloaded
-from manager.core.store.transaction import Transaction
 from manager.overload.core.lag import LagMeter
-from manager.store.replicated_store import ReplicatedStore
+from manager.state.core.node_status import mark_overloaded
+from manager.state.core.transaction import Transaction
+from manager.state.replicated_store import ReplicatedStore
 from skep.process.clock import Clock
 
 _INTERVAL_S: Final = 2.0

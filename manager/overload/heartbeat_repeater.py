@@ -18,8 +18,8 @@ from typing import Final
 
 import uvloop
 
-from manager.core.raft.messages import Message, MessageKind
-from manager.ports.transport import LinkSample, RaftTransport, TransportEvents
+from manager.raft.core.messages import Message, MessageKind
+from manager.raft.transport.interface import LinkSample, RaftTransport, TransportEvents
 from skep.process.tasks import finish_in_thread, wait_first
 
 # By default, Raft sends a heartbeat every 0.1 s, and a follower campaigns after 0.7 s without one.

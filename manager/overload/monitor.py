@@ -11,7 +11,7 @@ import structlog
 from manager.overload.admission import AdmissionQueue, QueueLimits
 from manager.overload.core.lag import LagMeter
 from manager.overload.core.lanes import Lane
-from manager.ports.metrics import Gauge
+from manager.reporting.metrics import Gauge
 from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)

@@ -8,9 +8,9 @@ from typing import Final
 
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from manager.cluster.manager_env import ManagerEnv
-from manager.core.member import RaftMember
-from manager.store.replicated_store import ReplicatedStore
+from manager.raft.core.managers import RaftMember
+from manager.routing.manager_env import ManagerEnv
+from manager.state.replicated_store import ReplicatedStore
 from skep.api.access.principal import PrincipalKind
 from skep.api.cluster_errors import rpc_text
 from skep.api.errors import Unavailable

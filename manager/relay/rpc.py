@@ -12,8 +12,8 @@ from typing import Final
 import structlog
 from google.protobuf.message import DecodeError
 
-from manager.core.dispatcher.session_info import WeightedPeer
-from manager.ports.leadership import Leadership
+from manager.dispatcher.core.session_info import WeightedPeer
+from manager.raft.leader_interface import Leadership
 from manager.rpc.auth import caller
 from protos.skep.v1.relay_pb2 import RelayRequest, RelayResponse
 from skep.api.errors import SkepError, Unavailable

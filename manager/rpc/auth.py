@@ -13,7 +13,7 @@ from typing import Protocol
 
 import structlog
 
-from manager.ports.transport import NodeRemoved
+from manager.raft.transport.interface import NodeRemoved
 from manager.rpc.roles import ROLES_BY_METHOD
 from skep.api.errors import Forbidden
 from skep.pki.certificates import CertificateRole, Identity

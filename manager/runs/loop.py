@@ -6,16 +6,16 @@ from functools import partial
 
 import structlog
 
-from manager.core.objects.task import Task
-from manager.core.store.apply import StoreEvent
-from manager.core.store.query import View
-from manager.core.store.tables import TASKS
-from manager.core.store.transaction import Transaction
-from manager.core.store.watch import WatchFilter
 from manager.loops.controller import NEVER, run_controller
 from manager.loops.isolation import isolate
 from manager.runs.core.cleanup import clean_up
-from manager.store.replicated_store import ReplicatedStore
+from manager.state.core.apply import StoreEvent
+from manager.state.core.query import View
+from manager.state.core.tables import TASKS
+from manager.state.core.transaction import Transaction
+from manager.state.core.watch import WatchFilter
+from manager.state.objects.task import Task
+from manager.state.replicated_store import ReplicatedStore
 from skep.api.types.runs import LEASE_S
 from skep.process.clock import Clock
 

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from manager.cluster.env import ClusterEnv
-from manager.cluster.services.refs import resolve_service
-from manager.cluster.tasks.refs import resolve_task
-from manager.core.objects.task import Task
-from manager.core.store.query import Rows
-from manager.core.store.transaction import Transaction
-from manager.core.task_version import with_wire_version
+from manager.orchestrator.core.task_version import with_wire_version
+from manager.routing.env import ClusterEnv
 from manager.runs.core.job import describe_run, require_run, start_run
 from manager.runs.core.one_off import build_one_off, check_node, check_request
 from manager.runs.core.placement import choose_position
 from manager.runs.core.status import describe_task
+from manager.services.refs import resolve_service
+from manager.state.core.query import Rows
+from manager.state.core.transaction import Transaction
+from manager.state.objects.task import Task
+from manager.tasks.refs import resolve_task
 from skep.api.errors import Conflict, InvalidArgument, Unavailable
 from skep.api.ids import new_object_id
 from skep.api.types.runs import JobRunResponse, JobRunStatus, OneOffRequest, RunTask

@@ -7,17 +7,17 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.cluster.env import ClusterEnv
-from manager.cluster.refs import resolve
-from manager.cluster.secrets_and_configs import SecretOrConfigKind
-from manager.core.store.query import View
+from manager.routing.env import ClusterEnv
 from manager.secrets.core.history import T, list_versions
 from manager.secrets.core.names import get_original_name, is_older_version
 from manager.secrets.core.progress import assess_rotation
 from manager.secrets.core.retention import list_keepers
 from manager.secrets.core.usage import collect_label_uses, list_users, list_uses
 from manager.secrets.expiry.core.expiry import get_expiry
+from manager.secrets.secrets_and_configs import SecretOrConfigKind
 from manager.secrets.vault.core.status import describe_current_problem
+from manager.state.core.query import View
+from manager.state.refs import resolve
 from skep.api.types.contents import HistoryEntry, RotationStatus, VersionUse
 from skep.process.times import to_api_time
 

@@ -7,23 +7,6 @@ from typing import Any, Final, Generic
 
 import structlog
 
-from manager.core.objects.cluster import Cluster
-from manager.core.objects.config import Config
-from manager.core.objects.secret import Secret
-from manager.core.store.apply import StoreEvent
-from manager.core.store.command import Action
-from manager.core.store.query import View
-from manager.core.store.tables import (
-    CLUSTERS,
-    REVISIONS,
-    SERVICES,
-    STACK_REVISIONS,
-    TABLES,
-    TASKS,
-    Table,
-)
-from manager.core.store.transaction import Transaction
-from manager.core.store.watch import WatchFilter
 from manager.loops.controller import run_controller
 from manager.loops.delay_queue import DelayQueue
 from manager.loops.isolation import RETRY_S, isolate
@@ -32,7 +15,24 @@ from manager.secrets.core.keep_label import KEEP_LABEL
 from manager.secrets.core.names import VERSION_OF_LABEL, get_original_name
 from manager.secrets.core.retention import split_surplus
 from manager.secrets.core.versions import RECORDS_SCHEMA, remove_version
-from manager.store.replicated_store import ReplicatedStore
+from manager.state.core.apply import StoreEvent
+from manager.state.core.command import Action
+from manager.state.core.query import View
+from manager.state.core.tables import (
+    CLUSTERS,
+    REVISIONS,
+    SERVICES,
+    STACK_REVISIONS,
+    TABLES,
+    TASKS,
+    Table,
+)
+from manager.state.core.transaction import Transaction
+from manager.state.core.watch import WatchFilter
+from manager.state.objects.cluster import Cluster
+from manager.state.objects.config import Config
+from manager.state.objects.secret import Secret
+from manager.state.replicated_store import ReplicatedStore
 from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)

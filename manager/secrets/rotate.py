@@ -7,22 +7,22 @@ from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
-from manager.cluster.env import ClusterEnv
-from manager.cluster.refs import resolve
-from manager.cluster.secrets_and_configs import SecretOrConfigKind, check_gateway_tls_use
-from manager.core.objects.config import Config
-from manager.core.objects.secret import Secret
-from manager.core.objects.service import Service
-from manager.core.secret_labels import check_new_version, find_label_referrers
-from manager.core.store.query import Rows
-from manager.core.store.transaction import Transaction
+from manager.routing.env import ClusterEnv
 from manager.secrets.core.history import T, get_number, list_older_versions
 from manager.secrets.core.names import VERSION_OF_LABEL, get_original_name
+from manager.secrets.core.references_in_labels import check_new_version, find_label_referrers
 from manager.secrets.core.versions import make_current
 from manager.secrets.expiry.core.expiry import describe_expired
 from manager.secrets.expiry.core.label import EXPIRES, check_expires, has_date, inherit_labels
+from manager.secrets.secrets_and_configs import SecretOrConfigKind, check_gateway_tls_use
 from manager.secrets.sources import Rotation, find_source
 from manager.secrets.update_services import update_services
+from manager.state.core.query import Rows
+from manager.state.core.transaction import Transaction
+from manager.state.objects.config import Config
+from manager.state.objects.secret import Secret
+from manager.state.objects.service import Service
+from manager.state.refs import resolve
 from skep.api.access.principal import Principal
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.ids import new_object_id

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from manager.cluster.env import ClusterEnv
-from manager.core.objects.owners import get_owner
-from manager.core.objects.secret import Secret
+from manager.routing.env import ClusterEnv
 from manager.secrets.sources import find_source
+from manager.state.objects.owners import get_owner
+from manager.state.objects.secret import Secret
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.objects import Driver

@@ -7,14 +7,14 @@ from dataclasses import dataclass
 from secrets import token_bytes
 from typing import Final, TypeAlias
 
-from manager.cluster.env import ClusterEnv
-from manager.core.objects.config import Config
-from manager.core.objects.secret import Secret
-from manager.core.store.transaction import Transaction
+from manager.routing.env import ClusterEnv
 from manager.secrets.drivers.core.admission import is_plugin_secret
 from manager.secrets.generate.core import settings as generate_settings
 from manager.secrets.generate.core.values import generate_value
 from manager.secrets.vault.core import groups as sync_groups
+from manager.state.core.transaction import Transaction
+from manager.state.objects.config import Config
+from manager.state.objects.secret import Secret
 from skep.api.types.contents import Cause, RotateResponse
 from skep.api.types.secrets import SecretSpec
 from skep.vault.core.sources import has_same_lease, is_leased, is_synced, validate_labels

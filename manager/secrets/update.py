@@ -6,18 +6,18 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from manager.cluster.env import ClusterEnv
-from manager.cluster.refs import resolve
-from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import SecretOrConfigKind, Spec, update_object
-from manager.core.objects.secret import Secret
-from manager.core.store.transaction import Transaction
-from manager.core.validate.secrets import check_changed_labels
+from manager.routing.env import ClusterEnv
 from manager.secrets.core.names import ROTATE_LABEL, VERSION_OF_LABEL, is_older_version
 from manager.secrets.core.takeover import check_relabelling
+from manager.secrets.core.validate import check_changed_labels
 from manager.secrets.core.versions import make_current
 from manager.secrets.rotate import distribute_version, rotate_secret_or_config
+from manager.secrets.secrets import SECRET
+from manager.secrets.secrets_and_configs import SecretOrConfigKind, Spec, update_object
 from manager.secrets.source_specs import complete_spec, keeps_value
+from manager.state.core.transaction import Transaction
+from manager.state.objects.secret import Secret
+from manager.state.refs import resolve
 from skep.api.access.principal import Principal
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.cluster_errors import InvalidSpec, OnlyLabelsChange, StaleVersion

@@ -10,18 +10,18 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from manager.cluster.services.update import next_spec_version, with_new_spec
-from manager.core.objects.rollout import Rollout
-from manager.core.objects.service import Service
-from manager.core.orchestrator.dirty import differs_beyond_versions
-from manager.core.orchestrator.updater import has_unfinished_update, is_update_paused
-from manager.core.revisions import revisions_of
-from manager.core.rollout.changes import active_rollout, record_service_change, stable_service
-from manager.core.specs_in_use import specs_in_use
-from manager.core.store.transaction import Transaction
+from manager.orchestrator.core.dirty import differs_beyond_versions
+from manager.orchestrator.core.updater import has_unfinished_update, is_update_paused
+from manager.rollouts.core.changes import active_rollout, record_service_change, stable_service
 from manager.secrets.core.references import secret_and_config_ids, with_versions
 from manager.secrets.core.usage import list_services_using
 from manager.secrets.core.variables import check_variable_values
+from manager.services.update import next_spec_version, with_new_spec
+from manager.state.core.revisions import revisions_of
+from manager.state.core.specs_in_use import specs_in_use
+from manager.state.core.transaction import Transaction
+from manager.state.objects.rollout import Rollout
+from manager.state.objects.service import Service
 from skep.api.access.principal import SYSTEM
 from skep.api.task_labels import has_same_tasks
 from skep.api.types.services import ServiceSpec

@@ -7,10 +7,10 @@ from collections import Counter
 from collections.abc import Iterable
 from pathlib import Path
 
-from manager.consensus.consensus import Consensus
-from manager.core.store.tables import TABLES
-from manager.ports.metrics import Gauge
-from manager.store.replicated_store import ReplicatedStore
+from manager.raft.consensus import Consensus
+from manager.reporting.metrics import Gauge
+from manager.state.core.tables import TABLES
+from manager.state.replicated_store import ReplicatedStore
 
 
 def read_disk_gauges(state_dir: Path) -> list[Gauge]:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
 
-from manager.adapters.manager_client import ManagerClient
-from manager.consensus.consensus import Consensus
-from manager.core.dispatcher.session_info import FOLLOWER_WEIGHT, WeightedPeer
-from manager.core.member import RaftMember
-from manager.core.store.migrate import SCHEMA
+from manager.dispatcher.core.session_info import FOLLOWER_WEIGHT, WeightedPeer
 from manager.overload.core.lag import LagMeter
 from manager.ports.manager_status import RaftMemberStatus
+from manager.raft.consensus import Consensus
+from manager.raft.core.managers import RaftMember
+from manager.server.manager_client import ManagerClient
+from manager.state.core.migrate import SCHEMA
 from skep.api.errors import Unavailable
 from skep.process.version import installed_version
 

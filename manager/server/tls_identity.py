@@ -8,16 +8,16 @@ from contextlib import suppress
 
 import structlog
 
-from manager.adapters.tls import ServerTLS
-from manager.core.ca.signer import trusted_roots
-from manager.core.ca.tokens import list_join_tokens
-from manager.core.objects.node import Node
-from manager.core.store.errors import LaggedBehind
-from manager.core.store.tables import CLUSTERS
-from manager.core.store.watch import WatchFilter
+from manager.ca.core.signer import trusted_roots
+from manager.ca.core.tokens import list_join_tokens
 from manager.rpc.auth import AuthInterceptor
+from manager.server.tls import ServerTLS
 from manager.startup.state_directory import StateDirectory
-from manager.store.replicated_store import ReplicatedStore
+from manager.state.core.errors import LaggedBehind
+from manager.state.core.tables import CLUSTERS
+from manager.state.core.watch import WatchFilter
+from manager.state.objects.node import Node
+from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import SkepError
 from skep.api.types.nodes import NodeRole
 from skep.pki.certificates import MANAGER_NAME, Identity, load_chain

@@ -6,18 +6,12 @@ from collections.abc import Callable, Collection, Iterable
 
 from msgspec.structs import replace
 
-from manager.cluster.configs import CONFIG
-from manager.cluster.networks.create import add_network, parse_network_request
-from manager.cluster.secrets import SECRET
-from manager.core.compatibility import get_level
-from manager.core.features import HOTFIXES, STACK_DEFAULTS, FeatureUnavailable
-from manager.core.objects.config import Config
-from manager.core.objects.network import Network
-from manager.core.objects.secret import Secret
-from manager.core.objects.stack import SavedService, StackSnapshot
 from manager.gateway.core.admission import GatewayPortTaken, HostTaken
+from manager.networks.create import add_network, parse_network_request
+from manager.secrets.configs import CONFIG
 from manager.secrets.core.names import get_original_name, is_older_version
 from manager.secrets.core.references import with_versions
+from manager.secrets.secrets import SECRET
 from manager.stacks.changeset import Changeset
 from manager.stacks.contents import check_new_contents, get_kind, put_content, restore_content
 from manager.stacks.core.admission import check_project, iter_hopeless_dependencies
@@ -31,6 +25,12 @@ from manager.stacks.core.phases import with_single_attempts
 from manager.stacks.credentials import add_login_hazards, find_rotations, keep_credentials
 from manager.stacks.homes import check_new_services, settle_homes
 from manager.stacks.services import put_service, restore_service, with_newest_contents
+from manager.state.core.compatibility import get_level
+from manager.state.objects.config import Config
+from manager.state.objects.network import Network
+from manager.state.objects.secret import Secret
+from manager.state.objects.stack import SavedService, StackSnapshot
+from manager.upgrades.core.features import HOTFIXES, STACK_DEFAULTS, FeatureUnavailable
 from skep.api.errors import Conflict
 from skep.api.field_changes import diff_values
 from skep.api.ids import new_object_id

@@ -6,11 +6,11 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
-from manager.core.objects.claim import Claim
-from manager.core.objects.stack import DeployStep, StackRevision, StackSnapshot, WatchedService
-from manager.core.store.transaction import Transaction
-from manager.gateway.core.monitor import RolloutMonitor
+from manager.rollouts.analysis.core.monitor import RolloutMonitor
 from manager.stacks.core.history import find_latest, get_defaults
+from manager.state.core.transaction import Transaction
+from manager.state.objects.claim import Claim
+from manager.state.objects.stack import DeployStep, StackRevision, StackSnapshot, WatchedService
 from skep.api.errors import SkepError, strip_rpc_prefix
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.projects import StackProject

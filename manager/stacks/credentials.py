@@ -4,11 +4,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from manager.core.image_registry import get_registry
-from manager.core.objects.secret import Secret
-from manager.core.objects.service import Service
-from manager.core.objects.stack import SavedContent, SavedService, StackRevision, StackSnapshot
-from manager.core.store.transaction import Transaction
 from manager.secrets.core.env_changes import (
     join_variable_names,
     list_changed_variables,
@@ -23,9 +18,14 @@ from manager.secrets.core.usage import list_services_using
 from manager.secrets.expiry.core.label import inherit_labels
 from manager.secrets.generate.core.settings import is_generated
 from manager.secrets.source_specs import keeps_value
+from manager.services.core.image_registry import get_registry
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.history import find_latest
 from manager.stacks.core.hotfix import is_undone_value
+from manager.state.core.transaction import Transaction
+from manager.state.objects.secret import Secret
+from manager.state.objects.service import Service
+from manager.state.objects.stack import SavedContent, SavedService, StackRevision, StackSnapshot
 from skep.api.errors import Conflict
 from skep.api.field_changes import get_variable_name, is_password_name
 from skep.api.secret_variables import find_env_files

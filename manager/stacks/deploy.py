@@ -11,12 +11,8 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from manager.cluster.env import ClusterEnv
-from manager.core.objects.stack import StackRevision, StackSnapshot
-from manager.core.store.errors import ChangeTooLarge
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
-from manager.gateway.core.monitor import RolloutMonitor
+from manager.rollouts.analysis.core.monitor import RolloutMonitor
+from manager.routing.env import ClusterEnv
 from manager.secrets.generate.core.settings import is_generated
 from manager.secrets.source_specs import complete_spec, move_options_to_labels
 from manager.stacks.apply import apply_spec
@@ -31,6 +27,10 @@ from manager.stacks.forecast import forecast_changes
 from manager.stacks.images import StackImages, check_request_images
 from manager.stacks.phases import divide_into_steps, rehearse_steps
 from manager.stacks.transitions import start_revision
+from manager.state.core.errors import ChangeTooLarge
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.stack import StackRevision, StackSnapshot
 from manager.trust.core.checks import get_policy
 from skep.api.access.principal import Principal
 from skep.api.access.unrestricted import UNRESTRICTED

@@ -7,17 +7,25 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from manager.claims.core.adoption import (
+from manager.orchestrator.claims.core.adoption import (
     is_given_up,
     list_mounting_tasks,
     list_nodes_in_use,
     list_nodes_with_copy,
     name_nodes,
 )
-from manager.claims.core.binding import build_claim, store_claim
-from manager.claims.core.choice import count_tasks, iter_nodes_with_room, list_suitable_nodes
-from manager.claims.core.hazards import iter_global_hazards, iter_hazards, iter_old_node_hazards
-from manager.claims.core.homes import (
+from manager.orchestrator.claims.core.binding import build_claim, store_claim
+from manager.orchestrator.claims.core.choice import (
+    count_tasks,
+    iter_nodes_with_room,
+    list_suitable_nodes,
+)
+from manager.orchestrator.claims.core.hazards import (
+    iter_global_hazards,
+    iter_hazards,
+    iter_old_node_hazards,
+)
+from manager.orchestrator.claims.core.homes import (
     State,
     VolumeUser,
     build_user,
@@ -28,15 +36,15 @@ from manager.claims.core.homes import (
     list_slots,
     needs_home,
 )
-from manager.claims.core.mounts import DataKind, DataMount, describe_data
-from manager.claims.core.overlap import check_overlap, find_exclusive_source
-from manager.claims.core.placement import (
+from manager.orchestrator.claims.core.mounts import DataKind, DataMount, describe_data
+from manager.orchestrator.claims.core.overlap import check_overlap, find_exclusive_source
+from manager.orchestrator.claims.core.placement import (
     advise,
     explain_no_common_node,
     explain_split,
     list_group_claims,
 )
-from manager.core.scheduler.constraint import is_met, parse_constraints
+from manager.scheduler.core.constraint import is_met, parse_constraints
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.members import list_services
 from skep.api.types.hazards import Hazard, HazardKind

@@ -7,13 +7,13 @@ from collections.abc import Mapping, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from manager.cluster.env import ClusterEnv
-from manager.core.image_registry import get_registry
-from manager.core.objects.owners import get_owner
-from manager.core.objects.stack import SavedService, StackSnapshot
-from manager.core.store.transaction import Transaction
+from manager.routing.env import ClusterEnv
+from manager.services.core.image_registry import get_registry
 from manager.stacks.changeset import Changeset
 from manager.stacks.services import inherit_from
+from manager.state.core.transaction import Transaction
+from manager.state.objects.owners import get_owner
+from manager.state.objects.stack import SavedService, StackSnapshot
 from manager.trust.admission import ImageAdmission, ImageChange, check_changes
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.types.services import ServiceSpec

@@ -8,13 +8,13 @@ from collections.abc import AsyncIterator, Sequence
 import msgspec
 from msgspec.structs import replace
 
-from manager.cluster.env import ClusterEnv
-from manager.cluster.services.refs import resolve_service
-from manager.core.logs.lines import TIMESTAMP, MergedLogParser
-from manager.core.logs.selection import LogSelector
-from manager.core.store.query import View
+from manager.logs.core.lines import TIMESTAMP, MergedLogParser
+from manager.logs.core.selection import LogSelector
+from manager.routing.env import ClusterEnv
+from manager.services.refs import resolve_service
 from manager.stacks.core.members import list_services
 from manager.stacks.status import NoSuchStack
+from manager.state.core.query import View
 from skep.api.errors import NotFound, Unavailable
 from skep.api.frames import Stream
 from skep.api.types.logs import LogOptions, StackLogLine

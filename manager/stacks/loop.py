@@ -8,14 +8,6 @@ from typing import Final
 
 import structlog
 
-from manager.core.objects.node import Node
-from manager.core.objects.service import Service
-from manager.core.objects.stack import StackRevision
-from manager.core.objects.task import Task
-from manager.core.store.apply import StoreEvent
-from manager.core.store.query import View
-from manager.core.store.tables import NODES, SERVICES, STACK_REVISIONS, TASKS
-from manager.core.store.watch import WatchFilter
 from manager.loops.controller import run_controller
 from manager.loops.delay_queue import DelayQueue
 from manager.loops.isolation import RETRY_S, isolate
@@ -27,7 +19,15 @@ from manager.stacks.core.progress import assess_deploy
 from manager.stacks.core.pulls import list_leftover_pull_tasks, remove_leftover_pull_tasks
 from manager.stacks.task_output import read_failed_tasks
 from manager.stacks.transitions import advance_deploy
-from manager.store.replicated_store import ReplicatedStore
+from manager.state.core.apply import StoreEvent
+from manager.state.core.query import View
+from manager.state.core.tables import NODES, SERVICES, STACK_REVISIONS, TASKS
+from manager.state.core.watch import WatchFilter
+from manager.state.objects.node import Node
+from manager.state.objects.service import Service
+from manager.state.objects.stack import StackRevision
+from manager.state.objects.task import Task
+from manager.state.replicated_store import ReplicatedStore
 from manager.tunnel.tunnels import OpenStream
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.process.clock import Clock

@@ -11,14 +11,9 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 
 from msgspec.structs import replace
 
-from manager.claims.core.binding import store_claim
-from manager.core.dependencies import Condition, meets_condition
-from manager.core.objects.service import Service
-from manager.core.objects.stack import DeployStep, StackRevision, StackSnapshot, WatchedService
-from manager.core.orchestrator.defaults import restart_policy
-from manager.core.store.additions import FIELDS
-from manager.core.store.query import Rows
-from manager.core.store.transaction import Transaction
+from manager.orchestrator.claims.core.binding import store_claim
+from manager.orchestrator.core.defaults import restart_policy
+from manager.orchestrator.core.dependencies import Condition, meets_condition
 from manager.secrets.core.history import T, get_current_since_ns
 from manager.secrets.core.names import get_original_name
 from manager.stacks.apply import write_objects
@@ -30,6 +25,11 @@ from manager.stacks.core.phases import DependencyGraph, build_graph, order_steps
 from manager.stacks.core.pulls import plan_pulls
 from manager.stacks.core.slots import count_wanted_tasks
 from manager.stacks.credentials import with_deployed_secrets
+from manager.state.core.additions import FIELDS
+from manager.state.core.query import Rows
+from manager.state.core.transaction import Transaction
+from manager.state.objects.service import Service
+from manager.state.objects.stack import DeployStep, StackRevision, StackSnapshot, WatchedService
 from manager.trust.core.checks import get_image, record_check
 from skep.api.types.assignments import Confinement
 from skep.api.types.stacks import (

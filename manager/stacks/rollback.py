@@ -6,10 +6,8 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from manager.cluster.env import ClusterEnv
-from manager.core.objects.stack import StackRevision, StackSnapshot
-from manager.core.orchestrator.immediate import make_immediate
-from manager.core.store.transaction import Transaction
+from manager.orchestrator.core.immediate import make_immediate
+from manager.routing.env import ClusterEnv
 from manager.stacks.apply import apply_snapshot
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.admission import check_deadline
@@ -29,6 +27,8 @@ from manager.stacks.deploy import StackRefused, check_idle, commit_changes
 from manager.stacks.forecast import forecast_changes
 from manager.stacks.images import StackImages, check_snapshot_images
 from manager.stacks.transitions import store_revision, undo_deploy
+from manager.state.core.transaction import Transaction
+from manager.state.objects.stack import StackRevision, StackSnapshot
 from skep.api.access.principal import Principal
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import Conflict, NotFound

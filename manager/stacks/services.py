@@ -5,35 +5,35 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from manager.autoscale.core.count import is_scaled_automatically, keep_count
-from manager.claims.core.writers import check_writers
-from manager.cluster.services.create import add_service
-from manager.cluster.services.references import resolve_networks
-from manager.cluster.services.update import (
+from manager.orchestrator.claims.core.writers import check_writers
+from manager.orchestrator.core.cron_schedule import LABEL as SCHEDULE_LABEL
+from manager.orchestrator.core.dependencies import Condition, meets_condition
+from manager.orchestrator.core.updater import is_updating
+from manager.rollouts.core.changes import active_rollout, store_rollout, supersede_rollout
+from manager.rollouts.core.history import get_strategy_name
+from manager.services.core.services import check_service_spec
+from manager.services.create import add_service
+from manager.services.references import resolve_networks
+from manager.services.update import (
     check_replacement,
     manual_rollback_status,
     store_update,
     with_new_spec,
 )
-from manager.core.compatibility import get_level
-from manager.core.cron_schedule import LABEL as SCHEDULE_LABEL
-from manager.core.dependencies import Condition, meets_condition
-from manager.core.features import FeatureUnavailable, WriteRequest, find_missing_feature
-from manager.core.objects.rollout import RolloutState
-from manager.core.objects.service import Service
-from manager.core.objects.stack import SavedService
-from manager.core.orchestrator.updater import is_updating
-from manager.core.revisions import record_revision
-from manager.core.rollout.changes import active_rollout, store_rollout, supersede_rollout
-from manager.core.rollout.history import get_strategy_name
-from manager.core.service_spec import normalize_spec
-from manager.core.store.transaction import Transaction
-from manager.core.validate.services import check_service_spec
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.diff import diff_specs, keep_equivalent_tasks
 from manager.stacks.core.ended import has_ended_server
 from manager.stacks.core.members import with_network_names
 from manager.stacks.core.order import keep_unset_order
 from manager.stacks.core.progress import has_stalled
+from manager.state.core.compatibility import get_level
+from manager.state.core.revisions import record_revision
+from manager.state.core.service_spec import normalize_spec
+from manager.state.core.transaction import Transaction
+from manager.state.objects.rollout import RolloutState
+from manager.state.objects.service import Service
+from manager.state.objects.stack import SavedService
+from manager.upgrades.core.features import FeatureUnavailable, WriteRequest, find_missing_feature
 from skep.api.cluster_errors import ReferencesMissing
 from skep.api.errors import Conflict
 from skep.api.ids import new_object_id

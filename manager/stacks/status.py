@@ -8,15 +8,15 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from manager.cluster.env import ClusterEnv
-from manager.cluster.services.render import compute_service_status
-from manager.core.objects.service import Service
-from manager.core.objects.stack import StackRevision
-from manager.core.store.query import View
+from manager.routing.env import ClusterEnv
+from manager.services.render import compute_service_status
 from manager.stacks.core.history import find_latest, list_revisions
 from manager.stacks.core.machine import advance
 from manager.stacks.core.members import list_services
 from manager.stacks.core.progress import ServiceProgress, assess_deploy
+from manager.state.core.query import View
+from manager.state.objects.service import Service
+from manager.state.objects.stack import StackRevision
 from skep.api.errors import NotFound
 from skep.api.types.stacks import (
     NAMESPACE_LABEL,
@@ -29,7 +29,7 @@ from skep.api.types.stacks import (
 from skep.process.times import to_api_time
 
 if TYPE_CHECKING:
-    from manager.summaries.index_cache import TaskIndexCache
+    from manager.monitoring.summaries.index_cache import TaskIndexCache
 
 _TaskCounts = Mapping[str, tuple[int, int]]
 """The running and desired tasks by service id, where the caller knows them."""

@@ -7,17 +7,13 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from manager.cluster.networks.remove import delete_network
-from manager.cluster.secrets_and_configs import check_unused
-from manager.cluster.services.remove import delete_service
-from manager.core.objects.config import Config
-from manager.core.objects.secret import Secret
-from manager.core.objects.stack import StackRevision, StackSnapshot
-from manager.core.store.transaction import Transaction
 from manager.gateway.core.ca_labels import check_ca_labels
+from manager.networks.remove import delete_network
 from manager.secrets.core.names import get_original_name, is_older_version
 from manager.secrets.core.references import secret_and_config_ids
 from manager.secrets.core.versions import remove_version, retire_version
+from manager.secrets.secrets_and_configs import check_unused
+from manager.services.remove import delete_service
 from manager.stacks.apply import apply_baseline
 from manager.stacks.changeset import Changeset
 from manager.stacks.contents import get_kind
@@ -39,6 +35,10 @@ from manager.stacks.core.members import (
 from manager.stacks.core.progress import assess_deploy
 from manager.stacks.core.pulls import create_pull_tasks, remove_leftover_pull_tasks
 from manager.stacks.phases import write_step
+from manager.state.core.transaction import Transaction
+from manager.state.objects.config import Config
+from manager.state.objects.secret import Secret
+from manager.state.objects.stack import StackRevision, StackSnapshot
 from skep.api.errors import SkepError
 from skep.api.ids import new_object_id
 from skep.api.types.stacks import DeployState, FailedTask

@@ -16,9 +16,9 @@ import msgspec
 from fastapi import APIRouter, Request, Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from manager.ports.leadership import ApiRequest
-from manager.routes.health import HEALTH_PORT_KEY
-from manager.routes.local_call import serve_local
+from manager.monitoring.routes import HEALTH_PORT_KEY
+from manager.raft.leader_interface import ApiRequest
+from manager.server.local_call import serve_local
 from skep.api.access.control import ALLOW_ALL, AccessControl
 from skep.api.access.operation import Server
 from skep.api.access.route_index import get_prefix

@@ -6,7 +6,7 @@ import asyncio
 import socket
 from collections.abc import Awaitable, Callable
 
-from manager.ports.leadership import ApiRequest, ApiResponse
+from manager.raft.leader_interface import ApiRequest, ApiResponse
 from manager.standalone.certificate import CertificateRenewer
 from manager.standalone.replacement import StaleNodeRemover
 from manager.standalone.session import NodeSession

@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from manager.adapters.keys import Keys
-from manager.consensus.consensus import Consensus
-from manager.core.store.errors import LaggedBehind
-from manager.core.store.tables import CLUSTERS
-from manager.core.store.watch import WatchFilter
-from manager.routes.locked import create_locked_api
-from manager.store.replicated_store import ReplicatedStore
+from manager.raft.consensus import Consensus
+from manager.raft.storage.keys import Keys
+from manager.server.locked import create_locked_api
+from manager.state.core.errors import LaggedBehind
+from manager.state.core.tables import CLUSTERS
+from manager.state.core.watch import WatchFilter
+from manager.state.replicated_store import ReplicatedStore
 from skep.api.access.control import AccessControl
 from skep.api.errors import Overloaded
 from skep.api.swarm_errors import NoLeader

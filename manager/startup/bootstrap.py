@@ -10,32 +10,32 @@ from pathlib import Path
 import structlog
 from msgspec.structs import replace
 
-from manager.adapters.backup_file import AesGcmBackupCodec, BadBackup
-from manager.adapters.external_issuer import CfsslIssuer, ExternalIssuerFailed
-from manager.cluster.ca.sign import roots_pem, sign
-from manager.cluster.networks.create import add_network, new_ingress_network
-from manager.cluster.swarm.init import (
+from manager.allocator.core.host_networks import choose_default_pools
+from manager.ca.core.signer import get_signer
+from manager.ca.external_issuer import CfsslIssuer, ExternalIssuerFailed
+from manager.ca.issuer_interface import ExternalIssuer, Issuer
+from manager.ca.sign import roots_pem, sign
+from manager.networks.create import add_network, new_ingress_network
+from manager.raft.member_table import MemberAddress
+from manager.startup.join import fetch_unlock_key
+from manager.startup.options import InitConfig, ManagerOptions
+from manager.startup.state_directory import OpenedRaftLog, StateDirectory, StoreSnapshot
+from manager.state.core.codec import FieldReader
+from manager.state.core.errors import UnreadableState
+from manager.state.core.migrate import SCHEMA
+from manager.state.core.query import View
+from manager.state.core.snapshot import decode_snapshot
+from manager.state.core.transaction import Transaction
+from manager.state.objects.cluster import Cluster
+from manager.state.objects.node import Node
+from manager.swarm.backup_file import AesGcmBackupCodec, BadBackup
+from manager.swarm.init import (
     find_former_node,
     list_former_managers,
     new_cluster,
     new_node,
     remove_former_managers,
 )
-from manager.consensus.member_table import MemberAddress
-from manager.core.allocator.host_networks import choose_default_pools
-from manager.core.ca.signer import get_signer
-from manager.core.objects.cluster import Cluster
-from manager.core.objects.node import Node
-from manager.core.store.codec import FieldReader
-from manager.core.store.errors import UnreadableState
-from manager.core.store.migrate import SCHEMA
-from manager.core.store.query import View
-from manager.core.store.snapshot import decode_snapshot
-from manager.core.store.transaction import Transaction
-from manager.ports.issuer import ExternalIssuer, Issuer
-from manager.startup.join import fetch_unlock_key
-from manager.startup.options import InitConfig, ManagerOptions
-from manager.startup.state_directory import OpenedRaftLog, StateDirectory, StoreSnapshot
 from skep.api.compatibility import NEWEST_LEVEL
 from skep.api.ids import new_object_id
 from skep.api.swarm_errors import SwarmLocked

@@ -15,7 +15,7 @@ from skep.process.tasks import wait_first
 
 if TYPE_CHECKING:
     from manager.leader.run_loops import LeadershipTerms
-    from manager.store.replicated_store import ReplicatedStore
+    from manager.state.replicated_store import ReplicatedStore
     from skep.process.clock import Clock
 
 # Net allocations between collections of the youngest generation. Few objects are in reference

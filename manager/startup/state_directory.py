@@ -10,16 +10,12 @@ from pathlib import Path
 
 import structlog
 
-from manager.adapters.cipher import KeyringCipher
-from manager.adapters.keys import Keys
-from manager.adapters.raft_log import SqliteRaftStorage, create_log, has_log, open_log
-from manager.consensus.bootstrap import (
-    bootstrap_cluster,
-    bootstrap_from_snapshot,
-    force_new_cluster,
-)
-from manager.consensus.member_table import MemberAddress
-from manager.ports.raft_storage import StoredLog
+from manager.raft.bootstrap import bootstrap_cluster, bootstrap_from_snapshot, force_new_cluster
+from manager.raft.member_table import MemberAddress
+from manager.raft.storage.cipher import KeyringCipher
+from manager.raft.storage.interface import StoredLog
+from manager.raft.storage.keys import Keys
+from manager.raft.storage.log import SqliteRaftStorage, create_log, has_log, open_log
 from skep.api.errors import Conflict
 from skep.pki.certificate_files import CertificateFiles
 from skep.pki.certificates import Identity, load_certificate, parse_identity

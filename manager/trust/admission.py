@@ -9,11 +9,10 @@ from typing import Final
 
 from msgspec import Struct
 
-from manager.cluster.env import ClusterEnv
-from manager.core.objects.service import ImageCheck, Service
-from manager.core.store.transaction import Transaction
-from manager.ports.image_verifier import ImageVerifier, SignedImage
-from manager.ports.outcomes import NotDone
+from manager.raft.outcomes import NotDone
+from manager.routing.env import ClusterEnv
+from manager.state.core.transaction import Transaction
+from manager.state.objects.service import ImageCheck, Service
 from manager.trust.core.checks import (
     describe_expiry,
     find_check,
@@ -24,6 +23,7 @@ from manager.trust.core.checks import (
     record_check,
     with_image,
 )
+from manager.trust.interface import ImageVerifier, SignedImage
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import InvalidArgument, SkepError
 from skep.api.references import Reference

@@ -8,9 +8,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.cluster.env import ClusterEnv
-from manager.cluster.swarm.cluster_object import get_cluster
-from manager.core.store.transaction import Transaction
+from manager.routing.env import ClusterEnv
+from manager.state.cluster_object import get_cluster
+from manager.state.core.transaction import Transaction
 from manager.trust.admission import (
     TIMEOUT_S,
     ImageAdmission,

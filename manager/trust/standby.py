@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
-from manager.core.objects.cluster import Cluster
-from manager.core.store.tables import CLUSTERS
 from manager.loops.on_demand import wait_for_object
-from manager.store.replicated_store import ReplicatedStore
+from manager.state.core.tables import CLUSTERS
+from manager.state.objects.cluster import Cluster
+from manager.state.replicated_store import ReplicatedStore
 from skep.process.tasks import wait_first
 
 

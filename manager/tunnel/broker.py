@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Protocol
 
-from manager.loops.agent_sessions import AgentSessions
+from manager.dispatcher.agent_sessions import AgentSessions
 from manager.tunnel.core.orders import DialMessage, Order
 from skep.api.errors import Conflict, Unavailable
 from skep.process.feed import Feed

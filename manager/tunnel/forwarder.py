@@ -12,11 +12,11 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from manager.cluster.tasks.render import to_api
-from manager.core.dispatcher.member_names import get_container_id
-from manager.core.dispatcher.node_status import is_unreachable
-from manager.core.objects.task import Task
-from manager.core.store.query import View
+from manager.dispatcher.core.member_names import get_container_id
+from manager.state.core.node_status import is_unreachable
+from manager.state.core.query import View
+from manager.state.objects.task import Task
+from manager.tasks.render import to_api
 from manager.tunnel.core.references import is_task_reference, require_exec_task, require_task
 from manager.tunnel.relay import RequestRelay, build_request_head
 from manager.tunnel.tunnels import Tunnels

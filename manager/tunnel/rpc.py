@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Callable
 import structlog
 from google.protobuf.message import DecodeError
 
-from manager.ports.outcomes import NotLeader
+from manager.raft.outcomes import NotLeader
 from manager.rpc.auth import caller
 from manager.tunnel.broker import NodeBroker
 from manager.tunnel.core.orders import DialMessage

@@ -11,7 +11,7 @@ from typing import Protocol
 
 import structlog
 
-from manager.adapters.keys import Keys
+from manager.raft.storage.keys import Keys
 from manager.unlock.core.unlock_file import decode_ciphertexts, encode_ciphertexts
 from skep.api.errors import Internal, SkepError, Unavailable
 from skep.api.swarm_errors import InvalidUnlockKey

@@ -10,15 +10,15 @@ from typing import Final, Protocol
 
 import structlog
 
-from manager.core.objects.volume import CsiCall, Volume
-from manager.core.store.apply import StoreEvent
-from manager.core.store.command import Action
-from manager.core.store.query import View
-from manager.core.store.tables import NODES, VOLUMES
-from manager.core.store.transaction import Transaction
-from manager.core.store.watch import WatchFilter
 from manager.loops.controller import NEVER, run_controller
-from manager.store.replicated_store import ReplicatedStore
+from manager.state.core.apply import StoreEvent
+from manager.state.core.command import Action
+from manager.state.core.query import View
+from manager.state.core.tables import NODES, VOLUMES
+from manager.state.core.transaction import Transaction
+from manager.state.core.watch import WatchFilter
+from manager.state.objects.volume import CsiCall, Volume
+from manager.state.replicated_store import ReplicatedStore
 from manager.volumes.core import calls
 from manager.volumes.core.assignments import read_secrets
 from manager.volumes.core.publications import abandon

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator
 from contextlib import suppress
 
-from manager.core.store.errors import LaggedBehind
-from manager.core.store.tables import TASKS, VOLUMES
-from manager.core.store.transaction import Transaction
-from manager.core.store.watch import WatchFilter
-from manager.store.replicated_store import ReplicatedStore
+from manager.state.core.errors import LaggedBehind
+from manager.state.core.tables import TASKS, VOLUMES
+from manager.state.core.transaction import Transaction
+from manager.state.core.watch import WatchFilter
+from manager.state.replicated_store import ReplicatedStore
 from manager.volumes.core.assignments import list_assigned_volumes
 from manager.volumes.core.publications import apply_report
 from skep.api.types.cluster_volumes import AssignedVolume, VolumeReport

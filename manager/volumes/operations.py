@@ -7,15 +7,15 @@ from collections.abc import Awaitable, Callable
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from manager.cluster.versions import effective_version
-from manager.core.objects.volume import Volume
-from manager.core.orchestrator.actions import RejectTask
-from manager.core.orchestrator.apply_actions import apply_action
-from manager.core.scheduler.requirements import list_cluster_mounts
-from manager.core.store.query import View
-from manager.core.store.tables import VOLUMES
-from manager.core.store.transaction import Transaction
-from manager.store.interface import Store
+from manager.orchestrator.core.actions import RejectTask
+from manager.orchestrator.core.apply_actions import apply_action
+from manager.scheduler.core.requirements import list_cluster_mounts
+from manager.state.core.query import View
+from manager.state.core.tables import VOLUMES
+from manager.state.core.transaction import Transaction
+from manager.state.interface import Store
+from manager.state.objects.volume import Volume
+from manager.state.versions import effective_version
 from manager.volumes.core.placement import describe_use
 from manager.volumes.core.publications import abandon
 from manager.volumes.core.spec import apply_update, check_name, normalize_spec, resolve_secrets

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from manager.core.objects.volume import CsiCall, CsiMethod, Volume
+from manager.state.objects.volume import CsiCall, CsiMethod, Volume
 from manager.volumes.core.calls import CsiResult
 from protos.csi import csi_pb2 as csi
 from protos.csi.capability import to_capability

@@ -22,8 +22,8 @@ from skep.api.http.app import Api
 from skep.api.http.bodies import BufferedResponse
 from skep.api.http.routing import Router
 from tests.api.served import Client, serve
-from tests.docker_plugins import CONFIGS, needs_plugins
 from tests.fakes.builder import DIGEST, FakeBuilder
+from tests.support.docker_plugins import CONFIGS, needs_plugins
 
 pytestmark = [
     needs_plugins,

@@ -38,9 +38,9 @@ from skep.dashboard.hosted.app import HostedDashboard
 from skep.dashboard.hosted.core.split_token import PAD_BYTES, split_token
 from skep.dashboard.hosted.single_sign_on import MAX_PENDING_REQUESTS
 from tests.api.test_server_tls import TOKEN, Source
-from tests.authorization_plugin import run_authorization_plugin
 from tests.fakes.web_certificates import make_certificate
-from tests.hosted_dashboard import PageClient
+from tests.support.authorization_plugin import run_authorization_plugin
+from tests.support.hosted_dashboard import PageClient
 
 GRANTS = [Grant(User=name, Role="admin", Scope="*") for name in ("alice", "anonymous")]
 router = Router()

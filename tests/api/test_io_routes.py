@@ -18,7 +18,7 @@ from skep.api.http.app import Api
 from skep.api.types.containers import ContainerConfig
 from tests.api.served import Client, serve, shut_write
 from tests.fakes.container_io import ContainerHarness
-from tests.frame_decoder import FrameDecoder
+from tests.support.frame_decoder import FrameDecoder
 
 UPGRADE = b"Connection: Upgrade\r\nUpgrade: tcp\r\n"
 EXEC_BODY = b'{"Cmd": ["cat"], "AttachStdin": true, "AttachStdout": true}'

@@ -28,7 +28,7 @@ from skep.api.http.server import ApiServer
 from skep.api.http.server_tls import TlsFiles
 from tests.api.sample import Sample
 from tests.api.served import parse_reply
-from tests.certificates import create_context, make_certificates
+from tests.support.certificates import create_context, make_certificates
 
 _needs_openssl = pytest.mark.skipif(shutil.which("openssl") is None, reason="needs openssl")
 

@@ -15,7 +15,7 @@ from skep.api.http.listeners import Address, ListenerAccess, TcpAddress, UnixAdd
 from skep.api.http.server import ApiServer
 from skep.api.http.server_tls import TlsFiles
 from tests.api.sample import UNREAD_INPUT_RESPONSE, Sample
-from tests.certificates import create_context, make_certificates
+from tests.support.certificates import create_context, make_certificates
 
 _INPUT = bytes(4 << 20)
 _REQUEST = b"POST /ignore-input HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n"

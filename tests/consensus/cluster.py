@@ -18,10 +18,10 @@ from typing import Any
 
 from skep.pki.certificates import CertificateRole, Identity
 from skep.pki.channels import Credentials
-from tests.authority import Authority
 from tests.consensus.member import CLUSTER
 from tests.integration.cluster.lan import Lan
-from tests.ports import free_port
+from tests.support.authority import Authority
+from tests.support.ports import free_port
 
 _TIMEOUT_S = 30.0
 

@@ -9,7 +9,7 @@ import random
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 
-from manager.core.raft.messages import Entry, EntryId, HardState, SnapshotMeta
+from manager.raft.core.messages import Entry, EntryId, HardState, SnapshotMeta
 
 _CHUNKS = 3
 

@@ -10,9 +10,9 @@ import os
 import sys
 from pathlib import Path
 
-from manager.adapters.raft_log import SqliteRaftStorage, create_log, has_log, open_log
-from manager.core.raft.messages import SnapshotMeta
-from manager.ports.raft_storage import StoredSnapshot, WriteBatch
+from manager.raft.core.messages import SnapshotMeta
+from manager.raft.storage.interface import StoredSnapshot, WriteBatch
+from manager.raft.storage.log import SqliteRaftStorage, create_log, has_log, open_log
 from tests.consensus.log_model import LogModel, chunks, model_at, next_kind, next_model
 from tests.fakes.cipher import OneKeyCipher
 

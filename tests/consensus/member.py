@@ -21,16 +21,16 @@ from typing import Any, NoReturn
 import msgspec
 import uvloop
 
-from manager.adapters.membership_client import MembershipClient
-from manager.adapters.raft_log import SqliteRaftStorage, create_log, has_log, open_log
-from manager.adapters.raft_transport import GrpcRaftTransport
-from manager.consensus.bootstrap import bootstrap_cluster, force_new_cluster
-from manager.consensus.consensus import Consensus
-from manager.consensus.member_table import MemberAddress
-from manager.consensus.settings import ConsensusSettings
-from manager.ports.raft_storage import StoredLog
-from manager.rpc.membership import MembershipService
-from manager.rpc.raft import RaftService
+from manager.raft.bootstrap import bootstrap_cluster, force_new_cluster
+from manager.raft.consensus import Consensus
+from manager.raft.member_table import MemberAddress
+from manager.raft.settings import ConsensusSettings
+from manager.raft.storage.interface import StoredLog
+from manager.raft.storage.log import SqliteRaftStorage, create_log, has_log, open_log
+from manager.raft.transport.grpc_transport import GrpcRaftTransport
+from manager.raft.transport.rpc import RaftService
+from manager.server.membership_client import MembershipClient
+from manager.server.membership_rpc import MembershipService
 from skep.api.errors import SkepError
 from skep.pki.channels import Credentials
 from skep.pki.manager_channel import open_manager_channel

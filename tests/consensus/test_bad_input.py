@@ -11,7 +11,7 @@ import grpc.aio
 import pytest
 import pytest_asyncio
 
-from manager.ports.transport import MemberRemoved, WrongMember
+from manager.raft.transport.interface import MemberRemoved, WrongMember
 from protos.errors import translate_rpc_errors
 from protos.skep.v1.raft_pb2 import Greeting, RaftMessage, SnapshotChunk, StepRequest
 from protos.skep.v1.raft_pb2_grpc import RaftStub
@@ -25,7 +25,6 @@ from skep.api.errors import (
 )
 from skep.pki.certificates import CertificateRole, Identity
 from skep.pki.channels import Credentials, open_channel
-from tests.authority import Authority
 from tests.consensus.cluster import (
     MemberProcess,
     ProcessCluster,
@@ -35,6 +34,7 @@ from tests.consensus.cluster import (
     write,
 )
 from tests.consensus.member import CLUSTER
+from tests.support.authority import Authority
 
 STRANGER = Identity("stranger", CertificateRole.MANAGER, CLUSTER)
 EXPIRED = timedelta(minutes=-1)

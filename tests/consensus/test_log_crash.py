@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 
-from manager.adapters.raft_log import open_log
-from manager.core.raft.messages import SnapshotMeta
-from manager.ports.raft_storage import StoredLog
+from manager.raft.core.messages import SnapshotMeta
+from manager.raft.storage.interface import StoredLog
+from manager.raft.storage.log import open_log
 from tests.consensus.log_model import LogModel, chunks, model_at, next_model
 from tests.fakes.cipher import OneKeyCipher
 

@@ -16,7 +16,7 @@ from tests.consensus.cluster import (
     wait_until,
     write,
 )
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 FREQUENT_SNAPSHOTS: dict[str, Any] = {"snapshot_entries": 100, "trailing_entries": 20}
 

@@ -11,8 +11,8 @@ from skep.pki.certificate_files import DIRECTORY, CertificateFiles
 from skep.pki.certificates import CertificateRole, Identity
 from skep.pki.channels import Credentials
 from skep.pki.errors import BadCertificate, UnusableKey
-from tests.authority import Authority
-from tests.kill import killed_at_every_stage
+from tests.support.authority import Authority
+from tests.support.kill import killed_at_every_stage
 
 NODE = Identity("node1", CertificateRole.WORKER, "cluster1")
 SECRET = b"s" * 32

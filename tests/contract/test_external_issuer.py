@@ -14,11 +14,11 @@ import pytest_asyncio
 from aiohttp import web
 from msgspec.structs import replace
 
-from manager.adapters.external_issuer import CfsslIssuer, ExternalIssuerFailed
-from manager.adapters.issuer import LocalIssuer
-from manager.core.ca.signer import SigningCa
-from manager.core.objects.cluster import RootCA
-from manager.ports.issuer import RootKeyPair
+from manager.ca.core.signer import SigningCa
+from manager.ca.external_issuer import CfsslIssuer, ExternalIssuerFailed
+from manager.ca.issuer import LocalIssuer
+from manager.ca.issuer_interface import RootKeyPair
+from manager.state.objects.cluster import RootCA
 from skep.api.types.swarm import ExternalCA
 from skep.pki.certificates import (
     CertificateRole,

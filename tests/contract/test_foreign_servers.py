@@ -13,9 +13,9 @@ from aiohttp.test_utils import RawTestServer
 from engine.builder.plan.steps import RemoteFile
 from engine.builder.sources.http_download import HttpDownloader
 from engine.builder.sources.source_cache import SourceCache
-from manager.adapters import http_client
+from manager.outbound import http_client
 from skep.process.clock import SystemClock
-from tests.certificates import make_certificates
+from tests.support.certificates import make_certificates
 
 TARGET = "/file?signature=a%2Fb%3Ac"
 

@@ -11,7 +11,7 @@ import pytest
 import pytest_asyncio
 
 from engine.adapters.overlay.health_ports import HealthServers
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 _REQUEST = b"GET / HTTP/1.1\r\nHost: x\r\n\r\n"
 

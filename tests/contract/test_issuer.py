@@ -10,9 +10,9 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from manager.adapters.issuer import LocalIssuer
-from manager.core.ca.signer import SigningCa
-from manager.ports.issuer import RootKeyPair
+from manager.ca.core.signer import SigningCa
+from manager.ca.issuer import LocalIssuer
+from manager.ca.issuer_interface import RootKeyPair
 from skep.api.cluster_errors import InvalidSpec
 from skep.pki.certificates import (
     CertificateRole,
@@ -26,7 +26,7 @@ from skep.pki.certificates import (
 )
 from skep.pki.keys import key_to_pem, new_key
 from skep.pki.tokens import parse_join_token, root_digest
-from tests.authority import DAY, Authority, name
+from tests.support.authority import DAY, Authority, name
 
 NOW = datetime(2030, 1, 1, tzinfo=UTC)
 WORKER = Identity("node1", CertificateRole.WORKER, "cluster1")

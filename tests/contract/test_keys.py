@@ -8,14 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from manager.adapters.cipher import OVERHEAD_BYTES, KeyringCipher, parse_key_number
-from manager.adapters.keys import Keys
-from manager.core.ca.unlock_rate import TooManyTries
-from manager.ports.cipher import DecryptionFailed
+from manager.raft.storage.cipher import OVERHEAD_BYTES, KeyringCipher, parse_key_number
+from manager.raft.storage.cipher_interface import DecryptionFailed
+from manager.raft.storage.keys import Keys
+from manager.raft.storage.unlock_rate import TooManyTries
 from skep.api.swarm_errors import InvalidUnlockKey, SwarmLocked, SwarmNotLocked
 from skep.pki.keyring import DamagedKeys
 from skep.pki.tokens import new_unlock_key
-from tests.kill import killed_at_every_stage
+from tests.support.kill import killed_at_every_stage
 
 
 class ManualClock:

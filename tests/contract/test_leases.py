@@ -25,11 +25,11 @@ from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.secrets import FileTarget, SecretReference
 from skep.api.types.tasks import LEASE_ENDING, TaskSpec, TaskState, TaskStatus
 from skep.vault.core.settings import VaultSettings
-from tests.postgres_server import PostgresServer, run_postgres
+from tests.support.postgres_server import PostgresServer, run_postgres
+from tests.support.vault_server import VaultServer, run_vault
+from tests.support.vault_setup import trust_cluster
 from tests.unit.agent.secrets.test_reloader import restart_daemon
 from tests.unit.agent.tasks.test_worker import TASK, WorkerHarness
-from tests.vault_server import VaultServer, run_vault
-from tests.vault_setup import trust_cluster
 
 PATH = "database/creds/shop"
 OTHER_PATH = "database/creds/mail"

@@ -12,7 +12,7 @@ import pytest
 
 from agent.adapters.certificate_files import DiskCertificates
 from agent.swarm.certificates import NodeCertificates
-from manager.adapters.keys import Keys
+from manager.raft.storage.keys import Keys
 from skep.api.errors import Forbidden, Internal, Unavailable
 from skep.api.swarm_errors import (
     FingerprintMismatch,

@@ -27,14 +27,15 @@ from engine.builder.sources.http_download import HttpDownloader
 from engine.builder.sources.source_cache import SourceCache
 from engine.images import import_url
 from engine.settings import LiveSettings, Settings
-from manager.adapters import external_issuer, http_client
-from manager.adapters.http_metrics_provider import HttpMetricsProvider
-from manager.adapters.id_token_verifier import create_verifier
-from manager.core.credentials import NO_CREDENTIALS
+from manager.access.oidc.id_token_verifier import create_verifier
+from manager.ca import external_issuer
 from manager.gateway.acme_client import AcmeClient
 from manager.gateway.acme_session import generate_account
 from manager.gateway.core.acme_settings import AcmeSettings
 from manager.gateway.core.orders import AcmeError
+from manager.outbound import http_client
+from manager.outbound.credentials import NO_CREDENTIALS
+from manager.rollouts.http_metrics_provider import HttpMetricsProvider
 from skep.api.errors import InvalidArgument, NotFound, SkepError, Unavailable
 from skep.api.oidc import ProviderUnavailable
 from skep.api.oidc_client import ProviderClient
@@ -59,7 +60,7 @@ from tests.fakes.egress_proxy import (
 )
 from tests.fakes.id_tokens import generate_key, sign_id_token
 from tests.fakes.web_certificates import make_certificate
-from tests.private_sigstore import serve_tuf
+from tests.support.private_sigstore import serve_tuf
 
 CA = make_certificate("corp", is_authority=True)
 SERVER = make_certificate(HIDDEN_HOST, "127.0.0.1", issuer=CA)

@@ -12,17 +12,16 @@ from pathlib import Path
 
 import pytest
 
-from manager.adapters.raft_log import SqliteRaftStorage, create_log, open_log
-from manager.core.raft.messages import (
-    ConfState,
-    Entry,
-    EntryId,
-    EntryKind,
-    HardState,
-    SnapshotMeta,
+from manager.raft.core.messages import ConfState, Entry, EntryId, EntryKind, HardState, SnapshotMeta
+from manager.raft.storage.cipher_interface import DecryptionFailed
+from manager.raft.storage.interface import (
+    LogDamaged,
+    LogFailed,
+    StoredLog,
+    StoredSnapshot,
+    WriteBatch,
 )
-from manager.ports.cipher import DecryptionFailed
-from manager.ports.raft_storage import LogDamaged, LogFailed, StoredLog, StoredSnapshot, WriteBatch
+from manager.raft.storage.log import SqliteRaftStorage, create_log, open_log
 from tests.fakes.cipher import OneKeyCipher
 
 RAFT_ID = 2**64 - 17

@@ -16,13 +16,13 @@ import pytest
 import pytest_asyncio
 from structlog.testing import capture_logs
 
-from manager.adapters import raft_stream, raft_transport
-from manager.adapters.raft_stream import Outbox
-from manager.adapters.raft_transport import GrpcRaftTransport
-from manager.core.raft.messages import Entry, Message, MessageKind, Snapshot, SnapshotMeta
-from manager.ports.raft_storage import LogDamaged
-from manager.ports.transport import MemberRemoved, SnapshotNotSent
-from manager.rpc.raft import RaftService
+from manager.raft.core.messages import Entry, Message, MessageKind, Snapshot, SnapshotMeta
+from manager.raft.storage.interface import LogDamaged
+from manager.raft.transport import grpc_transport, stream
+from manager.raft.transport.grpc_transport import GrpcRaftTransport
+from manager.raft.transport.interface import MemberRemoved, SnapshotNotSent
+from manager.raft.transport.rpc import RaftService
+from manager.raft.transport.stream import Outbox
 from protos.errors import to_status_code, to_status_details, to_trailing_metadata
 from protos.skep.v1.raft_pb2_grpc import add_RaftServicer_to_server
 from skep.api.errors import InvalidArgument
@@ -224,8 +224,8 @@ async def test_unreachable_peer_is_reported_and_reconnected(sender: Sender) -> N
 
 
 async def test_silent_peer_is_logged_once(sender: Sender, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(raft_stream, "_GREETING_TIMEOUT_S", 0.03)
-    monkeypatch.setattr(raft_transport, "_STABLE_AFTER_S", 0.02)
+    monkeypatch.setattr(stream, "_GREETING_TIMEOUT_S", 0.03)
+    monkeypatch.setattr(grpc_transport, "_STABLE_AFTER_S", 0.02)
 
     def has_failed_thrice() -> bool:
         sender.send(1)

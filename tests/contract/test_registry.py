@@ -21,7 +21,7 @@ from skep.registry.core.manifest import Descriptor
 from skep.registry.lazy import LazyRegistry
 from skep.registry.port import Registry
 from tests.fakes.token_server import TokenRegistry, serve_tokens
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 ANN = AuthConfig(username="ann", password="pw")
 MANIFEST = b'{"schemaVersion":2}'

@@ -16,7 +16,7 @@ from skep.api.outbound.certs_directory import CertsDirectory, UnusableCertificat
 from skep.api.references import parse_normalized
 from skep.registry.core.errors import RegistryUnreachable
 from skep.registry.lazy import LazyRegistry
-from tests.certificates import create_context, make_certificates
+from tests.support.certificates import create_context, make_certificates
 
 MANIFEST = b'{"schemaVersion":2}'
 

@@ -18,8 +18,8 @@ from skep.api.errors import SkepError
 from skep.api.references import parse_normalized
 from skep.api.types.registry import AuthConfig
 from skep.registry.lazy import LazyRegistry
-from tests.certificates import make_certificates
 from tests.fakes.token_server import TokenRegistry, serve_tokens
+from tests.support.certificates import make_certificates
 
 MANIFEST = b'{"schemaVersion":2}'
 

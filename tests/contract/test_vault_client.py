@@ -15,8 +15,8 @@ from skep.vault.errors import (
     VaultSealed,
     VaultUnavailable,
 )
-from tests.postgres_server import run_postgres
-from tests.vault_server import run_vault
+from tests.support.postgres_server import run_postgres
+from tests.support.vault_server import run_vault
 
 
 @pytest.fixture(scope="module")

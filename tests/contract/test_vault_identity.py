@@ -6,8 +6,8 @@ from manager.identity.key_check import check_key
 from manager.identity.keys import ensure_active_key
 from manager.identity.signing import generate_key
 from tests.fakes.small_cluster import small_cluster
-from tests.vault_server import run_vault
-from tests.vault_setup import trust_cluster
+from tests.support.vault_server import run_vault
+from tests.support.vault_setup import trust_cluster
 
 
 async def test_new_key_passes_the_check_only_once_vault_has_it() -> None:

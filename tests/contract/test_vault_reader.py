@@ -9,9 +9,9 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
-from manager.core.objects.config import Config
 from manager.identity.keys import ensure_active_key, rotate_key
 from manager.secrets.vault.reader import VaultReader
+from manager.state.objects.config import Config
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.configs import ConfigSpec
 from skep.process.clock import SystemClock
@@ -25,9 +25,9 @@ from skep.vault.errors import (
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import SmallCluster, small_cluster
 from tests.integration.node.node import wait_until
-from tests.postgres_server import run_postgres
-from tests.vault_server import VaultServer, run_vault
-from tests.vault_setup import STACK, trust_cluster
+from tests.support.postgres_server import run_postgres
+from tests.support.vault_server import VaultServer, run_vault
+from tests.support.vault_setup import STACK, trust_cluster
 
 POLICY = "\n".join(
     f'path "{path}" {{ capabilities = ["read"] }}'

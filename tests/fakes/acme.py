@@ -10,23 +10,23 @@ from dataclasses import dataclass
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from msgspec.structs import replace
 
-from manager.cluster.networks.create import add_network, new_ingress_network
-from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import create_object
-from manager.cluster.swarm.update import RotationFlags, update_swarm
-from manager.core.objects.certificate import Certificate, certificate_id
 from manager.gateway.acme_server import ConnectAcme
 from manager.gateway.certificate_loop import CertificateLoop
 from manager.gateway.core.orders import AcmeError, OrderProgress, OrderStatus, RenewalInfo
 from manager.gateway.core.routes import build_route
 from manager.gateway.core.status import build_gateway_status
+from manager.networks.create import add_network, new_ingress_network
+from manager.secrets.secrets import SECRET
+from manager.secrets.secrets_and_configs import create_object
+from manager.state.objects.certificate import Certificate, certificate_id
+from manager.swarm.update import RotationFlags, update_swarm
 from skep.api.types.gateway import HttpRoute
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec
 from skep.process.tasks import cancel
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.fakes.web_certificates import make_certificate
-from tests.unit.manager.core.orchestrator.world import replicas, spec
+from tests.unit.manager.orchestrator.core.world import replicas, spec
 
 DAY_S = 24 * 3600
 

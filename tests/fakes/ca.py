@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from agent.ports.ca import CertificateResponse
-from manager.adapters.issuer import LocalIssuer
-from manager.core.ca.signer import SigningCa
+from manager.ca.core.signer import SigningCa
+from manager.ca.issuer import LocalIssuer
 from skep.api.errors import SkepError, Unavailable
 from skep.api.swarm_errors import FingerprintMismatch, InvalidJoinToken
 from skep.pki.certificates import CertificateRole, Identity, load_certificate, to_der

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 from math import log, sqrt
 from random import Random
 
-from manager.core.objects.rollout import Rollout
 from manager.gateway.core.split import current_period
+from manager.state.objects.rollout import Rollout
 from skep.api.types.gateway import (
     LATENCY_BOUNDS_MS,
     GatewayReport,

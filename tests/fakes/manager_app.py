@@ -6,21 +6,19 @@ from typing import Any
 
 import msgspec
 
-from manager.ports.leadership import ApiRequest
-from manager.routes import (
-    nodes,
-    secret_versions,
-    secrets_and_configs,
-    services,
-    stacks,
-    stats,
-    summaries,
-    swarm,
-    tasks,
-    traefik,
-)
-from manager.routes.app import ManagerHttpApi
-from manager.routes.local_call import serve_local
+from manager.gateway import traefik_routes
+from manager.monitoring.stats import routes as stats
+from manager.monitoring.summaries import routes as summaries
+from manager.nodes import routes as nodes
+from manager.raft.leader_interface import ApiRequest
+from manager.secrets import routes as secrets_and_configs
+from manager.secrets import version_routes
+from manager.server.app import ManagerHttpApi
+from manager.server.local_call import serve_local
+from manager.services import routes as services
+from manager.stacks import routes as stacks
+from manager.swarm import routes as swarm
+from manager.tasks import routes as tasks
 from skep.api.access.control import ALLOW_ALL
 from tests.fakes.leadership import FakeLeader, FakeLeadership
 from tests.fakes.small_cluster import SmallCluster
@@ -36,9 +34,9 @@ class ManagerApp:
         self.app.state.cluster_env = cluster.env
         for routes in (
             secrets_and_configs,
-            secret_versions,
+            version_routes,
             nodes,
-            traefik,
+            traefik_routes,
             services,
             stacks,
             stats,

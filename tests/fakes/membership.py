@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from msgspec.structs import replace
 
-from manager.core.member import RaftMember
+from manager.raft.core.managers import RaftMember
 
 
 def member(number: int, node_id: str, **changes: object) -> RaftMember:

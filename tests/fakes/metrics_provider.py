@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping
 
-from manager.core.credentials import HttpCredentials
+from manager.outbound.credentials import HttpCredentials
 from skep.api.errors import SkepError, Unavailable
 
 

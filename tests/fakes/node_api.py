@@ -25,8 +25,8 @@ from engine.routes import (
 )
 from engine.routes import exec as execs
 from engine.system.env import ObjectCounts, SystemEnv
-from manager.ports.leadership import ApiRequest
-from manager.routes.local_call import serve_local
+from manager.raft.leader_interface import ApiRequest
+from manager.server.local_call import serve_local
 from skep.api.access.control import AccessControl
 from skep.api.access.principal import Principal, PrincipalKind
 from skep.api.access.unrestricted import UNRESTRICTED

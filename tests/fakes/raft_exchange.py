@@ -7,12 +7,17 @@ import random
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 
-from manager.consensus.bootstrap import bootstrap_cluster
-from manager.consensus.consensus import Consensus
-from manager.consensus.member_table import MemberAddress
-from manager.consensus.settings import ConsensusSettings
-from manager.core.raft.messages import Message
-from manager.ports.transport import LinkSample, MemberRemoved, SnapshotNotSent, TransportEvents
+from manager.raft.bootstrap import bootstrap_cluster
+from manager.raft.consensus import Consensus
+from manager.raft.core.messages import Message
+from manager.raft.member_table import MemberAddress
+from manager.raft.settings import ConsensusSettings
+from manager.raft.transport.interface import (
+    LinkSample,
+    MemberRemoved,
+    SnapshotNotSent,
+    TransportEvents,
+)
 from tests.consensus.registers import Registers
 from tests.fakes.clock import FakeClock
 from tests.fakes.raft_log import FakeLog

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
-from manager.core.raft.messages import Entry, EntryId, HardState
-from manager.ports.raft_storage import LogFailed, StoredLog, StoredSnapshot, WriteBatch
+from manager.raft.core.messages import Entry, EntryId, HardState
+from manager.raft.storage.interface import LogFailed, StoredLog, StoredSnapshot, WriteBatch
 
 
 class FakeLog:

@@ -6,10 +6,10 @@ import contextlib
 from collections.abc import Callable
 from typing import Any
 
-from manager.core.raft.config import MemberConfig
-from manager.core.raft.errors import MessageRefused
-from manager.core.raft.memory_log import MemoryLog
-from manager.core.raft.messages import (
+from manager.raft.core.config import MemberConfig
+from manager.raft.core.errors import MessageRefused
+from manager.raft.core.memory_log import MemoryLog
+from manager.raft.core.messages import (
     ConfState,
     Entry,
     EntryKind,
@@ -20,9 +20,9 @@ from manager.core.raft.messages import (
     SnapshotMeta,
     decode_conf_change,
 )
-from manager.core.raft.raft import Raft
-from manager.core.raft.ready import Ready
-from manager.core.raft.status import MemberStatus, RaftRole
+from manager.raft.core.raft import Raft
+from manager.raft.core.ready import Ready
+from manager.raft.core.status import MemberStatus, RaftRole
 
 
 def make_member(

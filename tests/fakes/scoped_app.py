@@ -8,10 +8,10 @@ from typing import Any
 import msgspec
 
 from manager.access.source import StoreAccessSource
-from manager.core.objects.access import ACCESS_SETTINGS_ID, AccessSettings
-from manager.ports.leadership import ApiRequest, ApiResponse
-from manager.routes.app import ManagerHttpApi
-from manager.routes.local_call import serve_local
+from manager.raft.leader_interface import ApiRequest, ApiResponse
+from manager.server.app import ManagerHttpApi
+from manager.server.local_call import serve_local
+from manager.state.objects.access import ACCESS_SETTINGS_ID, AccessSettings
 from manager.wiring import LAZY_ROUTES, ROUTES
 from skep.api.access.control import AccessControl
 from skep.api.access.principal import Principal

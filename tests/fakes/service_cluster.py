@@ -9,36 +9,36 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 
 from msgspec.structs import replace
 
-from manager.cluster.services.create import create_service
-from manager.cluster.services.update import update_service
-from manager.core.dispatcher.assign import AssignedObject, AssignmentChange, AssignmentKey
-from manager.core.dispatcher.node_status import Registration
-from manager.core.objects.node import Node
-from manager.core.objects.service import Service
-from manager.core.objects.task import Task
-from manager.core.rollout.results import CheckResultCache
-from manager.core.store.tables import SECRETS
-from manager.gateway.analyse_requests import RequestAnalysisLoop
-from manager.gateway.core.monitor import RolloutMonitor
-from manager.gateway.core.reports import GatewayReports
-from manager.gateway.record_results import RolloutResultLoop
+from manager.allocator.loop import AllocateLoop
+from manager.dispatcher.agent_sessions import AgentSessions
+from manager.dispatcher.core.assign import AssignedObject, AssignmentChange, AssignmentKey
+from manager.dispatcher.loop import DispatchLoop
 from manager.health.core.cut_off import CutOffTracker
 from manager.health.loop import track_cut_off_nodes
 from manager.leader.service_loops import record_rollout_series
-from manager.loops.agent_sessions import AgentSessions
-from manager.loops.allocate import AllocateLoop
-from manager.loops.analyse import AnalysisLoop
-from manager.loops.analyse_connections import ConnectionAnalysisLoop
-from manager.loops.cron_jobs import CronJobLoop
-from manager.loops.dispatch import DispatchLoop
-from manager.loops.enforce_constraints import ConstraintEnforcerLoop
-from manager.loops.orchestrate import OrchestrateLoop
-from manager.loops.orphans import OrphanLoop
-from manager.loops.reap import ReapLoop
-from manager.loops.rollouts import RolloutLoop
-from manager.loops.schedule import ScheduleLoop
-from manager.notifications.loop import NotificationLoop
+from manager.orchestrator.cron_jobs import CronJobLoop
+from manager.orchestrator.enforce_constraints import ConstraintEnforcerLoop
+from manager.orchestrator.orchestrate import OrchestrateLoop
+from manager.orchestrator.orphans import OrphanLoop
+from manager.orchestrator.reap import ReapLoop
+from manager.rollouts.analysis.analyse import AnalysisLoop
+from manager.rollouts.analysis.analyse_connections import ConnectionAnalysisLoop
+from manager.rollouts.analysis.analyse_requests import RequestAnalysisLoop
+from manager.rollouts.analysis.core.monitor import RolloutMonitor
+from manager.rollouts.analysis.core.reports import GatewayReports
+from manager.rollouts.analysis.record_results import RolloutResultLoop
+from manager.rollouts.core.results import CheckResultCache
+from manager.rollouts.loop import RolloutLoop
+from manager.rollouts.notifications.loop import NotificationLoop
+from manager.scheduler.loop import ScheduleLoop
 from manager.secrets.retention_loop import RetentionLoop
+from manager.services.create import create_service
+from manager.services.update import update_service
+from manager.state.core.node_status import Registration
+from manager.state.core.tables import SECRETS
+from manager.state.objects.node import Node
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
 from skep.api.errors import SkepError
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.nodes import EngineDescription, NodeDescription

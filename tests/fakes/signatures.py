@@ -13,7 +13,7 @@ from skep.registry.core.digest import digest_of
 from skep.registry.core.manifest import OCI_INDEX, OCI_MANIFEST
 from skep.signatures.core.proof import Proof, SignatureFormat
 from skep.signatures.repository import Document
-from tests.signing import SUBJECT, public_pem
+from tests.support.signing import SUBJECT, public_pem
 
 IMAGE = digest_of(b"image")
 OTHER_IMAGE = digest_of(b"other image")

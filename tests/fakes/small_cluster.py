@@ -9,15 +9,15 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from manager.adapters.external_issuer import CfsslIssuer
-from manager.adapters.issuer import LocalIssuer
-from manager.adapters.leader_logs import LeaderLogs
-from manager.cluster.env import ClusterEnv
-from manager.cluster.swarm.init import new_cluster
-from manager.core.objects.node import ManagerMember, Node
-from manager.core.store.migrate import SCHEMA
-from manager.core.store.transaction import Transaction
-from manager.store.replicated_store import ReplicatedStore
+from manager.ca.external_issuer import CfsslIssuer
+from manager.ca.issuer import LocalIssuer
+from manager.logs.leader_logs import LeaderLogs
+from manager.routing.env import ClusterEnv
+from manager.state.core.migrate import SCHEMA
+from manager.state.core.transaction import Transaction
+from manager.state.objects.node import ManagerMember, Node
+from manager.state.replicated_store import ReplicatedStore
+from manager.swarm.init import new_cluster
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.types.nodes import NodeDescription, NodeRole, NodeSpec, NodeState, NodeStatus
 from skep.api.types.swarm import SwarmInitRequest

@@ -24,9 +24,9 @@ from engine.containers.record import ContainerRecord
 from engine.images.record import ImageRecord, LayerRecord
 from engine.networks.record import NetworkRecord, SandboxRecord
 from engine.volumes.record import VolumeRecord
-from manager.adapters.raft_records import SnapshotRecord, StateRecord
-from manager.consensus.member_table import MemberTable
-from manager.core.store.tables import TABLES
+from manager.raft.member_table import MemberTable
+from manager.raft.storage.records import SnapshotRecord, StateRecord
+from manager.state.core.tables import TABLES
 from manager.unlock.core.unlock_file import UnlockFile
 from skep.api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from skep.api.types.cluster_networks import ClusterNetwork

@@ -20,9 +20,9 @@ from agent.core.node_state import VERSION as NODE_VERSION
 from engine.adapters import schema as engine_schema
 from engine.adapters.migrate import STEPS as ENGINE_STEPS
 from engine.adapters.migrate import migrate_file
-from manager.adapters import raft_open, raft_tables
-from manager.core.store import additions
-from manager.core.store.migrate import SCHEMA
+from manager.raft.storage import recovery, tables
+from manager.state.core import additions
+from manager.state.core.migrate import SCHEMA
 from skep.api import wire_version
 from skep.api.formats import CLUSTER_SCHEMA, FILES
 from skep.pki.keyring import KeyFile
@@ -38,7 +38,7 @@ VERSIONS: Mapping[str, int] = {
     "overlay.journal": overlay_journal.VERSION,
     "node.json": NODE_VERSION,
     "keys.json": KeyFile(kek_digest="", keys=()).version,
-    "raft.db": raft_open.FILE_VERSION,
+    "raft.db": recovery.FILE_VERSION,
     "cluster state": SCHEMA,
     "node messages": wire_version.VERSION,
 }
@@ -107,13 +107,13 @@ def test_docs_list_every_format_with_its_version() -> None:
 
 
 def test_raft_file_is_opened_with_the_version_and_tables_of_its_migrations() -> None:
-    assert len(raft_tables.MIGRATIONS) == raft_open.FILE_VERSION
-    assert raft_tables.METADATA.tables.keys() == raft_open.TABLE_NAMES
+    assert len(tables.MIGRATIONS) == recovery.FILE_VERSION
+    assert tables.METADATA.tables.keys() == recovery.TABLE_NAMES
 
 
 @pytest.mark.parametrize(
     ("script", "migrate"),
-    [(engine_schema.CREATE_SCRIPT, migrate_file), (raft_open.CREATE_SCRIPT, raft_tables.migrate)],
+    [(engine_schema.CREATE_SCRIPT, migrate_file), (recovery.CREATE_SCRIPT, tables.migrate)],
     ids=["engine.db", "raft.db"],
 )
 def test_new_database_equals_the_result_of_all_migrations(tmp_path: Path, script, migrate) -> None:

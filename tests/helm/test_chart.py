@@ -16,7 +16,7 @@ import yaml
 from cryptography import x509
 
 from tests.helm.fake_api_server import fake_api_server
-from tests.monitoring_files import ALERTS, DASHBOARD
+from tests.support.monitoring_files import ALERTS, DASHBOARD
 
 _CHART = Path(__file__).parents[2] / "helm" / "skep"
 _VERSIONS = ("1.27", "1.37")  # the oldest that the chart supports, and the newest known

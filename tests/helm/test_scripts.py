@@ -14,11 +14,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.certificates import make_certificates
 from tests.integration.managers.conftest import is_settled
 from tests.integration.managers.process import ManagerProcess, wait_until
 from tests.manual.pages import example
-from tests.ports import free_port
+from tests.support.certificates import make_certificates
+from tests.support.ports import free_port
 
 _SCRIPTS = Path(__file__).parents[2] / "helm" / "skep" / "files"
 _ACCOUNT_TOKEN = "of-the-pod"

@@ -9,7 +9,6 @@ import shutil
 
 import pytest
 
-from tests.certificates import make_certificates
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
 from tests.integration.cluster.services import running_tasks
@@ -24,6 +23,7 @@ from tests.integration.node.images import (
 from tests.manual import shell
 from tests.manual.conftest import needs_hosts
 from tests.manual.pages import example
+from tests.support.certificates import make_certificates
 
 pytestmark = needs_hosts
 

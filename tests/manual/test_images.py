@@ -5,7 +5,6 @@ from urllib.parse import quote
 
 import pytest
 
-from tests.docker_plugins import needs_plugins
 from tests.formats.second_release import buildx
 from tests.integration.cluster.docker_cli import needs_docker_cli
 from tests.integration.cluster.lan_registry import run_lan_registry
@@ -14,6 +13,7 @@ from tests.integration.node.registry import BINARY
 from tests.manual.conftest import needs_hosts
 from tests.manual.pages import example
 from tests.manual.shell import run
+from tests.support.docker_plugins import needs_plugins
 
 pytestmark = [needs_hosts, pytest.mark.skipif(BINARY is None, reason="needs docker-registry")]
 HOSTS = 1

@@ -6,12 +6,12 @@ import json
 import shutil
 from typing import Any
 
-from tests.certificates import make_certificates
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.conftest import needs_hosts
 from tests.manual.pages import example
+from tests.support.certificates import make_certificates
 
 pytestmark = needs_hosts
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.manual.pages import ROOT
-from tests.source_packages import PACKAGES, find_source_files
+from tests.support.source_packages import PACKAGES, find_source_files
 
 DESIGN_PAGES = find_source_files("DESIGN.md")
 PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *DESIGN_PAGES])

@@ -19,9 +19,9 @@ from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.conftest import needs_hosts
 from tests.manual.pages import example
-from tests.postgres_server import run_postgres
-from tests.programs import require_program
-from tests.vault_server import run_vault
+from tests.support.postgres_server import run_postgres
+from tests.support.programs import require_program
+from tests.support.vault_server import run_vault
 
 pytestmark = needs_hosts
 

@@ -19,10 +19,10 @@ from tests.integration.node.registry import BINARY
 from tests.manual import shell
 from tests.manual.conftest import needs_hosts
 from tests.manual.pages import example
-from tests.private_sigstore import PrivateSigstore, find_sigstore_pids, keyless_signer
-from tests.programs import require_program
-from tests.signing import OFFLINE, SUBJECT, Notation
-from tests.trust_policies import policy
+from tests.support.private_sigstore import PrivateSigstore, find_sigstore_pids, keyless_signer
+from tests.support.programs import require_program
+from tests.support.signing import OFFLINE, SUBJECT, Notation
+from tests.support.trust_policies import policy
 
 NEEDS_NEW_SWARM = True  # the tests read the history of events
 pytestmark = [

@@ -17,7 +17,7 @@ from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.conftest import needs_hosts
 from tests.manual.pages import example
-from tests.vault_server import run_vault
+from tests.support.vault_server import run_vault
 
 pytestmark = needs_hosts
 

@@ -7,7 +7,7 @@ import shutil
 from pathlib import Path
 
 from tests.oidc.servers import IssuerServer
-from tests.programs import require_program
+from tests.support.programs import require_program
 
 _GROUPS_MAPPER = {
     "name": "groups",

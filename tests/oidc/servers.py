@@ -16,13 +16,13 @@ from urllib.parse import urlencode
 
 from joserfc.jwk import import_key
 
-from tests.certificates import make_certificates
 from tests.fakes.id_tokens import generate_key, sign_id_token
 from tests.integration.cluster.lan import Lan
 from tests.integration.node.node import wait_until
 from tests.oidc.job_issuer import REQUEST_TOKEN
-from tests.ports import free_port
-from tests.programs import require_program
+from tests.support.certificates import make_certificates
+from tests.support.ports import free_port
+from tests.support.programs import require_program
 
 _HERE = Path(__file__).parent
 

@@ -24,7 +24,7 @@ def test_one_failure_in_two_runs_is_listed(tmp_path: Path) -> None:
     (tmp_path / "test_sample.py").write_text(SUITE)
 
     result = subprocess.run(
-        [sys.executable, "-m", "tests.flaky", "--runs=2", "--load=1", f"--logs={tmp_path}",
+        [sys.executable, "-m", "tests.support.flaky", "--runs=2", "--load=1", f"--logs={tmp_path}",
          "--", f"--rootdir={tmp_path}", str(tmp_path)],
         cwd=Path(__file__).parents[2], capture_output=True, text=True, check=False,
     )  # fmt: skip

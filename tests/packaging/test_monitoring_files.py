@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.manual.pages import PAGES, ROOT
-from tests.monitoring_files import ALERTS, DASHBOARD_FILE, RULES_FILE
+from tests.support.monitoring_files import ALERTS, DASHBOARD_FILE, RULES_FILE
 
 DAY_S = 86400
 # Series have a sample each minute. Manager a leads until minute 2, and is then cut off. Minute 3

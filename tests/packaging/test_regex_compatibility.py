@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from tests.source_packages import find_source_files
+from tests.support.source_packages import find_source_files
 
 ROOT = Path(__file__).parents[2]
 _UNGUARDED_POSSESSIVE_GROUP = re.compile(r"(?<!\|\(\?!\))\)(?:[*+?]|\{[\d,]+\})\+")

@@ -10,7 +10,6 @@ import pytest
 
 from skep.api.compatibility import CORRECTIONS, NEWEST_LEVEL
 from skep.api.formats import CLUSTER_SCHEMA
-from tests.docker_plugins import CONFIGS
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.releases import RELEASES, unpack_release
 from tests.integration.cluster.swarm import nodes, wait_for_node_state
@@ -22,6 +21,7 @@ from tests.manual.pages import ROOT
 from tests.releases.examples import CHAPTERS, LEFT_OUT, Chapter
 from tests.releases.record import TRANSCRIPTS, start_cluster, write_command
 from tests.releases.transcript import read_blocks, run_steps
+from tests.support.docker_plugins import CONFIGS
 
 
 def upgrade(hosts: Cluster, version: str) -> None:

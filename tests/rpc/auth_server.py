@@ -10,8 +10,8 @@ from datetime import UTC, datetime
 import grpc
 import grpc.aio
 
-from manager.adapters.tls import ServerTLS
 from manager.rpc.auth import AuthInterceptor, caller
+from manager.server.tls import ServerTLS
 from protos.errors import translate_rpc_errors
 from skep.api.cluster_errors import NoSuchNode
 from skep.pki.certificates import CertificateRole, Identity, to_der
@@ -21,11 +21,11 @@ from skep.pki.tokens import JoinToken, new_join_token
 from skep.pki.trust import TrustStore
 from skep.transport.methods import RpcMethod
 from skep.transport.server import RpcServer
-from tests.authority import Authority
 from tests.fakes.members import FakeNodeLookup
 from tests.rpc.servers import (
     serve_on_loopback,
 )
+from tests.support.authority import Authority
 
 CLUSTER = "cluster1"
 MANAGER = Identity("manager1", CertificateRole.MANAGER, CLUSTER)

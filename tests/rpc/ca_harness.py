@@ -17,19 +17,19 @@ from msgspec.structs import replace
 from agent.adapters.ca_client import GrpcCaClient
 from agent.adapters.certificate_files import DiskCertificates
 from agent.swarm.certificates import NodeCertificates
-from manager.adapters.leader_ca import GrpcLeaderCA
-from manager.adapters.tls import ServerTLS
-from manager.cluster.ca.sign import sign
-from manager.cluster.swarm.update import RotationFlags, update_swarm
-from manager.core.ca.signer import trusted_roots
-from manager.core.objects.cluster import Cluster
-from manager.core.objects.node import IssuanceState, Node
-from manager.core.store.tables import CLUSTERS, NODES
-from manager.core.store.transaction import Transaction
-from manager.core.store.watch import WatchFilter
-from manager.loops.rotate_ca import RootRotationLoop
+from manager.ca.core.signer import trusted_roots
+from manager.ca.leader_ca import GrpcLeaderCA
+from manager.ca.rotate_ca import RootRotationLoop
+from manager.ca.rpc import CAService
+from manager.ca.sign import sign
 from manager.rpc.auth import AuthInterceptor
-from manager.rpc.ca import CAService
+from manager.server.tls import ServerTLS
+from manager.state.core.tables import CLUSTERS, NODES
+from manager.state.core.transaction import Transaction
+from manager.state.core.watch import WatchFilter
+from manager.state.objects.cluster import Cluster
+from manager.state.objects.node import IssuanceState, Node
+from manager.swarm.update import RotationFlags, update_swarm
 from skep.api.types.nodes import NodeRole
 from skep.api.types.swarm import CAConfig
 from skep.pki.certificates import CertificateRole, Identity, load_certificate, new_csr

@@ -8,13 +8,13 @@ from contextlib import asynccontextmanager
 import grpc
 import grpc.aio
 
-from manager.adapters.tls import ServerTLS
 from manager.rpc.auth import AuthInterceptor, NodeLookup
+from manager.server.tls import ServerTLS
 from skep.pki.certificates import CertificateRole, Identity, load_chain
 from skep.pki.channels import Credentials
 from skep.pki.trust import TrustStore
 from skep.transport.server import RpcServer
-from tests.authority import Authority
+from tests.support.authority import Authority
 
 
 def new_manager_credentials() -> Credentials:

@@ -22,7 +22,6 @@ from skep.pki.join import derive_join_ca, derive_join_credentials
 from skep.pki.manager_channel import open_manager_channel
 from skep.pki.tokens import new_join_token
 from skep.pki.trust import TrustStore
-from tests.authority import DAY, Authority, name
 from tests.rpc.auth_server import (
     CLUSTER,
     MANAGER,
@@ -32,6 +31,7 @@ from tests.rpc.auth_server import (
     call_method,
     call_stream,
 )
+from tests.support.authority import DAY, Authority, name
 
 
 @pytest_asyncio.fixture

@@ -12,11 +12,11 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from msgspec.structs import replace
 
-from manager.cluster.ca.issue import NotAMember
-from manager.cluster.ca.status import NotYours
-from manager.cluster.nodes.remove import remove_node
-from manager.core.objects.node import Node
-from manager.core.store.transaction import Transaction
+from manager.ca.issue import NotAMember
+from manager.ca.status import NotYours
+from manager.nodes.remove import remove_node
+from manager.state.core.transaction import Transaction
+from manager.state.objects.node import Node
 from protos.errors import translate_rpc_errors
 from protos.skep.v1 import ca_pb2 as wire
 from protos.skep.v1.ca_pb2_grpc import CAStub
@@ -35,8 +35,8 @@ from skep.pki.errors import BadSigningRequest
 from skep.pki.join import derive_join_credentials
 from skep.pki.keys import new_key
 from skep.pki.tokens import format_unlock_key, new_join_token, parse_join_token
-from tests.authority import Authority
 from tests.rpc.ca_harness import CaCluster, JoiningNode, ca_cluster, joining_nodes
+from tests.support.authority import Authority
 
 CLUSTER = "c1"
 

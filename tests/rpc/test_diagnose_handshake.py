@@ -21,9 +21,9 @@ from skep.pki.channels import Credentials
 from skep.pki.handshake_errors import CertificateRejected, diagnose_handshake
 from skep.pki.manager_channel import open_manager_channel
 from skep.pki.ssl_context import load_credentials
-from tests.authority import Authority
 from tests.rpc.auth_server import MANAGER, WORKER
 from tests.rpc.servers import serve_grpcio
+from tests.support.authority import Authority
 
 ROOT = Authority()
 CONTEXT = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

@@ -16,8 +16,8 @@ from skep.pki.join import derive_join_ca
 from skep.pki.root import fetch_root
 from skep.pki.tokens import new_join_token
 from skep.pki.trust import TrustStore
-from tests.authority import DAY, Authority
 from tests.rpc.auth_server import MANAGER, AuthServer, auth_server
+from tests.support.authority import DAY, Authority
 
 
 @pytest_asyncio.fixture

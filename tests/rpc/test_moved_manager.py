@@ -8,7 +8,7 @@ from functools import partial
 
 import pytest
 
-from manager.adapters.manager_client import ManagerClient
+from manager.server.manager_client import ManagerClient
 from skep.pki.manager_channel import open_manager_channel
 from tests.fakes.small_cluster import until
 from tests.rpc.servers import build_open_server, new_manager_credentials

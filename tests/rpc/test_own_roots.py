@@ -9,16 +9,16 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
-from manager.adapters.issuer import LocalIssuer
-from manager.core.ca.signer import SigningCa
-from manager.ports.issuer import RootKeyPair
+from manager.ca.core.signer import SigningCa
+from manager.ca.issuer import LocalIssuer
+from manager.ca.issuer_interface import RootKeyPair
 from skep.pki.certificates import create_builder, new_csr, to_pem
 from skep.pki.channels import Credentials
 from skep.pki.keys import key_to_pem, new_key
 from skep.pki.manager_channel import open_manager_channel
-from tests.authority import DAY, name
 from tests.rpc.auth_server import MANAGER
 from tests.rpc.servers import build_open_server, serve_on_loopback
+from tests.support.authority import DAY, name
 
 ISSUER = LocalIssuer()
 

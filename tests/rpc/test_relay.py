@@ -12,7 +12,7 @@ from dataclasses import dataclass
 import pytest
 
 from agent.adapters.relay_client import GrpcRelays
-from manager.core.dispatcher.session_info import WeightedPeer
+from manager.dispatcher.core.session_info import WeightedPeer
 from manager.relay.rpc import NotRelayed, RelayService
 from manager.rpc.roles import ROLES_BY_METHOD
 from protos.errors import translate_rpc_errors
@@ -21,10 +21,10 @@ from skep.pki.certificates import CertificateRole, Identity
 from skep.pki.channels import RELAYED_SCHEME, Credentials, open_channel
 from skep.transport.methods import RpcMethod
 from skep.transport.server import RpcServer, ServerCall
-from tests.authority import Authority
 from tests.fakes.leadership import FakeLeadership
 from tests.fakes.small_cluster import until
 from tests.rpc.servers import build_open_server, build_server, serve_on_loopback
+from tests.support.authority import Authority
 
 
 class Nodes:

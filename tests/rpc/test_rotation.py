@@ -11,8 +11,8 @@ import pytest
 import pytest_asyncio
 from msgspec.structs import replace
 
-from manager.adapters.issuer import LocalIssuer
-from manager.cluster.nodes.remove import remove_node
+from manager.ca.issuer import LocalIssuer
+from manager.nodes.remove import remove_node
 from skep.api.swarm_errors import FingerprintMismatch
 from skep.api.types.swarm import CAConfig
 from skep.pki.handshake_errors import CertificateRejected, UntrustedManager, diagnose_handshake

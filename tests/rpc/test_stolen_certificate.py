@@ -21,18 +21,18 @@ from agent.ports.dispatcher import (
     SessionMessage,
     SessionRequest,
 )
-from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import create_object
-from manager.core.logs.selection import LogSelector
-from manager.core.objects.task import Task
-from manager.gateway.core.reports import GatewayReports
-from manager.loops.agent_sessions import NoSession
-from manager.loops.log_broker import LogBroker, NobodyReads
-from manager.loops.network_keys import NetworkKeyLoop
-from manager.loops.overlays import OverlayLoop
-from manager.rpc.dispatcher import DispatcherService
-from manager.rpc.logs import LogsService
-from manager.rpc.overlay import OverlayRpcService
+from manager.allocator.network_keys import NetworkKeyLoop
+from manager.dispatcher.agent_sessions import NoSession
+from manager.dispatcher.overlay_rpc import OverlayRpcService
+from manager.dispatcher.overlays import OverlayLoop
+from manager.dispatcher.rpc import DispatcherService
+from manager.logs.broker import LogBroker, NobodyReads
+from manager.logs.core.selection import LogSelector
+from manager.logs.rpc import LogsService
+from manager.rollouts.analysis.core.reports import GatewayReports
+from manager.secrets.secrets import SECRET
+from manager.secrets.secrets_and_configs import create_object
+from manager.state.objects.task import Task
 from manager.tunnel.broker import NodeBroker
 from manager.tunnel.core.orders import SubscriptionMessage
 from skep.api.errors import Forbidden, Internal, InvalidArgument
@@ -44,13 +44,13 @@ from skep.api.types.secrets import FileTarget, SecretReference, SecretSpec
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import Placement, TaskSpec, TaskState, TaskStatus
 from skep.pki.certificates import CertificateRole, Identity
-from tests.authority import Authority
 from tests.fakes.members import FakeNodeLookup
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.rpc.servers import (
     build_server,
     serve_on_loopback,
 )
+from tests.support.authority import Authority
 
 SECRET_DATA = b"correct horse battery staple"
 CLUSTER = "cluster1"

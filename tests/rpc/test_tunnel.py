@@ -19,8 +19,8 @@ from agent.ports.dispatcher import DialOrder
 from agent.tunnel.dialer import TunnelDialer
 from agent.tunnel.rpc import serve_tunnel
 from agent.tunnel.server import TunnelServer
-from manager.core.objects.task import Task
-from manager.loops.agent_sessions import AgentSessions
+from manager.dispatcher.agent_sessions import AgentSessions
+from manager.state.objects.task import Task
 from manager.tunnel import tunnels as tunnels_module
 from manager.tunnel.broker import NodeBroker
 from manager.tunnel.forwarder import TunnelForwarder
@@ -41,7 +41,6 @@ from skep.pki.channels import Credentials
 from skep.pki.manager_channel import open_manager_channel
 from skep.process.tasks import cancel
 from tests.api.served import Client, serve, shut_write
-from tests.authority import Authority
 from tests.fakes.clock import FakeClock
 from tests.fakes.members import FakeNodeLookup
 from tests.fakes.small_cluster import SmallCluster, small_cluster, until
@@ -50,7 +49,8 @@ from tests.rpc.servers import (
     build_server,
     serve_on_loopback,
 )
-from tests.unit.manager.loops.test_agent_sessions import ARRIVAL
+from tests.support.authority import Authority
+from tests.unit.manager.dispatcher.test_agent_sessions import ARRIVAL
 
 CLUSTER = "cluster1"
 CONTAINER = "c0" * 32

@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Mapping
 
-from manager.core.raft.members import Configuration
-from manager.core.raft.messages import (
+from manager.raft.core.members import Configuration
+from manager.raft.core.messages import (
     LOCAL_APPEND,
     LOCAL_APPLY,
     ConfChange,
@@ -20,8 +20,8 @@ from manager.core.raft.messages import (
     Snapshot,
     decode_conf_change,
 )
-from manager.core.raft.ready import Ready
-from manager.core.raft.status import PeerStatus, ProgressState, RaftRole
+from manager.raft.core.ready import Ready
+from manager.raft.core.status import PeerStatus, ProgressState, RaftRole
 
 # Skep has one form of configuration change; etcd's traces have two. A change that a script proposes
 # in the older form carries this context, so that it is printed in that form.

@@ -7,9 +7,9 @@ from contextlib import contextmanager
 
 import msgspec
 
-from manager.core.raft.config import NO_LIMIT, MemberConfig, ReadMode
-from manager.core.raft.errors import MessageRefused, ProposalDropped
-from manager.core.raft.messages import (
+from manager.raft.core.config import NO_LIMIT, MemberConfig, ReadMode
+from manager.raft.core.errors import MessageRefused, ProposalDropped
+from manager.raft.core.messages import (
     LOCAL_APPEND,
     LOCAL_APPLY,
     ConfChange,

@@ -7,9 +7,9 @@ from random import Random
 
 import msgspec
 
-from manager.core.raft.messages import ConfState, Message, MessageKind, Snapshot, SnapshotMeta
-from manager.core.raft.raft import Raft
-from manager.core.raft.status import RaftRole
+from manager.raft.core.messages import ConfState, Message, MessageKind, Snapshot, SnapshotMeta
+from manager.raft.core.raft import Raft
+from manager.raft.core.status import RaftRole
 from tests.sim.schedule.disk import Disk
 from tests.sim.schedule.machine import MachineState
 from tests.sim.schedule.member import DriverOptions, Member

@@ -7,10 +7,10 @@ from dataclasses import replace
 
 import pytest
 
-from manager.core.raft import candidate, leader, proposing, reads, replication, snapshot, terms
-from manager.core.raft.log import RaftLog
-from manager.core.raft.messages import ConfChange, Entry, Message, MessageKind, Snapshot
-from manager.core.raft.state import RaftState
+from manager.raft.core import candidate, leader, proposing, reads, replication, snapshot, terms
+from manager.raft.core.log import RaftLog
+from manager.raft.core.messages import ConfChange, Entry, Message, MessageKind, Snapshot
+from manager.raft.core.state import RaftState
 from tests.sim.schedule.plan import Plan
 
 Mutation = Callable[[pytest.MonkeyPatch, Plan], Plan]
@@ -107,7 +107,7 @@ def stale_acknowledgements_count(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
         is_old = 0 < message.term < state.term
         return (is_old and message.kind is MessageKind.APPEND_REPLY) or original(state, message)
 
-    patch.setattr("manager.core.raft.raft.check_term", check_term)
+    patch.setattr("manager.raft.core.raft.check_term", check_term)
     return plan
 
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from manager.core.raft.config import MemberConfig
-from manager.core.raft.memory_log import MemoryLog
-from manager.core.raft.messages import (
+from manager.raft.core.config import MemberConfig
+from manager.raft.core.memory_log import MemoryLog
+from manager.raft.core.messages import (
     ConfState,
     Entry,
     EntryKind,
@@ -14,7 +14,7 @@ from manager.core.raft.messages import (
     SnapshotMeta,
     decode_conf_change,
 )
-from manager.core.raft.raft import Raft
+from manager.raft.core.raft import Raft
 
 
 class AppliedLog(MemoryLog):

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from manager.core.raft import members
-from manager.core.raft.errors import ChangeRefused
-from manager.core.raft.members import Configuration
-from manager.core.raft.tracker import ProgressTracker
+from manager.raft.core import members
+from manager.raft.core.errors import ChangeRefused
+from manager.raft.core.members import Configuration
+from manager.raft.core.tracker import ProgressTracker
 from tests.sim.describe import describe_members, describe_progress, parse_changes
 from tests.sim.traces import Command, read_commands
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from manager.core.raft.messages import Message, MessageKind
+from manager.raft.core.messages import Message, MessageKind
 from tests.sim.manual_cluster import ManualCluster
 from tests.sim.mutations import older_terms_commit_by_counting, stale_acknowledgements_count
 from tests.sim.schedule.oracle import InvariantViolation

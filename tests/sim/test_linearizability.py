@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.examples import scaled
 from tests.sim.linearizability import NEVER, Operation, Undecided, Violation, check
+from tests.support.examples import scaled
 
 
 def read(value: int, begin: float, end: float, key: str = "a") -> Operation:

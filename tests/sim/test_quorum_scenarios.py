@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from manager.core.raft.quorum import (
+from manager.raft.core.quorum import (
     MAX_INDEX,
     VoteResult,
     committed_index,

@@ -8,8 +8,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from agent.tasks.claimed_volumes import ClaimedVolumeMissing
-from manager.core.dispatcher.assign import AssignedObject, AssignmentKey
-from manager.core.dispatcher.node_status import Registration
+from manager.dispatcher.core.assign import AssignedObject, AssignmentKey
+from manager.state.core.node_status import Registration
 from skep.api.errors import SkepError
 from skep.api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from skep.api.types.cluster_networks import ClusterNetwork
@@ -21,7 +21,7 @@ from skep.process.tasks import wait_first
 from tests.stateful.disk import Disk
 from tests.stateful.leader import Leader
 from tests.stateful.specs import CHANGE_MODE
-from tests.unit.manager.loops.test_overlays import NodeView
+from tests.unit.manager.dispatcher.test_overlays import NodeView
 
 S = TaskState
 _START_S = 0.4

@@ -6,7 +6,7 @@ from math import ceil
 
 from msgspec.structs import replace
 
-from manager.core.objects.service import Service
+from manager.state.objects.service import Service
 from skep.api.types.services import ServiceSpec
 from tests.stateful.cluster import Cluster
 from tests.stateful.invariants import rollout_of

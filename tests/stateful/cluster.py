@@ -11,11 +11,11 @@ from unittest import mock
 
 from msgspec.structs import replace
 
-from manager.cluster.env import ClusterEnv
-from manager.cluster.networks.create import add_network, new_ingress_network
-from manager.core.objects.service import Service
-from manager.core.store.query import View
-from manager.core.store.tables import TABLES
+from manager.networks.create import add_network, new_ingress_network
+from manager.routing.env import ClusterEnv
+from manager.state.core.query import View
+from manager.state.core.tables import TABLES
+from manager.state.objects.service import Service
 from skep.api.types.resources import ResourceObject
 from tests.stateful.agent import Agent
 from tests.stateful.disruptions import Disruptions

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections import Counter
 
-from manager.core.objects.task import Task
-from manager.core.store.query import View
 from manager.stacks.core.history import has_new_defaults
+from manager.state.core.query import View
+from manager.state.objects.task import Task
 from skep.api.types.tasks import TaskState
 from tests.stateful.specs import BUDGET
 

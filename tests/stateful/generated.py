@@ -5,12 +5,12 @@ from __future__ import annotations
 from contextlib import suppress
 from itertools import pairwise
 
-from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import create_object
-from manager.core.objects.secret import Secret
 from manager.secrets.core.history import list_versions
 from manager.secrets.generate.core.renewals import compute_renewal_ns, describe_obstacle
+from manager.secrets.secrets import SECRET
+from manager.secrets.secrets_and_configs import create_object
 from manager.secrets.update import update_secret_or_config
+from manager.state.objects.secret import Secret
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import StaleVersion
 from skep.api.types.objects import Driver

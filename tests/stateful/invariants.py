@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from math import ceil
 
-from manager.cluster.secrets import SECRET
-from manager.core.objects.rollout import Rollout, RolloutState
-from manager.core.objects.service import Service
-from manager.core.objects.task import Task
-from manager.core.rollout.reasons import GATE
-from manager.core.store.query import View
+from manager.rollouts.core.reasons import GATE
+from manager.secrets.secrets import SECRET
+from manager.state.core.query import View
+from manager.state.objects.rollout import Rollout, RolloutState
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
 from skep.api.secret_variables import parse_variables
 from skep.api.types.tasks import LEASE_ENDING, TaskSpec, TaskState
 from tests.stateful.cluster import NODES, Cluster

@@ -9,16 +9,16 @@ from dataclasses import replace
 from typing import Any
 
 from manager.autoscale.loop import AutoscaleLoop
-from manager.core.rollout.results import CheckResultCache
-from manager.gateway.core.monitor import RolloutMonitor
-from manager.gateway.core.reports import GatewayReports
+from manager.dispatcher.agent_sessions import AgentSessions
+from manager.dispatcher.loop import DispatchLoop
+from manager.dispatcher.overlays import OverlayLoop
 from manager.leader.service_loops import create_service_loops
-from manager.loops.agent_sessions import AgentSessions
-from manager.loops.dispatch import DispatchLoop
-from manager.loops.overlays import OverlayLoop
+from manager.rollouts.analysis.core.monitor import RolloutMonitor
+from manager.rollouts.analysis.core.reports import GatewayReports
+from manager.rollouts.core.results import CheckResultCache
 from manager.runs.loop import OneOffLoop
 from manager.secrets.vault.loop import SyncLoop
-from manager.store.replicated_store import ReplicatedStore
+from manager.state.replicated_store import ReplicatedStore
 from skep.process.lazy_imports import load_all
 from tests.fakes.metrics_provider import FakeMetricsProvider
 from tests.fakes.proposer import FakeProposer

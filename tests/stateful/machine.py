@@ -17,24 +17,24 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 from msgspec.structs import replace
 
-from manager.claims.operations import ClaimInUse, release_claim
-from manager.cluster.networks.create import create_network
-from manager.cluster.networks.remove import remove_network
-from manager.cluster.nodes.update import update_node
-from manager.cluster.secrets_and_configs import create_object, remove_object
-from manager.cluster.services.create import create_service
-from manager.cluster.services.remove import remove_service
-from manager.cluster.services.revisions import roll_back_to_revision
-from manager.cluster.services.rollout import control_rollout, retry_rollout
-from manager.cluster.services.update import roll_back_service, update_service
-from manager.core.objects.service import Service
-from manager.core.revisions import revisions_of
-from manager.core.rollout.machine import RolloutCommand
-from manager.drain.operations import drain_node
 from manager.gateway.core.admission import HostTaken
+from manager.networks.create import create_network
+from manager.networks.remove import remove_network
+from manager.nodes.update import update_node
+from manager.orchestrator.claims.operations import ClaimInUse, release_claim
+from manager.orchestrator.drain.operations import drain_node
+from manager.rollouts.core.machine import RolloutCommand
+from manager.rollouts.operations import control_rollout, retry_rollout
 from manager.secrets.rollback import roll_back_secret_or_config
 from manager.secrets.rotate import rotate_secret_or_config
+from manager.secrets.secrets_and_configs import create_object, remove_object
+from manager.services.create import create_service
+from manager.services.remove import remove_service
+from manager.services.revisions import roll_back_to_revision
+from manager.services.update import roll_back_service, update_service
 from manager.stacks.deploy import DeployInProgress, StackRefused
+from manager.state.core.revisions import revisions_of
+from manager.state.objects.service import Service
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import (
     InvalidSpec,
@@ -78,7 +78,7 @@ from tests.stateful.specs import (
     with_release,
     with_route,
 )
-from tests.unit.manager.core.orchestrator.world import replicas
+from tests.unit.manager.orchestrator.core.world import replicas
 
 _MAX_SERVICES = 3
 _CONVERGE_S = 400

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from manager.claims.core.labels import is_stateful
-from manager.core.objects.service import Service
+from manager.orchestrator.claims.core.labels import is_stateful
 from manager.runs.operations import create_one_off, start_one_off
+from manager.state.objects.service import Service
 from skep.api.cluster_errors import NoSuchService
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.types.runs import LEASE_S, OneOffRequest

@@ -6,11 +6,11 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from manager.cluster.configs import CONFIG
-from manager.cluster.secrets import SECRET
-from manager.core.objects.config import Config
-from manager.core.objects.secret import Secret
-from manager.core.store.query import View
+from manager.secrets.configs import CONFIG
+from manager.secrets.secrets import SECRET
+from manager.state.core.query import View
+from manager.state.objects.config import Config
+from manager.state.objects.secret import Secret
 from skep.api.secret_variables import PREFIX
 from skep.api.types.cluster_networks import NetworkAttachmentConfig
 from skep.api.types.configs import ConfigReference
@@ -18,7 +18,7 @@ from skep.api.types.containers import Mount
 from skep.api.types.secrets import FileTarget, SecretReference
 from skep.api.types.services import ServiceSpec, UpdateConfig
 from skep.api.types.tasks import TaskSpec
-from tests.unit.manager.core.orchestrator.world import GLOBAL, GLOBAL_JOB, job, replicas, spec
+from tests.unit.manager.orchestrator.core.world import GLOBAL, GLOBAL_JOB, job, replicas, spec
 
 CONTENTS = {"password": SECRET, "token": SECRET, "settings": CONFIG}
 NETWORKS = ("front", "back")

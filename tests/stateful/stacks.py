@@ -6,13 +6,13 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from manager.cluster.secrets import SECRET
-from manager.core.objects.service import Service
-from manager.core.objects.stack import StackRevision
 from manager.secrets.core.references import without_versions
 from manager.secrets.rotate import rotate_secret_or_config
+from manager.secrets.secrets import SECRET
 from manager.stacks.deploy import deploy_stack
 from manager.stacks.rollback import roll_back_stack
+from manager.state.objects.service import Service
+from manager.state.objects.stack import StackRevision
 from skep.api.access.principal import SYSTEM
 from skep.api.types.claims import VOLUME_LABEL
 from skep.api.types.cluster_networks import NetworkAttachmentConfig
@@ -30,7 +30,7 @@ from tests.stateful import invariants
 from tests.stateful.cluster import Cluster
 from tests.stateful.disk import IMAGE_WITH_VOLUME
 from tests.stateful.specs import KINDS, content_values, with_container
-from tests.unit.manager.core.orchestrator.world import replicas
+from tests.unit.manager.orchestrator.core.world import replicas
 
 _STACK, _KEY = "shop", "shop_key"
 _UPLOADS = Mount(

@@ -3,13 +3,13 @@
 import pytest
 from msgspec.structs import replace
 
-from manager.cluster.services.create import create_service
-from manager.core.dependencies import describe_unmet_dependencies
+from manager.orchestrator.core.dependencies import describe_unmet_dependencies
+from manager.services.create import create_service
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.tasks import TaskState
 from tests.stateful.machine import ClusterMachine
 from tests.stateful.specs import KINDS, toggle_reference
-from tests.unit.manager.core.orchestrator.world import replicas
+from tests.unit.manager.orchestrator.core.world import replicas
 
 
 def set_level(cluster, level):

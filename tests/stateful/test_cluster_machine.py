@@ -10,8 +10,8 @@ import structlog
 from hypothesis import settings
 from hypothesis.stateful import run_state_machine_as_test
 
-from tests.examples import scaled
 from tests.stateful.machine import ClusterMachine
+from tests.support.examples import scaled
 
 
 @pytest.fixture(autouse=True)

@@ -8,14 +8,14 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from manager.cluster.nodes.inspect import inspect_node
-from manager.cluster.nodes.update import update_node
-from manager.cluster.services.create import create_service
-from manager.cluster.services.update import update_service
-from manager.cluster.tasks.render import to_api
-from manager.core.objects.service import Service
-from manager.core.objects.task import Task
-from manager.drain.operations import drain_node, inspect_drain
+from manager.nodes.inspect import inspect_node
+from manager.nodes.update import update_node
+from manager.orchestrator.drain.operations import drain_node, inspect_drain
+from manager.services.create import create_service
+from manager.services.update import update_service
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
+from manager.tasks.render import to_api
 from skep.api.errors import InvalidArgument
 from skep.api.types.cluster_networks import EndpointSpec, PortConfig
 from skep.api.types.containers import Mount
@@ -25,7 +25,7 @@ from skep.api.types.services import ServiceSpec, UpdateConfig
 from skep.api.types.tasks import UNHEALTHY, Placement, TaskState
 from tests.stateful.cluster import NODES, Cluster
 from tests.stateful.specs import BUDGET, with_container
-from tests.unit.manager.core.orchestrator.world import GLOBAL, job, replicas, spec
+from tests.unit.manager.orchestrator.core.world import GLOBAL, job, replicas, spec
 
 S = TaskState
 PORT = EndpointSpec(Ports=[PortConfig(TargetPort=80)])

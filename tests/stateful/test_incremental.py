@@ -13,22 +13,22 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from manager.cluster.services.remove import remove_service
-from manager.cluster.services.rollout import NoRollout, control_rollout
-from manager.core.dispatcher.network_members import is_member, is_target_of
-from manager.core.orchestrator.actions import Action
-from manager.core.orchestrator.reconcile import reconcile
-from manager.core.rollout.machine import InvalidTransition, RolloutCommand
-from manager.loops.service_views import build_service_view
+from manager.dispatcher.core.network_members import is_member, is_target_of
+from manager.orchestrator.core.actions import Action
+from manager.orchestrator.core.reconcile import reconcile
+from manager.orchestrator.service_views import build_service_view
+from manager.rollouts.core.machine import InvalidTransition, RolloutCommand
+from manager.rollouts.operations import NoRollout, control_rollout
+from manager.services.remove import remove_service
 from skep.api.cluster_errors import StaleVersion
 from skep.api.types.services import ServiceSpec, UpdateConfig
 from skep.api.types.tasks import Placement
-from tests.examples import scaled
 from tests.stateful.agent import Agent
 from tests.stateful.cluster import NODES
 from tests.stateful.specs import KINDS, with_container
 from tests.stateful.test_drains import PORT, Operator
-from tests.unit.manager.core.orchestrator.world import GLOBAL, replicas, spec
+from tests.support.examples import scaled
+from tests.unit.manager.orchestrator.core.world import GLOBAL, replicas, spec
 
 T = TypeVar("T")
 Step = Callable[[Operator], object]
@@ -43,9 +43,9 @@ SPECS = [
 def indexed_cluster() -> Iterator[Operator]:
     """Yield a cluster in which every service counts as large, and a pass takes two slots."""
     with (
-        mock.patch("manager.loops.orchestrate._SMALL_SERVICE_SIZE", 0),
-        mock.patch("manager.core.orchestrator.draft.MAX_SLOTS_PER_PASS", 2),
-        mock.patch("manager.core.orchestrator.slot_index.MAX_SLOTS_PER_PASS", 2),
+        mock.patch("manager.orchestrator.orchestrate._SMALL_SERVICE_SIZE", 0),
+        mock.patch("manager.orchestrator.core.draft.MAX_SLOTS_PER_PASS", 2),
+        mock.patch("manager.orchestrator.core.slot_index.MAX_SLOTS_PER_PASS", 2),
         closing(Operator()) as cluster,
     ):
         cluster.crashing_images.add("crashing")

@@ -24,11 +24,11 @@ from skep.api.access.principal import SYSTEM
 from skep.api.errors import NotFound
 from skep.api.types.stacks import DeployState, StackRollbackRequest
 from skep.api.types.tasks import TaskState
-from tests.examples import scaled
 from tests.stateful import invariants
 from tests.stateful.cluster import NODES
 from tests.stateful.invariants import image_of
 from tests.stateful.specs import with_container
+from tests.support.examples import scaled
 from tests.unit.manager.stacks.harness import Shop
 from tests.unit.manager.stacks.test_phases import app
 

@@ -7,12 +7,12 @@ from collections.abc import Callable, Iterator
 import pytest
 from msgspec.structs import replace
 
-from manager.cluster.tasks.render import to_api
-from manager.core.dispatcher.node_status import mark_paused
-from manager.core.objects.task import Task
-from manager.overview.core.deploys import check_update
-from manager.overview.core.tasks import check_credentials
+from manager.monitoring.overview.core.deploys import check_update
+from manager.monitoring.overview.core.tasks import check_credentials
 from manager.stacks.deploy import deploy_stack
+from manager.state.core.node_status import mark_paused
+from manager.state.objects.task import Task
+from manager.tasks.render import to_api
 from skep.api.access.principal import SYSTEM
 from skep.api.types.resources import ResourceObject, ResourceRequirements
 from skep.api.types.services import ServiceSpec, UpdateConfig
@@ -21,7 +21,7 @@ from skep.api.types.tasks import Placement, RestartPolicy, TaskState
 from tests.stateful.cluster import NODES
 from tests.stateful.specs import with_container
 from tests.stateful.test_drains import HOST_PORT, VOLUME, Operator
-from tests.unit.manager.core.orchestrator.world import GLOBAL, replicas, spec
+from tests.unit.manager.orchestrator.core.world import GLOBAL, replicas, spec
 
 S = TaskState
 ON_W1 = Placement(Constraints=["node.id==w1"])

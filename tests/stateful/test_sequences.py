@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from manager.core.rollout.machine import RolloutCommand
+from manager.rollouts.core.machine import RolloutCommand
 from tests.stateful.machine import ClusterMachine
 
 

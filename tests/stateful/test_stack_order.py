@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from manager.cluster.services.update import update_service
 from manager.gateway.core.drain import DrainPolicy, compute_drain_policy
+from manager.services.update import update_service
 from manager.stacks.deploy import deploy_stack
 from manager.stacks.rollback import roll_back_stack
 from skep.api.access.principal import SYSTEM
@@ -20,7 +20,7 @@ from skep.api.types.tasks import PORT_TIMEOUT_LABEL, Placement, TaskState
 from tests.stateful.disk import IMAGE_WITH_VOLUME
 from tests.stateful.specs import with_container
 from tests.stateful.test_drains import HOST_PORT, PORT, VOLUME, Operator
-from tests.unit.manager.core.orchestrator.world import replicas, spec
+from tests.unit.manager.orchestrator.core.world import replicas, spec
 
 S = TaskState
 SECOND_NS = 10**9

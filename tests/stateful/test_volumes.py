@@ -9,10 +9,10 @@ import pytest
 
 from agent.volumes import node_volumes
 from agent.volumes.core.steps import build_report
-from manager.cluster.nodes.remove import remove_node
-from manager.cluster.services.remove import remove_service
-from manager.core.orchestrator.actions import RejectTask
-from manager.core.orchestrator.apply_actions import apply_action
+from manager.nodes.remove import remove_node
+from manager.orchestrator.core.actions import RejectTask
+from manager.orchestrator.core.apply_actions import apply_action
+from manager.services.remove import remove_service
 from manager.volumes import loop
 from manager.volumes.core import calls, publications
 from skep.api.cluster_errors import StaleVersion

@@ -6,7 +6,7 @@ from contextlib import suppress
 
 from manager.trust.policy import NoTrustPolicy, apply_policy, remove_policy
 from tests.stateful.cluster import Cluster
-from tests.trust_policies import policy
+from tests.support.trust_policies import policy
 
 SIGNERS = ("release", "vendor")
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 
-from manager.core.store.query import View
 from manager.secrets.queries import list_history
+from manager.state.core.query import View
 from skep.api.types.tasks import TaskSpec, TaskState
 from tests.stateful.cluster import Cluster
 from tests.stateful.specs import CONTENTS, content_ids

@@ -11,9 +11,9 @@ from msgspec.structs import replace
 
 from agent.core.task_to_container import TaskContainer
 from agent.volumes.node_volumes import NodeVolumes
-from manager.cluster.services.create import create_service
-from manager.cluster.services.update import update_service
-from manager.core.objects.volume import CsiMethod
+from manager.services.create import create_service
+from manager.services.update import update_service
+from manager.state.objects.volume import CsiMethod
 from manager.volumes import node_feed, operations
 from manager.volumes.core.calls import CsiResult
 from manager.volumes.loop import VolumeLoop

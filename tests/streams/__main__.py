@@ -15,7 +15,7 @@ import time
 from tests.integration.node.conftest import new_node, with_busybox
 from tests.integration.node.node import wait_until
 from tests.streams.soak import Soak
-from tests.xdist_worker import PORT
+from tests.support.xdist_worker import PORT
 
 
 def main() -> int:

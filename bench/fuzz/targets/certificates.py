@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bench.fuzz.target import Shape, Target
-from manager.core.validate.secrets import CONFIG_LIMIT_BYTES
+from manager.secrets.core.validate import CONFIG_LIMIT_BYTES
 from manager.secrets.expiry.core.certificates import find_earliest_validity
 
 _BEGIN = b"-----BEGIN CERTIFICATE-----"

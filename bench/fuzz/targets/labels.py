@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from bench.fuzz.target import Shape, Target
-from manager.core.features import WriteRequest, find_missing_feature
-from manager.core.validate.services import check_service_spec
-from manager.core.validate.storable import SPEC_LIMIT_BYTES
+from manager.services.core.services import check_service_spec
+from manager.state.core.storable import SPEC_LIMIT_BYTES
+from manager.upgrades.core.features import WriteRequest, find_missing_feature
 from skep.api.labels import COUNT_LIMIT
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.services import ReplicatedJob, ServiceMode, ServiceSpec

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from bench.fuzz.target import Shape, Target
-from manager.core.rollout.policy import (
+from manager.rollouts.core.policy import (
     MAX_CHECKS,
     MAX_CHECKS_LENGTH,
     MAX_LABEL_LENGTH,
@@ -13,7 +13,7 @@ from manager.core.rollout.policy import (
     parse_rollout_policy,
     validate_labels,
 )
-from manager.core.validate.storable import SPEC_LIMIT_BYTES
+from manager.state.core.storable import SPEC_LIMIT_BYTES
 from skep.api.types.services import ServiceSpec
 
 _CHECK_SHAPES = (

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from bench.fuzz.target import Shape, Target
 from engine.core.logs.log_tag import check_tag
-from manager.core.validate.containers import check_container
-from manager.core.validate.secrets import CONFIG_LIMIT_BYTES, check_config_spec
-from manager.core.validate.storable import SPEC_LIMIT_BYTES
+from manager.secrets.core.validate import CONFIG_LIMIT_BYTES, check_config_spec
+from manager.services.core.containers import check_container
+from manager.state.core.storable import SPEC_LIMIT_BYTES
 from skep.api.http.bodies import JSON_LIMIT_BYTES
 from skep.api.json_keys import VALUE_LIMIT
 from skep.api.types.configs import ConfigSpec

@@ -15,15 +15,15 @@ from manager.access.admission.core.review import Review
 from manager.access.admission.core.services import admit_service, choose_confinement
 from manager.access.core.nodes import may_run_on
 from manager.access.core.state import get_access_policy
-from manager.claims.core.homes import list_claim_services
-from manager.core.objects.claim import Claim
-from manager.core.objects.owners import get_owner
-from manager.core.objects.revision import Revision
-from manager.core.objects.rollout import Rollout
-from manager.core.objects.stack import StackRevision
-from manager.core.objects.sync_problem import SyncProblem
-from manager.core.objects.task import Task
-from manager.core.store.transaction import Transaction
+from manager.orchestrator.claims.core.homes import list_claim_services
+from manager.state.core.transaction import Transaction
+from manager.state.objects.claim import Claim
+from manager.state.objects.owners import get_owner
+from manager.state.objects.revision import Revision
+from manager.state.objects.rollout import Rollout
+from manager.state.objects.stack import StackRevision
+from manager.state.objects.sync_problem import SyncProblem
+from manager.state.objects.task import Task
 from skep.api.access.grants import GrantIndex
 from skep.api.access.rights import AdminRequired, Rights
 from skep.api.access.roles import ADMIN, ALL

@@ -14,22 +14,22 @@ from manager.access.admission.core.services import only_scales_or_restarts
 from manager.access.core.changes import describe_grant
 from manager.access.core.nodes import may_run_on
 from manager.access.core.state import get_access_policy
-from manager.core.objects.access import AccessSettings, StoredCredential, StoredUser
-from manager.core.objects.claim import Claim
-from manager.core.objects.cluster import Cluster
-from manager.core.objects.config import Config
-from manager.core.objects.meta import StoredObject
-from manager.core.objects.network import Network
-from manager.core.objects.node import Node
-from manager.core.objects.owners import get_owner
-from manager.core.objects.revision import Revision
-from manager.core.objects.secret import Secret
-from manager.core.objects.service import Service
-from manager.core.objects.volume import Volume
-from manager.core.service_spec import with_defaults
-from manager.core.store.command import Difference
-from manager.core.store.query import View
 from manager.secrets.core.names import VERSION_OF_LABEL, get_original_name
+from manager.state.core.command import Difference
+from manager.state.core.query import View
+from manager.state.core.service_spec import with_defaults
+from manager.state.objects.access import AccessSettings, StoredCredential, StoredUser
+from manager.state.objects.claim import Claim
+from manager.state.objects.cluster import Cluster
+from manager.state.objects.config import Config
+from manager.state.objects.meta import StoredObject
+from manager.state.objects.network import Network
+from manager.state.objects.node import Node
+from manager.state.objects.owners import get_owner
+from manager.state.objects.revision import Revision
+from manager.state.objects.secret import Secret
+from manager.state.objects.service import Service
+from manager.state.objects.volume import Volume
 from skep.api.access.request import ObjectChange, ObjectState
 from skep.api.access.scopes import ScopeIndex
 from skep.api.audit.core.change import compare_states, name_entitlements, name_references

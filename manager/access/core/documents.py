@@ -8,9 +8,9 @@ import msgspec
 from msgspec.structs import replace
 
 from manager.access.core.nodes import may_run_on
-from manager.core.objects.access import AccessSettings, StoredCredential, StoredUser
-from manager.core.objects.node import Node
-from manager.core.store.query import View
+from manager.state.core.query import View
+from manager.state.objects.access import AccessSettings, StoredCredential, StoredUser
+from manager.state.objects.node import Node
 from skep.api.access.documents import AUTHORITY_KEY, CREDENTIAL_PREFIX, POLICY_KEY, USER_PREFIX
 from skep.api.types.access import AccessPolicy
 

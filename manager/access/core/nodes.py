@@ -5,8 +5,8 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import Final
 
-from manager.core.objects.node import Node
-from manager.core.scheduler.constraint import Constraint, is_met, parse_constraints
+from manager.scheduler.core.constraint import Constraint, is_met, parse_constraints
+from manager.state.objects.node import Node
 from skep.api.types.access import AccessScope
 
 _WORKERS: Final = "node.role != manager"

@@ -9,14 +9,14 @@ from msgspec.structs import replace
 
 from manager.access.core.nodes import list_scope_constraints, may_run_on
 from manager.access.core.state import get_access_policy
-from manager.core.objects.network import Network
-from manager.core.objects.node import Node
-from manager.core.objects.owners import get_owner
-from manager.core.objects.service import Service
-from manager.core.objects.task import Task
-from manager.core.scheduler.constraint import Constraint
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
+from manager.scheduler.core.constraint import Constraint
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.network import Network
+from manager.state.objects.node import Node
+from manager.state.objects.owners import get_owner
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
 from skep.api.access.fields.references import may_refer
 from skep.api.access.scopes import ScopeIndex
 from skep.api.types.access import AccessPolicy, AccessScope

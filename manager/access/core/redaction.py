@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from manager.core.objects.owners import get_owner
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.owners import get_owner
 from skep.api.access.rights import Rights
 
 _NAMED_SERVICE: Final = re.compile(r"service '([^']+)'(?: \(\w+\))?")

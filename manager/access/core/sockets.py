@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from manager.access.core.state import get_access_policy
-from manager.core.objects.owners import get_owner
-from manager.core.objects.service import Service
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
-from manager.overview.core.finding import FindingSubject
+from manager.reporting.finding import FindingSubject
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.owners import get_owner
+from manager.state.objects.service import Service
 from skep.api import socket_labels
 from skep.api.access.roles import ALL, BUILT_IN_ROLES
 from skep.api.cluster_errors import InvalidSpec

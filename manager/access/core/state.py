@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from manager.core.objects.access import ACCESS_SETTINGS_ID
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.access import ACCESS_SETTINGS_ID
 from skep.api.types.access import AccessPolicy
 
 

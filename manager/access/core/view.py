@@ -11,11 +11,12 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import cached_property, partial
 from typing import Any, Final, Generic
 
-from manager.core.objects.owners import get_owner
-from manager.core.store.memos import Memo
-from manager.core.store.query import Rows, RowSource, View
-from manager.core.store.state import StoreState
-from manager.core.store.tables import (
+from manager.secrets.core.names import VERSION_OF_LABEL
+from manager.secrets.vault.core.problems import SERVER_PROBLEM_ID
+from manager.state.core.memos import Memo
+from manager.state.core.query import Rows, RowSource, View
+from manager.state.core.state import StoreState
+from manager.state.core.tables import (
     ACCESS_SETTINGS,
     CLAIMS,
     CLUSTERS,
@@ -34,8 +35,7 @@ from manager.core.store.tables import (
     T,
     Table,
 )
-from manager.secrets.core.names import VERSION_OF_LABEL
-from manager.secrets.vault.core.problems import SERVER_PROBLEM_ID
+from manager.state.objects.owners import get_owner
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.types.access import AccessScope
 

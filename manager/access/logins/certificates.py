@@ -18,9 +18,9 @@ from manager.access.logins.core.credentials import (
     validate_lifetime,
 )
 from manager.access.propagation import wait_for_nodes
-from manager.cluster.env import ClusterEnv
-from manager.core.objects.access import ACCESS_SETTINGS_ID
-from manager.core.store.transaction import Transaction
+from manager.routing.env import ClusterEnv
+from manager.state.core.transaction import Transaction
+from manager.state.objects.access import ACCESS_SETTINGS_ID
 from skep.api.access.credentials import compute_credential_id
 from skep.api.errors import Conflict
 from skep.api.types.access import CredentialKind

@@ -6,7 +6,7 @@ from functools import partial
 from typing import Final
 
 from manager.access.logins.core.credentials import NS_PER_S, remove_credentials
-from manager.store.replicated_store import ReplicatedStore
+from manager.state.replicated_store import ReplicatedStore
 from skep.process.clock import Clock
 
 INTERVAL_S: Final = 300.0

@@ -16,8 +16,8 @@ from manager.access.logins.core.tokens import (
     list_valid_credentials,
 )
 from manager.access.propagation import wait_for_nodes
-from manager.cluster.env import ClusterEnv
-from manager.core.store.transaction import Transaction
+from manager.routing.env import ClusterEnv
+from manager.state.core.transaction import Transaction
 from skep.api.access.credentials import ONE_TIME_TOKEN_PREFIX, TOKEN_PREFIX, compute_credential_id
 from skep.api.errors import InvalidArgument
 from skep.api.ids import new_object_id

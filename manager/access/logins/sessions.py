@@ -17,8 +17,8 @@ from manager.access.logins.core.credentials import (
 )
 from manager.access.logins.operations import generate_token
 from manager.access.propagation import wait_for_nodes
-from manager.cluster.env import ClusterEnv
-from manager.core.store.transaction import Transaction
+from manager.routing.env import ClusterEnv
+from manager.state.core.transaction import Transaction
 from skep.api.access.credentials import TOKEN_PREFIX, compute_credential_id
 from skep.api.types.access import CredentialKind
 from skep.api.types.logins import SessionRequest, TokenResponse

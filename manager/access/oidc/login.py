@@ -24,8 +24,8 @@ from manager.access.oidc.core.providers import describe_provider, get_lifetime_s
 from manager.access.oidc.core.tokens import IdToken, verify_nonce
 from manager.access.oidc.core.users import UserRefused, admit_user, record_refused_login
 from manager.access.propagation import wait_for_nodes
-from manager.cluster.env import ClusterEnv
-from manager.core.store.transaction import Transaction
+from manager.routing.env import ClusterEnv
+from manager.state.core.transaction import Transaction
 from skep.api.errors import Conflict, InvalidArgument, NotFound
 from skep.api.oidc import ProviderUnavailable, derive_nonce, derive_session_nonce
 from skep.api.types.access import AccessPolicy

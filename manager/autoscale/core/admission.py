@@ -6,9 +6,9 @@ from collections.abc import Sequence
 
 from manager.autoscale.core.policy import PREFIX, AutoscalePolicy, label_error, parse_policy
 from manager.autoscale.core.targets import get_limit, iter_task_targets
-from manager.core.rollout.checks import validate_query
-from manager.core.service_spec import REPLICA_LIMIT
 from manager.gateway.core.networks import is_reachable_by_gateway
+from manager.rollouts.core.checks import validate_query
+from manager.state.core.service_spec import REPLICA_LIMIT
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.gateway import PORT_LABEL
 from skep.api.types.services import ServiceSpec

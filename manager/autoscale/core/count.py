@@ -11,10 +11,10 @@ from typing import Final
 from msgspec.structs import replace
 
 from manager.autoscale.core.policy import PREFIX, get_policy
-from manager.core.objects.service import Service
-from manager.core.orchestrator.replicated import get_replicas
-from manager.core.store.additions import FIELDS
-from manager.core.store.query import View
+from manager.orchestrator.core.replicated import get_replicas
+from manager.state.core.additions import FIELDS
+from manager.state.core.query import View
+from manager.state.objects.service import Service
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.autoscale import ScalingDecision
 from skep.api.types.services import ReplicatedService, ServiceMode, ServiceSpec

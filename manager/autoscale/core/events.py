@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from manager.core.object_events import ObjectEvent
-from manager.core.objects.service import Service
-from manager.core.store.apply import StoreEvent
+from manager.reporting.object_events import ObjectEvent
+from manager.state.core.apply import StoreEvent
+from manager.state.objects.service import Service
 
 
 def to_scaling_event(event: StoreEvent) -> ObjectEvent | None:

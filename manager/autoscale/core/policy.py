@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from manager.core.credentials import is_http_url
+from manager.outbound.credentials import is_http_url
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.go_text import parse_size
 from skep.api.label_values import parse_boolean, parse_duration, unquote

@@ -9,8 +9,8 @@ from typing import Final
 
 from msgspec import Struct
 
-from manager.core.store.query import View
 from manager.gateway.core.ca_labels import get_swarm_labels, load_root_cas
+from manager.state.core.query import View
 from skep.api.label_values import SECRET_OR_CONFIG_NAME, LabelSyntax, parse_label
 
 DIRECTORY: Final = "skep.acme.directory"

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from manager.core.allocator.node_local import NODE_LOCAL_NETWORKS
-from manager.core.allocator.vips import get_network_attachments, is_on_ingress
-from manager.core.endpoint_keys import ANY_HOST_KEY, format_host_key, list_port_keys
-from manager.core.ingress_labels import health_ports
-from manager.core.objects.service import Service
-from manager.core.rollout.changes import active_rollout, stable_service
-from manager.core.specs_in_use import find_endpoint_users, specs_in_use
-from manager.core.store.transaction import Transaction
+from manager.allocator.core.ingress_labels import health_ports
+from manager.allocator.core.vips import get_network_attachments, is_on_ingress
 from manager.gateway.core import split
 from manager.gateway.core.certificate_label import list_host_names, parse_certificate_label
 from manager.gateway.core.labels import HOST, PORT, http_settings, parse_http_labels
 from manager.gateway.core.networks import list_overlays
+from manager.rollouts.core.changes import active_rollout, stable_service
+from manager.state.core.endpoint_keys import ANY_HOST_KEY, format_host_key, list_port_keys
+from manager.state.core.node_local import NODE_LOCAL_NETWORKS
+from manager.state.core.specs_in_use import find_endpoint_users, specs_in_use
+from manager.state.core.transaction import Transaction
+from manager.state.objects.service import Service
 from skep.api.errors import Conflict
 from skep.api.label_values import label_error
 from skep.api.task_labels import has_same_template

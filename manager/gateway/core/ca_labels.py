@@ -7,10 +7,10 @@ from typing import Final
 
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from manager.core.objects.secret import NO_DATA_REASON
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
 from manager.gateway.core.pem import UnusablePem, read_certificates
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.secret import NO_DATA_REASON
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import InvalidArgument
 from skep.api.label_values import label_error, unquote

@@ -8,10 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from manager.core.objects.secret import Secret
-from manager.core.objects.service import Service
-from manager.core.specs_in_use import specs_in_use
-from manager.core.store.transaction import Transaction
 from manager.gateway.core.certificate_label import (
     CERTIFICATE,
     CertificateSettings,
@@ -31,6 +27,10 @@ from manager.gateway.core.usability import (
     list_defects,
     list_downgrades,
 )
+from manager.state.core.specs_in_use import specs_in_use
+from manager.state.core.transaction import Transaction
+from manager.state.objects.secret import Secret
+from manager.state.objects.service import Service
 from skep.api.errors import InvalidArgument
 from skep.api.label_values import label_error
 from skep.api.types.services import ServiceSpec

@@ -13,13 +13,13 @@ from typing import Final
 
 from msgspec import Struct
 
-from manager.core.objects.secret import NO_DATA_REASON, Secret
-from manager.core.secret_labels import find_secret
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
 from manager.gateway.core.certificate_label import CertificateSettings
 from manager.gateway.core.pem import CertificateBundle, KeyMismatch, UnusablePem, read_bundle
 from manager.secrets.core.history import list_versions
+from manager.secrets.core.references_in_labels import find_secret
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.secret import NO_DATA_REASON, Secret
 from skep.api.types.services import ServiceSpec
 from skep.process.times import to_api_time
 

@@ -11,20 +11,6 @@ from collections.abc import Iterable, Iterator
 from msgspec import Struct
 from msgspec.structs import replace
 
-from manager.core.dispatcher.node_status import is_live
-from manager.core.objects.certificate import (
-    ACCOUNT_ID,
-    AcmeAccount,
-    Certificate,
-    IssuedCertificate,
-    certificate_id,
-)
-from manager.core.objects.secret import Secret
-from manager.core.objects.service import Service
-from manager.core.store.apply import StoreEvent
-from manager.core.store.command import Action
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
 from manager.gateway.core.certificate_label import (
     ACME,
     CERTIFICATE,
@@ -36,6 +22,20 @@ from manager.gateway.core.certificate_secrets import load_secret_certificate
 from manager.gateway.core.networks import select_host_route_network
 from manager.gateway.core.pem import CertificateBundle
 from manager.secrets.core.names import get_original_name
+from manager.state.core.apply import StoreEvent
+from manager.state.core.command import Action
+from manager.state.core.node_status import is_live
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.certificate import (
+    ACCOUNT_ID,
+    AcmeAccount,
+    Certificate,
+    IssuedCertificate,
+    certificate_id,
+)
+from manager.state.objects.secret import Secret
+from manager.state.objects.service import Service
 from skep.api.engineless import has_engine
 from skep.api.types.gateway import HostCertificate, HttpRoute
 from skep.api.types.services import ServiceSpec

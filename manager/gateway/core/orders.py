@@ -20,14 +20,14 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from manager.core.objects.certificate import (
+from manager.gateway.core.acme_settings import AcmeSettings
+from manager.gateway.core.pem import UnusablePem, read_bundle
+from manager.state.objects.certificate import (
     Certificate,
     IssuedCertificate,
     OrderFailure,
     PendingOrder,
 )
-from manager.gateway.core.acme_settings import AcmeSettings
-from manager.gateway.core.pem import UnusablePem, read_bundle
 from skep.process.printable import sanitize_line
 
 _SECOND_NS: Final = 10**9

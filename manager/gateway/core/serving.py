@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from manager.core.dispatcher.network_members import gets_traffic
-from manager.core.objects.service import Service
-from manager.core.objects.task import Task
-from manager.core.rollout.traffic import compute_target_weights
-from manager.core.store.query import View
+from manager.dispatcher.core.network_members import gets_traffic
+from manager.rollouts.core.traffic import compute_target_weights
+from manager.state.core.query import View
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
 
 
 def list_serving_tasks(view: View, service: Service) -> list[Task]:

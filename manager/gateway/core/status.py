@@ -6,10 +6,6 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from manager.core.dispatcher.node_status import is_live
-from manager.core.objects.certificate import certificate_id
-from manager.core.objects.service import Service
-from manager.core.store.query import View
 from manager.gateway.core.acme_settings import load_acme_settings
 from manager.gateway.core.certificate_label import (
     ACME,
@@ -30,6 +26,10 @@ from manager.gateway.core.certificates import (
 )
 from manager.gateway.core.labels import PORT, http_settings
 from manager.gateway.core.orders import compute_retry_time_ns
+from manager.state.core.node_status import is_live
+from manager.state.core.query import View
+from manager.state.objects.certificate import certificate_id
+from manager.state.objects.service import Service
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.gateway import GatewayReport
 from skep.api.types.gateway_status import GatewayStatus, RouteStatus

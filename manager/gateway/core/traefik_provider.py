@@ -16,12 +16,8 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from manager.core.allocator.vips import list_service_networks
-from manager.core.dispatcher.network_members import is_target_of
-from manager.core.objects.service import Service
-from manager.core.objects.task import Task
-from manager.core.rollout.changes import active_rollout, split_canary_and_stable
-from manager.core.store.query import View
+from manager.allocator.core.vips import list_service_networks
+from manager.dispatcher.core.network_members import is_target_of
 from manager.gateway.core.labels import HttpSettings, http_settings
 from manager.gateway.core.split import build_split
 from manager.gateway.core.traefik_labels import (
@@ -38,6 +34,10 @@ from manager.gateway.core.traefik_options import (
     Document,
     translate,
 )
+from manager.rollouts.core.changes import active_rollout, split_canary_and_stable
+from manager.state.core.query import View
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
 from skep.api.node_networks import is_node_local
 from skep.api.types.gateway import RequestField, Split
 

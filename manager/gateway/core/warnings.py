@@ -6,24 +6,24 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final
 
-from manager.core.allocator.vips import (
+from manager.allocator.core.vips import (
     get_network_attachments,
     is_on_ingress,
     list_service_networks,
 )
-from manager.core.objects.node import Node
-from manager.core.objects.rollout import Rollout
-from manager.core.objects.service import Service
-from manager.core.orchestrator.defaults import update_policy
-from manager.core.orchestrator.replicated import get_replicas
-from manager.core.orchestrator.view import is_up
-from manager.core.rollout.changes import active_rollout
-from manager.core.rollout.policy import Strategy, parse_rollout_policy
-from manager.core.store.transaction import Transaction
 from manager.gateway.core import split
 from manager.gateway.core.labels import PORT, http_settings
 from manager.gateway.core.traefik_labels import HTTP_PROVIDER, TraefikLabels, traefik_labels
 from manager.gateway.core.traefik_options import ROUTER_OPTIONS, SERVICE_OPTIONS, translate
+from manager.orchestrator.core.defaults import update_policy
+from manager.orchestrator.core.replicated import get_replicas
+from manager.orchestrator.core.view import is_up
+from manager.rollouts.core.changes import active_rollout
+from manager.rollouts.core.policy import Strategy, parse_rollout_policy
+from manager.state.core.transaction import Transaction
+from manager.state.objects.node import Node
+from manager.state.objects.rollout import Rollout
+from manager.state.objects.service import Service
 from skep.api.task_labels import has_same_template
 from skep.api.types.cluster_networks import EndpointSpec, PublishMode, ResolutionMode
 from skep.api.types.gateway import GatewayReport

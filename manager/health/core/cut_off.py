@@ -7,10 +7,10 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.core.network_keys import is_encrypted
-from manager.core.scheduler.cut_off import NONE_CUT_OFF, CutOffNodes
-from manager.core.store.query import View
+from manager.allocator.core.network_keys import is_encrypted
 from manager.health.core.graph import blame_nodes, build_links
+from manager.scheduler.core.cut_off import NONE_CUT_OFF, CutOffNodes
+from manager.state.core.query import View
 from skep.api.types.node_health import BrokenPath, HealthReport
 from skep.api.types.nodes import NodeState
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 import json
 from contextlib import suppress
 
-from manager.core.objects.task import Task
-from manager.core.store.query import View
-from manager.core.task_state import is_terminal
 from manager.identity.core.claims import TokenRequest, describe_task
 from manager.secrets.core.references import secret_and_config_ids
+from manager.state.core.query import View
+from manager.state.core.task_state import is_terminal
+from manager.state.objects.task import Task
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import Forbidden
 from skep.api.identity_labels import LOGIN_LIFETIME_S, VAULT_AUDIENCE, parse_token_settings

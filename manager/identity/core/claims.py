@@ -13,9 +13,9 @@ from typing import Final
 
 from msgspec import Struct
 
-from manager.core.objects.cluster import Cluster
-from manager.core.objects.task import Task
 from manager.identity.core.settings import get_issuer
+from manager.state.objects.cluster import Cluster
+from manager.state.objects.task import Task
 from skep.api.errors import InvalidArgument
 from skep.api.identity_labels import LOGIN_LIFETIME_S, SYNC_AUDIENCE
 from skep.api.types.stacks import NAMESPACE_LABEL

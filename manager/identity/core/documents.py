@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from manager.core.objects.signing_key import SigningKey
-from manager.core.store.query import View
 from manager.identity.core.keyring import compute_end_ns
 from manager.identity.core.settings import ISSUER, get_issuer_url
+from manager.state.core.query import View
+from manager.state.objects.signing_key import SigningKey
 from skep.api.errors import NotFound
 from skep.api.types.identity import SigningKeyState, SigningKeyStatus
 from skep.process.times import to_api_time

@@ -16,11 +16,11 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from manager.core.objects.signing_key import SigningKey
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
 from manager.identity.core.claims import CLOCK_SKEW_S
 from manager.identity.core.settings import DAY_NS, get_rotation_ns, is_configured
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.signing_key import SigningKey
 from skep.api.errors import Conflict
 from skep.api.identity_labels import MAX_LIFETIME_S
 from skep.api.types.identity import SigningKeyState as State

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final
 
-from manager.core.objects.cluster import Cluster
+from manager.state.objects.cluster import Cluster
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.label_values import LabelSyntax, label_error, parse_duration, parse_label, unquote
 from skep.vault.core.settings import ADDRESS

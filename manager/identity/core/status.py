@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from manager.core.object_events import ObjectEvent
-from manager.core.store.apply import StoreEvent
-from manager.core.store.command import Action
-from manager.core.store.query import View
-from manager.overview.core.finding import FindingSubject
+from manager.reporting.finding import FindingSubject
+from manager.reporting.object_events import ObjectEvent
+from manager.state.core.apply import StoreEvent
+from manager.state.core.command import Action
+from manager.state.core.query import View
 from skep.api.types.identity import SigningKeyState
 from skep.api.types.overview import Finding, FindingLevel
 

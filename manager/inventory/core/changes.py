@@ -8,11 +8,11 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.core.objects.node_volume import NodeVolume, VolumeInventory, node_volume_id
-from manager.core.store.additions import KINDS
-from manager.core.store.query import View
-from manager.core.store.tables import NODE_VOLUMES
-from manager.core.store.transaction import Transaction
+from manager.state.core.additions import KINDS
+from manager.state.core.query import View
+from manager.state.core.tables import NODE_VOLUMES
+from manager.state.core.transaction import Transaction
+from manager.state.objects.node_volume import NodeVolume, VolumeInventory, node_volume_id
 from skep.api.types.node_volumes import (
     InventoryReply,
     InventoryReport,

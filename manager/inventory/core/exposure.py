@@ -7,21 +7,21 @@ from itertools import islice
 
 from manager.access.core.nodes import may_run_on
 from manager.access.core.placement import find_scope
-from manager.claims.core.homes import has_home
-from manager.claims.core.labels import is_stateful
-from manager.core.objects.node import Node
-from manager.core.objects.owners import get_owner
-from manager.core.objects.service import Service
-from manager.core.objects.task import Task
-from manager.core.orchestrator.global_ import meets_constraints
-from manager.core.orchestrator.replicated import get_replicas
-from manager.core.orchestrator.slots import is_global
-from manager.core.store.query import View
-from manager.core.store.tables import slot_key
-from manager.core.store.transaction import Transaction
 from manager.inventory.core.locations import VolumeCopy
 from manager.inventory.core.mounts import VolumeMount, list_service_mounts
 from manager.inventory.core.preference import locate_slot_copies
+from manager.orchestrator.claims.core.homes import has_home
+from manager.orchestrator.claims.core.labels import is_stateful
+from manager.orchestrator.core.global_ import meets_constraints
+from manager.orchestrator.core.replicated import get_replicas
+from manager.orchestrator.core.slots import is_global
+from manager.state.core.query import View
+from manager.state.core.tables import slot_key
+from manager.state.core.transaction import Transaction
+from manager.state.objects.node import Node
+from manager.state.objects.owners import get_owner
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
 from skep.api.engineless import has_engine
 from skep.api.types.node_volumes import VolumeStorage
 from skep.api.types.nodes import NodeAvailability

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from manager.core.objects.service import Service
-from manager.core.store.query import View
 from manager.inventory.core.hazards import find_left_data, format_adoption, list_risks
 from manager.inventory.core.mounts import has_named_volumes
-from manager.overview.core.finding import FindingSubject
+from manager.reporting.finding import FindingSubject
+from manager.state.core.query import View
+from manager.state.objects.service import Service
 from skep.api.types.hazards import Hazard
 from skep.api.types.overview import Finding, FindingLevel
 

@@ -5,12 +5,6 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Final
 
-from manager.core.objects.owners import get_owner
-from manager.core.objects.service import Service
-from manager.core.objects.task import Task
-from manager.core.orchestrator.replicated import get_replicas
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
 from manager.inventory.core.exposure import (
     find_only_node,
     get_node_name,
@@ -21,7 +15,13 @@ from manager.inventory.core.exposure import (
 )
 from manager.inventory.core.locations import has_volume, locate_used_copies
 from manager.inventory.core.mounts import list_task_mounts
-from manager.overview.core.finding import join_names
+from manager.orchestrator.core.replicated import get_replicas
+from manager.reporting.finding import join_names
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.owners import get_owner
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
 from skep.api.types.hazards import Hazard, HazardKind
 
 _HOMES_SCHEMA: Final = 4

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from manager.core.objects.owners import get_owner
-from manager.core.objects.task import Task
-from manager.core.store.query import View
-from manager.core.store.tables import slot_key
-from manager.core.store.transaction import Transaction
 from manager.inventory.core.locations import VolumeCopy, locate_used_copies, locate_volume
 from manager.inventory.core.mounts import list_data_volumes
+from manager.state.core.query import View
+from manager.state.core.tables import slot_key
+from manager.state.core.transaction import Transaction
+from manager.state.objects.owners import get_owner
+from manager.state.objects.task import Task
 from skep.api.types.node_volumes import VolumeStorage
 
 _MAX_SEARCHED_COPIES: Final = 32

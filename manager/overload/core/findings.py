@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from manager.core.dispatcher.node_status import is_lost
-from manager.core.store.query import View
-from manager.overview.core.finding import FindingSubject, join_names
+from manager.reporting.finding import FindingSubject, join_names
+from manager.state.core.node_status import is_lost
+from manager.state.core.query import View
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 

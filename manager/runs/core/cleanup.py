@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from manager.core.cluster_network import find_network
-from manager.core.objects.task import OneOff, Task
-from manager.core.orchestrator.view import is_up, may_keep_tasks
-from manager.core.store.query import View
-from manager.drain.core.lifecycle import is_moving_tasks
+from manager.orchestrator.core.view import is_up, may_keep_tasks
+from manager.orchestrator.drain.core.lifecycle import is_moving_tasks
+from manager.state.core.cluster_network import find_network
+from manager.state.core.query import View
+from manager.state.objects.task import OneOff, Task
 from skep.api.types.tasks import TaskState
 
 

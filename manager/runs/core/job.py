@@ -6,14 +6,14 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from manager.core.cron_schedule import LABEL, OverlapPolicy, find_schedule
-from manager.core.objects.service import JobRun, Service
-from manager.core.objects.task import Task
-from manager.core.orchestrator.defaults import restart_policy
-from manager.core.orchestrator.draft import get_slot_key
-from manager.core.orchestrator.restart import is_finished
-from manager.core.store.query import View
+from manager.orchestrator.core.cron_schedule import LABEL, OverlapPolicy, find_schedule
+from manager.orchestrator.core.defaults import restart_policy
+from manager.orchestrator.core.draft import get_slot_key
+from manager.orchestrator.core.restart import is_finished
 from manager.runs.core.status import describe_task
+from manager.state.core.query import View
+from manager.state.objects.service import JobRun, Service
+from manager.state.objects.task import Task
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.types.runs import JobRunState, JobRunStatus
 from skep.api.types.tasks import TaskState

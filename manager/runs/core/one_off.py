@@ -7,10 +7,10 @@ from zlib import crc32
 
 from msgspec.structs import replace
 
-from manager.core.objects.node import Node
-from manager.core.objects.service import Service
-from manager.core.objects.task import OneOff, Task
 from manager.runs.core.placement import Position
+from manager.state.objects.node import Node
+from manager.state.objects.service import Service
+from manager.state.objects.task import OneOff, Task
 from skep.api import secret_variables
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.types.container_spec import ContainerSpec

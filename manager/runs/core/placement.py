@@ -4,21 +4,21 @@ from __future__ import annotations
 
 from msgspec import Struct, field
 
-from manager.claims.core.homes import get_service_user
-from manager.claims.core.labels import is_stateful
-from manager.claims.core.placement import NO_NODE, Home, explain_split, find_home
-from manager.core.mounts import SourceExpander, list_mounts
-from manager.core.objects.node import Node
-from manager.core.objects.owners import get_owner
-from manager.core.objects.service import Service
-from manager.core.objects.task import Task
-from manager.core.orchestrator.global_ import meets_constraints
-from manager.core.orchestrator.replicated import get_replicas
-from manager.core.orchestrator.slots import is_global
-from manager.core.orchestrator.view import is_schedulable, is_up
-from manager.core.store.transaction import Transaction
 from manager.inventory.core.locations import locate_volume
 from manager.inventory.core.mounts import VolumeMount, list_service_mounts
+from manager.orchestrator.claims.core.homes import get_service_user
+from manager.orchestrator.claims.core.labels import is_stateful
+from manager.orchestrator.claims.core.placement import NO_NODE, Home, explain_split, find_home
+from manager.orchestrator.core.global_ import meets_constraints
+from manager.orchestrator.core.replicated import get_replicas
+from manager.orchestrator.core.slots import is_global
+from manager.orchestrator.core.view import is_schedulable, is_up
+from manager.state.core.mounts import SourceExpander, list_mounts
+from manager.state.core.transaction import Transaction
+from manager.state.objects.node import Node
+from manager.state.objects.owners import get_owner
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.types.claims import CLAIMED_VOLUMES_LABEL
 from skep.api.types.node_volumes import VolumeStorage

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from manager.core.dispatcher.member_names import get_container_id
-from manager.core.objects.task import Task
-from manager.core.store.query import View
+from manager.dispatcher.core.member_names import get_container_id
+from manager.state.core.query import View
+from manager.state.objects.task import Task
 from skep.api.types.runs import RunTask
 from skep.api.types.tasks import TaskState
 

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable
 from typing import Final
 
-from manager.core.objects.secret import Secret
+from manager.state.objects.secret import Secret
 from skep.api.env_files import parse_env_secret
 from skep.api.errors import InvalidArgument
 from skep.api.field_changes import is_credential_name

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from manager.core.object_events import ObjectEvent
-from manager.core.objects.config import Config
-from manager.core.objects.secret import Secret
-from manager.core.store.apply import StoreEvent
-from manager.core.store.command import Action
+from manager.reporting.object_events import ObjectEvent
+from manager.state.core.apply import StoreEvent
+from manager.state.core.command import Action
+from manager.state.objects.config import Config
+from manager.state.objects.secret import Secret
 from skep.api.types.contents import Cause
 
 

@@ -10,11 +10,11 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from manager.core.objects.service import Service
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
 from manager.secrets.core.names import get_original_name
 from manager.secrets.core.references import with_versions
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.service import Service
 from skep.api.task_labels import has_same_tasks
 from skep.api.types.secrets import SecretReference
 from skep.api.types.services import ServiceSpec, UpdateState

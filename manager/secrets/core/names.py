@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from manager.core.objects.config import Config
-from manager.core.objects.secret import Secret
+from manager.state.objects.config import Config
+from manager.state.objects.secret import Secret
 from skep.api.cluster_errors import InvalidSpec
 
 VERSION_OF_LABEL: Final = "skep.version-of"

@@ -10,14 +10,14 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from manager.core.objects.config import Config
-from manager.core.objects.secret import Secret
 from manager.secrets.core.names import VERSION_OF_LABEL, get_kind_name
+from manager.state.objects.config import Config
+from manager.state.objects.secret import Secret
 from skep.api.types.tasks import TaskSpec
 
 if TYPE_CHECKING:  # the store's tables import this module
-    from manager.core.store.query import View
-    from manager.core.store.transaction import Transaction
+    from manager.state.core.query import View
+    from manager.state.core.transaction import Transaction
 
 
 def secret_and_config_ids(spec: TaskSpec) -> list[str]:

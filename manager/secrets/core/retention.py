@@ -9,14 +9,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from manager.core.objects.secret import Secret
-from manager.core.store.query import View
-from manager.core.store.tables import Table
-from manager.core.store.transaction import Transaction
 from manager.secrets.core.history import T, find_rolled_back, list_versions
 from manager.secrets.core.keep_label import KEEP_ALL, parse_keep_count
 from manager.secrets.core.names import is_older_version
 from manager.secrets.core.usage import collect_label_uses, is_active, list_services_using
+from manager.state.core.query import View
+from manager.state.core.tables import Table
+from manager.state.core.transaction import Transaction
+from manager.state.objects.secret import Secret
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.contents import Cause
 

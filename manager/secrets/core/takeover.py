@@ -9,13 +9,13 @@ from __future__ import annotations
 from typing import Any
 
 from manager.access.core.placement import find_scope
-from manager.core.objects.config import Config
-from manager.core.objects.owners import get_owner
-from manager.core.objects.secret import Secret
-from manager.core.store.query import Rows, View
-from manager.core.store.transaction import Transaction
 from manager.secrets.core.history import list_older_versions
 from manager.secrets.core.names import get_kind_name, get_original_name
+from manager.state.core.query import Rows, View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.config import Config
+from manager.state.objects.owners import get_owner
+from manager.state.objects.secret import Secret
 from skep.api.errors import Conflict
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.secrets import SecretSpec

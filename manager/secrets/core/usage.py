@@ -7,21 +7,21 @@ from typing import TypeAlias
 
 from msgspec.structs import replace
 
-from manager.core.objects.service import Service
-from manager.core.objects.task import Task
-from manager.core.orchestrator.dirty import is_canary_task
-from manager.core.rollout.changes import active_rollout, stable_service
-from manager.core.secret_labels import SWARM_REFERRER, iter_label_uses
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
-from manager.events.core.updates import get_node_name
 from manager.gateway.core.ca_labels import CA_LABELS, get_swarm_labels
 from manager.gateway.core.certificate_label import CERTIFICATE, get_certificate_settings
 from manager.gateway.core.certificate_secrets import load_secret_certificate
+from manager.monitoring.events.core.updates import get_node_name
+from manager.orchestrator.core.dirty import is_canary_task
+from manager.rollouts.core.changes import active_rollout, stable_service
 from manager.secrets.core.history import T
 from manager.secrets.core.names import get_original_name, is_older_version
 from manager.secrets.core.references import secret_and_config_ids
+from manager.secrets.core.references_in_labels import SWARM_REFERRER, iter_label_uses
 from manager.secrets.reload.core.progress import list_notified_ids
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
 from skep.api.label_values import unquote
 from skep.api.types.contents import VersionUse
 from skep.api.types.services import ServiceSpec

@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-from manager.core.store.transaction import Transaction
+from manager.state.core.transaction import Transaction
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.env_files import TOTAL_LIMIT_BYTES, parse_env_secret
 from skep.api.errors import InvalidArgument

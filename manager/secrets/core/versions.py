@@ -10,15 +10,15 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.core.objects.secret import Secret
-from manager.core.objects.version_record import VersionRecord
-from manager.core.store.additions import FIELDS
-from manager.core.store.query import Rows
-from manager.core.store.tables import Table
-from manager.core.store.transaction import Transaction
 from manager.secrets.core.history import T, get_last_number, list_versions
 from manager.secrets.core.names import VERSION_OF_LABEL, format_old_version_name, get_original_name
 from manager.secrets.core.old_values import merge_removed_values
+from manager.state.core.additions import FIELDS
+from manager.state.core.query import Rows
+from manager.state.core.tables import Table
+from manager.state.core.transaction import Transaction
+from manager.state.objects.secret import Secret
+from manager.state.objects.version_record import VersionRecord
 from skep.api.types.contents import Cause
 
 RECORDS_SCHEMA: Final = FIELDS[Secret]["records"]

@@ -10,16 +10,9 @@ from typing import Final
 
 import structlog
 
-from manager.core.objects.secret import Secret
-from manager.core.objects.task import Task
-from manager.core.store.apply import StoreEvent
-from manager.core.store.query import View
-from manager.core.store.tables import TASKS
-from manager.core.store.transaction import Transaction
-from manager.core.store.watch import WatchFilter
-from manager.core.validate.secrets import SECRET_LIMIT_BYTES
+from manager.dispatcher.loop import DispatchLoop
 from manager.loops.controller import NEVER, run_controller
-from manager.loops.dispatch import DispatchLoop
+from manager.secrets.core.validate import SECRET_LIMIT_BYTES
 from manager.secrets.drivers.core.admission import is_plugin_secret
 from manager.secrets.drivers.core.problems import is_same_error, with_driver_error
 from manager.secrets.drivers.core.protocol import (
@@ -29,7 +22,14 @@ from manager.secrets.drivers.core.protocol import (
     build_request,
 )
 from manager.secrets.drivers.core.values import ReuseScope
-from manager.store.replicated_store import ReplicatedStore
+from manager.state.core.apply import StoreEvent
+from manager.state.core.query import View
+from manager.state.core.tables import TASKS
+from manager.state.core.transaction import Transaction
+from manager.state.core.watch import WatchFilter
+from manager.state.objects.secret import Secret
+from manager.state.objects.task import Task
+from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import SkepError
 from skep.api.http.bodies import build_json_decoder
 from skep.api.plugins.client import PluginClient

@@ -8,19 +8,19 @@ from typing import Final
 
 import structlog
 
-from manager.cluster.secrets import SECRET
-from manager.core.store.apply import StoreEvent
-from manager.core.store.query import View
-from manager.core.store.tables import SECRETS
-from manager.core.store.transaction import Transaction
-from manager.core.store.watch import WatchFilter
 from manager.loops.controller import NEVER, run_controller
 from manager.loops.isolation import isolate
 from manager.secrets.generate.core.renewals import compute_renewal_ns, describe_obstacle
 from manager.secrets.generate.core.settings import is_generated, parse_settings
 from manager.secrets.generate.core.values import RandomBytes, generate_value
 from manager.secrets.rotate import store_version
-from manager.store.replicated_store import ReplicatedStore
+from manager.secrets.secrets import SECRET
+from manager.state.core.apply import StoreEvent
+from manager.state.core.query import View
+from manager.state.core.tables import SECRETS
+from manager.state.core.transaction import Transaction
+from manager.state.core.watch import WatchFilter
+from manager.state.replicated_store import ReplicatedStore
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import SkepError
 from skep.api.types.contents import Cause

@@ -11,13 +11,8 @@ from typing import Final
 
 import structlog
 
-from manager.core.store.apply import StoreEvent
-from manager.core.store.query import View
-from manager.core.store.tables import SECRETS
-from manager.core.store.watch import WatchFilter
 from manager.loops.controller import NEVER, run_controller
 from manager.loops.isolation import isolate
-from manager.ports.vault import FieldSource
 from manager.secrets.core.names import get_original_name
 from manager.secrets.vault.core.groups import (
     SyncGroup,
@@ -38,8 +33,13 @@ from manager.secrets.vault.core.problems import (
 )
 from manager.secrets.vault.core.reading import VaultReading
 from manager.secrets.vault.core.status import list_synced_secrets
+from manager.secrets.vault.interface import FieldSource
 from manager.secrets.vault.sync import SyncOutdated, apply_plan, load_members
-from manager.store.replicated_store import ReplicatedStore
+from manager.state.core.apply import StoreEvent
+from manager.state.core.query import View
+from manager.state.core.tables import SECRETS
+from manager.state.core.watch import WatchFilter
+from manager.state.replicated_store import ReplicatedStore
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import SkepError, Unavailable

@@ -12,7 +12,7 @@ from manager.identity.core.claims import build_sync_request
 from manager.identity.tokens import issue_token
 from manager.secrets.vault.core.reading import VaultReading, to_reading
 from manager.secrets.vault.core.settings import get_settings_inputs, load_settings
-from manager.store.replicated_store import ReplicatedStore
+from manager.state.replicated_store import ReplicatedStore
 from skep.process.clock import Clock
 from skep.vault.core.hints import explain_login_error, explain_read_error
 from skep.vault.core.responses import VaultResponse

@@ -6,15 +6,12 @@ from collections.abc import Callable, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from manager.cluster.env import ClusterEnv
-from manager.cluster.secrets import SECRET
-from manager.core.objects.secret import Secret
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
-from manager.ports.outcomes import NotLeader
+from manager.raft.outcomes import NotLeader
+from manager.routing.env import ClusterEnv
 from manager.secrets.core.versions import make_current
 from manager.secrets.expiry.core.label import inherit_labels
 from manager.secrets.rotate import distribute_version
+from manager.secrets.secrets import SECRET
 from manager.secrets.vault.core.groups import (
     SyncGroup,
     find_members,
@@ -24,6 +21,9 @@ from manager.secrets.vault.core.groups import (
 from manager.secrets.vault.core.plan import SyncMember, SyncPlan, build_data, plan_sync
 from manager.secrets.vault.core.problems import describe_problems, store_problems
 from manager.secrets.vault.core.reading import VaultReading
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.secret import Secret
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import Conflict
 from skep.api.ids import new_object_id

@@ -9,20 +9,20 @@ from typing import Final
 
 import msgspec
 
-from manager.core.dependencies import (
+from manager.orchestrator.core.defaults import SECOND_NS
+from manager.orchestrator.core.dependencies import (
     LABEL,
     Condition,
     find_service,
     meets_condition,
     parse_dependencies,
 )
-from manager.core.objects.service import Service
-from manager.core.orchestrator.defaults import SECOND_NS
-from manager.core.orchestrator.replicated import get_replicas
-from manager.core.service_spec import REPLICA_LIMIT
-from manager.core.store.transaction import Transaction
-from manager.core.validate.names import quoted
+from manager.orchestrator.core.replicated import get_replicas
 from manager.stacks.core.slots import count_wanted_tasks
+from manager.state.core.names import quoted
+from manager.state.core.service_spec import REPLICA_LIMIT
+from manager.state.core.transaction import Transaction
+from manager.state.objects.service import Service
 from skep.api.errors import InvalidArgument
 from skep.api.types.projects import MAX_PROJECT_BYTES, StackProject
 from skep.api.types.stacks import StackSpec

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from manager.core.dependencies import describe_unmet_dependencies
-from manager.core.objects.service import Service
-from manager.core.objects.stack import StackRevision
-from manager.core.objects.task import CrashCount
-from manager.core.orchestrator.crash_loops import find_slow_loop, has_outlasted
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
+from manager.orchestrator.core.crash_loops import find_slow_loop, has_outlasted
+from manager.orchestrator.core.dependencies import describe_unmet_dependencies
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.service import Service
+from manager.state.objects.stack import StackRevision
+from manager.state.objects.task import CrashCount
 from skep.api.types.tasks import TaskState
 
 

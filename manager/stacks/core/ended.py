@@ -9,16 +9,16 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from manager.core.completion import has_completed
-from manager.core.dependencies import Condition
-from manager.core.objects.service import Service
-from manager.core.objects.task import Task
-from manager.core.orchestrator.defaults import SECOND_NS, restart_policy
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
+from manager.orchestrator.core.completion import has_completed
+from manager.orchestrator.core.defaults import SECOND_NS, restart_policy
+from manager.orchestrator.core.dependencies import Condition
 from manager.stacks.core.history import list_revisions
 from manager.stacks.core.members import list_dependencies_on
 from manager.stacks.core.slots import group_slots
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
 from skep.api.compose_labels import MAY_EXIT, is_on
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.stacks import NAMESPACE_LABEL, StackChange

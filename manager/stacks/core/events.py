@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from manager.core.object_events import ObjectEvent
-from manager.core.objects.stack import StackRevision
-from manager.core.store.apply import StoreEvent
+from manager.reporting.object_events import ObjectEvent
+from manager.state.core.apply import StoreEvent
+from manager.state.objects.stack import StackRevision
 
 
 def to_stack_event(event: StoreEvent) -> ObjectEvent | None:

@@ -7,14 +7,14 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.core.features import STACK_DEFAULTS
-from manager.core.objects.service import Service
-from manager.core.objects.stack import StackRevision, StackSnapshot
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
 from manager.secrets.core.references import secret_and_config_ids
 from manager.stacks.core.diff import is_same_release
 from manager.stacks.core.members import list_services, with_network_names
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.service import Service
+from manager.state.objects.stack import StackRevision, StackSnapshot
+from manager.upgrades.core.features import STACK_DEFAULTS
 from skep.api.types.projects import StackProject
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL, DeployState, StackDefaults, StackSettings

@@ -11,18 +11,18 @@ from collections.abc import Collection
 
 from msgspec.structs import replace
 
-from manager.core.cron_schedule import LABEL as SCHEDULE_LABEL
-from manager.core.objects.config import Config
-from manager.core.objects.secret import Secret
-from manager.core.objects.service import Service
-from manager.core.objects.stack import SavedContent, StackRevision, StackSnapshot, WatchedService
-from manager.core.orchestrator.view import is_up
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
+from manager.orchestrator.core.cron_schedule import LABEL as SCHEDULE_LABEL
+from manager.orchestrator.core.view import is_up
 from manager.secrets.core.history import get_current_since_ns
 from manager.secrets.core.names import get_original_name
 from manager.secrets.core.references import find_newest_versions, with_versions
 from manager.stacks.core.history import find_latest
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.config import Config
+from manager.state.objects.secret import Secret
+from manager.state.objects.service import Service
+from manager.state.objects.stack import SavedContent, StackRevision, StackSnapshot, WatchedService
 from skep.api.types.stacks import DeployState
 from skep.api.types.tasks import TaskState
 

@@ -25,8 +25,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.core.objects.stack import DeployStep, StackRevision
 from manager.stacks.core.progress import ServiceProgress
+from manager.state.objects.stack import DeployStep, StackRevision
 from skep.api.types.stacks import DeployState, ServiceState
 
 _MAX_ERRORS: Final = 20

@@ -6,17 +6,17 @@ from collections.abc import Collection
 
 from msgspec.structs import replace
 
-from manager.core.dependencies import Dependency, find_service, parse_dependencies
-from manager.core.objects.config import Config
-from manager.core.objects.network import Network
-from manager.core.objects.secret import Secret
-from manager.core.objects.service import Service
-from manager.core.objects.stack import SavedContent, SavedService, StackSnapshot
-from manager.core.rollout.changes import active_rollout, stable_service
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
+from manager.orchestrator.core.dependencies import Dependency, find_service, parse_dependencies
+from manager.rollouts.core.changes import active_rollout, stable_service
 from manager.secrets.core.kept_versions import keeps_secrets, with_rotations_of
 from manager.secrets.core.names import is_older_version
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.config import Config
+from manager.state.objects.network import Network
+from manager.state.objects.secret import Secret
+from manager.state.objects.service import Service
+from manager.state.objects.stack import SavedContent, SavedService, StackSnapshot
 from skep.api.types.cluster_networks import NetworkAttachmentConfig
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL

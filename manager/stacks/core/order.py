@@ -10,20 +10,20 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.claims.core.labels import is_stateful
-from manager.core.dependencies import find_service, parse_dependencies
-from manager.core.mounts import list_mounts
-from manager.core.objects.service import Service
-from manager.core.orchestrator.defaults import update_policy
-from manager.core.orchestrator.immediate import is_rushed
-from manager.core.orchestrator.replicated import get_replicas
-from manager.core.scheduler.requirements import host_ports, list_cluster_mounts
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
-from manager.drain.core import order as drain_order
-from manager.drain.core.order import takes_traffic
+from manager.orchestrator.claims.core.labels import is_stateful
+from manager.orchestrator.core.defaults import update_policy
+from manager.orchestrator.core.dependencies import find_service, parse_dependencies
+from manager.orchestrator.core.immediate import is_rushed
+from manager.orchestrator.core.replicated import get_replicas
+from manager.orchestrator.drain.core import order as drain_order
+from manager.orchestrator.drain.core.order import takes_traffic
+from manager.scheduler.core.requirements import host_ports, list_cluster_mounts
 from manager.stacks.core.history import has_new_defaults
 from manager.stacks.core.members import list_services
+from manager.state.core.mounts import list_mounts
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.service import Service
 from skep.api.types.claims import VolumeUse, get_volume_use
 from skep.api.types.gateway import PORT_LABEL
 from skep.api.types.services import ServiceSpec, UpdateConfig, UpdateOrder

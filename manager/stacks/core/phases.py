@@ -15,9 +15,9 @@ from collections.abc import Collection, Iterable, Mapping
 from msgspec import Struct
 from msgspec.structs import replace
 
-from manager.core.cron_schedule import LABEL as SCHEDULE_LABEL
-from manager.core.dependencies import Condition, parse_dependencies
-from manager.core.objects.stack import DeployStep
+from manager.orchestrator.core.cron_schedule import LABEL as SCHEDULE_LABEL
+from manager.orchestrator.core.dependencies import Condition, parse_dependencies
+from manager.state.objects.stack import DeployStep
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import DeployPhase, StackSpec
 from skep.api.types.tasks import RestartCondition, RestartPolicy

@@ -11,16 +11,16 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.core.objects.owners import get_owner
-from manager.core.objects.service import Service
-from manager.core.objects.stack import ImagePull, StackRevision
-from manager.core.objects.task import Task
-from manager.core.orchestrator.defaults import SECOND_NS
-from manager.core.orchestrator.view import may_keep_tasks
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
+from manager.orchestrator.core.defaults import SECOND_NS
+from manager.orchestrator.core.view import may_keep_tasks
 from manager.stacks.core.history import find_latest
 from manager.stacks.core.trial import list_likely_nodes
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.owners import get_owner
+from manager.state.objects.service import Service
+from manager.state.objects.stack import ImagePull, StackRevision
+from manager.state.objects.task import Task
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.stacks import NAMESPACE_LABEL, ServiceState
 from skep.api.types.tasks import TaskSpec, TaskState, TaskStatus

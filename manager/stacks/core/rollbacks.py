@@ -7,11 +7,11 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.core.objects.stack import StackRevision
-from manager.core.store.query import Rows
-from manager.core.store.transaction import Transaction
 from manager.secrets.core.history import T, list_older_versions
 from manager.secrets.core.names import get_original_name
+from manager.state.core.query import Rows
+from manager.state.core.transaction import Transaction
+from manager.state.objects.stack import StackRevision
 from skep.api.types.stacks import FieldChange, StackChange, StackDefaults
 
 ROLLBACK_SUMMARY: Final = "rollback to revision "

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from manager.core.cron_schedule import LABEL as SCHEDULE_LABEL
-from manager.core.dependencies import find_service, is_skipped
-from manager.core.objects.service import Service
-from manager.core.objects.task import Task
-from manager.core.orchestrator.dirty import is_stale
-from manager.core.orchestrator.omitted_slots import SlotKey
-from manager.core.orchestrator.replicated import get_replicas
-from manager.core.orchestrator.restart import is_finished
-from manager.core.orchestrator.slots import group_slot_histories, is_global, list_eligible_node_ids
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
+from manager.orchestrator.core.cron_schedule import LABEL as SCHEDULE_LABEL
+from manager.orchestrator.core.dependencies import find_service, is_skipped
+from manager.orchestrator.core.dirty import is_stale
+from manager.orchestrator.core.omitted_slots import SlotKey
+from manager.orchestrator.core.replicated import get_replicas
+from manager.orchestrator.core.restart import is_finished
+from manager.orchestrator.core.slots import group_slot_histories, is_global, list_eligible_node_ids
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
 from skep.api.label_values import unquote
 from skep.api.types.tasks import TaskState
 

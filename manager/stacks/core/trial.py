@@ -12,26 +12,26 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from manager.access.core.placement import get_task_constraints
-from manager.claims.core.overlap import with_safe_order
-from manager.claims.core.placement import explain_pending, pin_to_claim
-from manager.core.objects.node import Node
-from manager.core.objects.service import Service
-from manager.core.objects.task import Task
-from manager.core.orchestrator.defaults import update_policy
-from manager.core.orchestrator.draft import slot_order
-from manager.core.orchestrator.new_task import new_task
-from manager.core.orchestrator.omitted_slots import SlotKey
-from manager.core.orchestrator.slots import is_global, list_eligible_node_ids
-from manager.core.orchestrator.view import ServiceView
-from manager.core.rollout.changes import active_rollout
-from manager.core.scheduler.pipeline import fits_any
-from manager.core.scheduler.place import Unschedulable
-from manager.core.scheduler.scheduler import Scheduler
-from manager.core.store.tables import slot_key
-from manager.core.store.transaction import Transaction
 from manager.inventory.core.preference import list_data_nodes
+from manager.orchestrator.claims.core.overlap import with_safe_order
+from manager.orchestrator.claims.core.placement import explain_pending, pin_to_claim
+from manager.orchestrator.core.defaults import update_policy
+from manager.orchestrator.core.draft import slot_order
+from manager.orchestrator.core.new_task import new_task
+from manager.orchestrator.core.omitted_slots import SlotKey
+from manager.orchestrator.core.slots import is_global, list_eligible_node_ids
+from manager.orchestrator.core.view import ServiceView
+from manager.rollouts.core.changes import active_rollout
+from manager.scheduler.core.pipeline import fits_any
+from manager.scheduler.core.place import Unschedulable
+from manager.scheduler.core.scheduler import Scheduler
 from manager.secrets.reload.core.eligibility import may_reload
 from manager.stacks.core.slots import count_wanted_tasks, group_slots, is_outdated
+from manager.state.core.tables import slot_key
+from manager.state.core.transaction import Transaction
+from manager.state.objects.node import Node
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
 from skep.api.errors import SkepError
 from skep.api.types.nodes import NodeState
 from skep.api.types.stacks import TaskForecast

@@ -7,11 +7,11 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.core.objects.node import Node
-from manager.core.objects.service import ImageCheck, Service
-from manager.core.revisions import MAX_REVISIONS
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
+from manager.state.core.query import View
+from manager.state.core.revisions import MAX_REVISIONS
+from manager.state.core.transaction import Transaction
+from manager.state.objects.node import Node
+from manager.state.objects.service import ImageCheck, Service
 from skep.api.references import InvalidReference, Reference, parse_normalized
 from skep.api.types.nodes import NodeDescription
 from skep.api.types.services import ServiceSpec

@@ -5,9 +5,9 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterator, Sequence
 
-from manager.core.objects.service import Service
-from manager.core.store.query import View
-from manager.overview.core.finding import FindingSubject, join_names
+from manager.reporting.finding import FindingSubject, join_names
+from manager.state.core.query import View
+from manager.state.objects.service import Service
 from manager.trust.core.checks import (
     describe_expiry,
     find_check,

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import re
 
-from manager.core.dispatcher.member_names import get_container_id
-from manager.core.objects.task import Task
-from manager.core.store.query import View
-from manager.core.store.tables import container_key, slot_key
+from manager.dispatcher.core.member_names import get_container_id
+from manager.state.core.query import View
+from manager.state.core.tables import container_key, slot_key
+from manager.state.objects.task import Task
 from skep.api.errors import AmbiguousPrefix, NoSuchContainer, NoSuchExec
 from skep.api.ids import get_exec_container_prefix
 from skep.api.types.tasks import TaskState

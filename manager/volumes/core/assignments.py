@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Container
 
-from manager.core.objects.volume import Volume
-from manager.core.store.query import View
+from manager.state.core.query import View
+from manager.state.objects.volume import Volume
 from skep.api.types.cluster_volumes import AssignedVolume, PublishState, VolumeInfo
 from skep.api.types.tasks import TaskState
 

@@ -17,7 +17,7 @@ from typing import Final
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from manager.core.objects.volume import CsiCall, CsiMethod, OpenCsiCall, Volume
+from manager.state.objects.volume import CsiCall, CsiMethod, OpenCsiCall, Volume
 from manager.volumes.core.publications import with_publication
 from skep.api.types.cluster_volumes import PublishState, VolumeInfo
 

@@ -17,9 +17,9 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from manager.core.objects.node import Node
-from manager.core.objects.volume import Publication, Volume
-from manager.core.store.query import Rows
+from manager.state.core.query import Rows
+from manager.state.objects.node import Node
+from manager.state.objects.volume import Publication, Volume
 from skep.api.types.cluster_volumes import MAX_ERROR_LENGTH, PublishState, VolumeReport
 
 

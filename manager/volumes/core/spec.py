@@ -7,10 +7,10 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.core.secret_labels import check_volume_secret
-from manager.core.store.transaction import Transaction
-from manager.core.validate.names import quoted
 from manager.secrets.core.names import get_original_name
+from manager.secrets.core.references_in_labels import check_volume_secret
+from manager.state.core.names import quoted
+from manager.state.core.transaction import Transaction
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.cluster_volumes import (
     CapacityRange,

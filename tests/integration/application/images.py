@@ -10,7 +10,7 @@ from pathlib import Path
 
 from tests.integration.cluster.lan import run
 from tests.integration.node.images import PASSWD, ImageFile, busybox_layer, make_layer
-from tests.programs import require_program
+from tests.support.programs import require_program
 
 _POSTGRES_ID = 70
 _DATA = "/var/lib/postgresql/data"

@@ -16,7 +16,7 @@ from tests.integration.cluster.gateway import Connection, host_netns
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.node.node import wait_until
 from tests.manual.pages import example
-from tests.monitoring_files import RULES_FILE
+from tests.support.monitoring_files import RULES_FILE
 
 
 @dataclass

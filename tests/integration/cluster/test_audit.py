@@ -14,7 +14,6 @@ import pytest
 
 from skep.api.plugins.discovery import PluginDirectories
 from skep.api.types.access import AccessPolicy, AccessScope, Grant
-from tests.authorization_plugin import run_authorization_plugin
 from tests.integration.cluster.access import UserClient, apply_policy, log_in, request_over_tls
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
@@ -23,6 +22,7 @@ from tests.integration.node.node import wait_until
 from tests.integration.node.test_log_delivery import SyslogServer
 from tests.manual import shell
 from tests.manual.pages import example
+from tests.support.authorization_plugin import run_authorization_plugin
 
 MANAGERS = 2
 HAS_TLS = True

@@ -6,12 +6,12 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.go_plugins import install_csi_plugin
 from tests.integration.cluster.services import create_service, wait_for_tasks
 from tests.integration.cluster.swarm import leader_of, output_or_error, wait_for_managers
 from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
+from tests.support.go_plugins import install_csi_plugin
 
 MANAGERS = 3
 HEARTBEAT = "2s"

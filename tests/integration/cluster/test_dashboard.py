@@ -12,7 +12,6 @@ import pytest
 from playwright.sync_api import Browser, Page, expect
 
 from skep.api.types.access import AccessPolicy, AccessScope, Grant
-from tests.browser import CHROMIUM, launch_chromium
 from tests.integration.cluster import access
 from tests.integration.cluster.browser_tab import (
     AXE,
@@ -38,6 +37,7 @@ from tests.integration.cluster.services import create_service, load_busybox, wai
 from tests.integration.cluster.swarm import create_swarm, write_with_retry
 from tests.manual import shell
 from tests.manual.pages import example
+from tests.support.browser import CHROMIUM, launch_chromium
 
 pytestmark = [
     needs_haproxy,

@@ -6,7 +6,6 @@ import json
 from pathlib import Path
 from typing import Any
 
-from tests.docker_plugins import needs_plugins
 from tests.formats import second_release, third_release
 from tests.formats.first_release import ARCHIVE, STABLE_FIELDS, archive_hosts, inspect_all
 from tests.integration.cluster.hosts import Cluster, start_all
@@ -15,6 +14,7 @@ from tests.integration.cluster.releases import UpgradableHost
 from tests.integration.cluster.services import wait_for_tasks
 from tests.integration.cluster.swarm import wait_for_managers, wait_for_node_state
 from tests.integration.node.node import wait_until
+from tests.support.docker_plugins import needs_plugins
 
 
 def without_empty(value: Any) -> Any:

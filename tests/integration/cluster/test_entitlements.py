@@ -15,7 +15,6 @@ from msgspec.structs import replace
 
 from skep.api.types.access import AccessPolicy, AccessScope, Grant
 from skep.client.policy_file import read_policy_file
-from tests.docker_plugins import CONFIGS, needs_plugins
 from tests.integration.cluster.access import (
     TLS_PORT,
     UserClient,
@@ -29,6 +28,7 @@ from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.services import tasks, wait_for_tasks
 from tests.integration.node.node import wait_until
 from tests.manual.pages import example
+from tests.support.docker_plugins import CONFIGS, needs_plugins
 
 HAS_TLS = True
 SLEEP = ("--stop-signal", "KILL", "busybox", "sleep", "600")

@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from skep.api.types.access import AccessPolicy, AccessScope, Entitlement, Grant
-from tests.docker_plugins import CONFIGS, needs_plugins
 from tests.integration.cluster.access import UserClient, apply_policy, call_as_root, log_in
 from tests.integration.cluster.lan_registry import run_lan_registry
 from tests.integration.cluster.markers import (
@@ -23,7 +22,8 @@ from tests.integration.node.images import ImageFile, busybox_layer, make_layer
 from tests.integration.node.node import wait_until
 from tests.integration.node.registry import BINARY, htpasswd_auth
 from tests.manual.pages import example
-from tests.trust_policies import policy
+from tests.support.docker_plugins import CONFIGS, needs_plugins
+from tests.support.trust_policies import policy
 
 pytestmark = [needs_plugins, pytest.mark.skipif(BINARY is None, reason="needs docker-registry")]
 HOSTS = 2

@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from joserfc import jwt
 from joserfc.jwk import KeySet
 
-from manager.core.objects.secret import NO_DATA_REASON
+from manager.state.objects.secret import NO_DATA_REASON
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.leftovers import find_swarm_leftovers
@@ -29,9 +29,9 @@ from tests.integration.cluster.services import (
 from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
-from tests.postgres_server import PostgresServer, run_postgres
-from tests.vault_server import VaultServer, run_vault
-from tests.vault_setup import trust_cluster
+from tests.support.postgres_server import PostgresServer, run_postgres
+from tests.support.vault_server import VaultServer, run_vault
+from tests.support.vault_setup import trust_cluster
 
 HEARTBEAT = "20s"
 POLICY = """

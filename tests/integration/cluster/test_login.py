@@ -20,9 +20,7 @@ from skep.api.access.principal import SYSTEM, encode_principal
 from skep.api.types.access import AccessPolicy, AccessScope, Grant
 from skep.pki.certificates import new_csr
 from skep.pki.keys import new_key
-from tests.docker_plugins import CONFIGS, needs_plugins
 from tests.fakes.web_certificates import make_certificate
-from tests.hosted_dashboard import PageClient
 from tests.integration.cluster.access import (
     SKEP,
     TLS_PORT,
@@ -43,6 +41,8 @@ from tests.integration.cluster.swarm import create_swarm
 from tests.integration.node.node import TIMEOUT_SCALE, wait_until
 from tests.manual import shell
 from tests.manual.pages import example
+from tests.support.docker_plugins import CONFIGS, needs_plugins
+from tests.support.hosted_dashboard import PageClient
 
 POLICY = AccessPolicy(
     Scopes=[AccessScope(Name="shop")], Grants=[Grant(Group="shop", Role="deployer", Scope="shop")]

@@ -12,7 +12,6 @@ from pathlib import Path
 import pytest
 
 from agent.startup.system_stop import STOP_MARKER
-from tests.go_plugins import create_plugin, is_listening, pack_plugin, run_managed_plugin
 from tests.integration.cluster.docker_host import DOCKER_26, DockerHost
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.lan_registry import reload_daemon, run_lan_registry
@@ -20,7 +19,8 @@ from tests.integration.node.images import BUSYBOX, busybox_archive
 from tests.integration.node.node import wait_until
 from tests.manual.pages import example
 from tests.manual.shell import home, run
-from tests.signing import Cosign
+from tests.support.go_plugins import create_plugin, is_listening, pack_plugin, run_managed_plugin
+from tests.support.signing import Cosign
 
 GRANT = "--grant-all-permissions"
 

@@ -13,12 +13,12 @@ from pathlib import Path
 import pytest
 
 from agent.core.migration.swarm import find_lost_settings
-from tests.docker_plugins import CONFIGS, needs_plugins
 from tests.integration.cluster.docker_host import DOCKER_26, docker_beside_skep
 from tests.integration.node.images import busybox_archive
 from tests.integration.node.node import wait_until
 from tests.manual import shell as manual
 from tests.manual.pages import example
+from tests.support.docker_plugins import CONFIGS, needs_plugins
 
 pytestmark = pytest.mark.skipif(
     not DOCKER_26.exists(), reason="needs dockerd: packaging/other_builders.sh"

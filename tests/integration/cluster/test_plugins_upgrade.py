@@ -4,7 +4,6 @@ from contextlib import closing
 
 import pytest
 
-from tests.go_plugins import install_csi_plugin
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.releases import SECOND_RELEASE, UpgradableHost, unpack_release
 from tests.integration.cluster.services import create_service
@@ -16,6 +15,7 @@ from tests.integration.cluster.swarm import (
 )
 from tests.integration.node.images import busybox_archive
 from tests.integration.node.node import wait_until
+from tests.support.go_plugins import install_csi_plugin
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(900)]
 

@@ -14,7 +14,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.certificates import make_certificates
 from tests.integration.cluster.access import connect
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
 from tests.integration.cluster.services import (
@@ -26,9 +25,10 @@ from tests.integration.cluster.services import (
 from tests.integration.cluster.sshd import SSHD, serve_ssh
 from tests.integration.cluster.swarm import create_swarm, leader_of
 from tests.integration.node.node import wait_until
-from tests.loopback_dashboard import PageClient
 from tests.manual import shell
 from tests.manual.pages import example
+from tests.support.certificates import make_certificates
+from tests.support.loopback_dashboard import PageClient
 
 pytestmark = pytest.mark.skipif(SSHD is None, reason="needs sshd")
 TLS_ADDRESS = "tcp://127.0.0.1:2376"

@@ -28,7 +28,7 @@ from tests.integration.cluster.swarm import change_role, create_swarm, wait_for_
 from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
-from tests.secret_plugin import VALUE_PREFIX, SecretPlugin, run_plugin
+from tests.support.secret_plugin import VALUE_PREFIX, SecretPlugin, run_plugin
 
 ENV = "--label=skep.secrets.env."
 SLEEP = ("busybox", "sleep", "1000")

@@ -26,12 +26,12 @@ from tests.integration.cluster.swarm import create_swarm, output_or_error, wait_
 from tests.integration.node.images import busybox_layer
 from tests.integration.node.node import wait_until
 from tests.manual import shell
-from tests.postgres_server import run_postgres
-from tests.programs import require_program
-from tests.secret_plugin import VALUE_PREFIX, run_plugin
-from tests.signing import OFFLINE
-from tests.vault_server import run_vault
-from tests.vault_setup import trust_cluster
+from tests.support.postgres_server import run_postgres
+from tests.support.programs import require_program
+from tests.support.secret_plugin import VALUE_PREFIX, run_plugin
+from tests.support.signing import OFFLINE
+from tests.support.vault_server import run_vault
+from tests.support.vault_setup import trust_cluster
 
 # A valid identifier, so that the error of a template would quote all of it.
 PLANTED = f"planted{secrets.token_hex(12)}"

@@ -20,8 +20,8 @@ from tests.integration.node.images import ImageFile, busybox_layer, make_layer
 from tests.integration.node.node import wait_until
 from tests.integration.node.registry import run_registry
 from tests.manual import shell
-from tests.signing import Cosign
-from tests.trust_policies import policy
+from tests.support.signing import Cosign
+from tests.support.trust_policies import policy
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(600)]
 

@@ -14,8 +14,8 @@ import yaml
 from skep.api.types.stacks import StackSpec
 from skep.client.compose.errors import ComposeError
 from skep.client.compose.load import load_stack
-from tests.docker_plugins import CONFIGS, needs_plugins
 from tests.integration.compose.corpus import DIRECTORY, SHELL
+from tests.support.docker_plugins import CONFIGS, needs_plugins
 
 KeyPath = tuple[str | int, ...]  # "*" is a name that the user chooses, and 0 an item of a list
 

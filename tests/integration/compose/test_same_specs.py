@@ -11,7 +11,6 @@ import yaml
 
 from skep.api.types.stacks import StackSpec
 from skep.client.compose.load import load_stack
-from tests.docker_plugins import CONFIGS, needs_plugins
 from tests.integration.compose.corpus import (
     SHELL,
     SPEC_CASES,
@@ -22,6 +21,7 @@ from tests.integration.compose.corpus import (
     run_docker,
 )
 from tests.integration.compose.recorder import record
+from tests.support.docker_plugins import CONFIGS, needs_plugins
 
 pytestmark = needs_docker
 

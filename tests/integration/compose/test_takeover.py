@@ -19,7 +19,7 @@ from tests.integration.compose.corpus import (
     run_docker,
 )
 from tests.integration.managers.process import ManagerProcess, wait_until
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 pytestmark = needs_docker
 

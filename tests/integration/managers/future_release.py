@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import sys
 
-from manager.core.store import migrate
+from manager.state.core import migrate
 from skep.api.types.secrets import SecretSpec
 
 migrate.SCHEMA += 1  # type: ignore[misc] # before other modules import it
 
 from manager.__main__ import main  # noqa: E402
-from manager.core.store import additions  # noqa: E402
+from manager.state.core import additions  # noqa: E402
 
 additions.FIELDS[SecretSpec] = {"Templating": migrate.SCHEMA}
 

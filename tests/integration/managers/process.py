@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from skep.api.access.principal import SYSTEM, Principal, encode_principal
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 _READY_TIMEOUT_S = 20.0
 _REQUEST_TIMEOUT_S = 40.0

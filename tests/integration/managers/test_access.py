@@ -30,13 +30,13 @@ from skep.process.tasks import race
 from tests.api.served import Client, Reply, serve
 from tests.api.test_manager_proxy import SERVING, find_digest, wait_for_status
 from tests.api.test_manager_shortcut import read_response
-from tests.certificates import create_context, make_certificates
 from tests.fakes.access import FakeAuditLog, local_user
 from tests.integration.cluster.releases import SECOND_RELEASE, unpack_release
 from tests.integration.managers.conftest import MakeManager
 from tests.integration.managers.joining import fetch_certificate
 from tests.integration.managers.process import ManagerProcess
-from tests.ports import free_port
+from tests.support.certificates import create_context, make_certificates
+from tests.support.ports import free_port
 
 ME = local_user()
 JSON = "Content-Type: application/json\r\n"

@@ -16,7 +16,7 @@ from dataclasses import replace
 
 import pytest
 
-from manager.adapters.keys import Keys
+from manager.raft.storage.keys import Keys
 from manager.rpc.roles import ROLES_BY_METHOD
 from protos.errors import translate_rpc_errors
 from protos.skep.v1 import (
@@ -40,9 +40,9 @@ from skep.pki.join import derive_join_credentials
 from skep.pki.ssl_context import load_credentials
 from skep.pki.tokens import parse_join_token
 from skep.transport.core.messages import MESSAGE_LIMIT_BYTES
-from tests.authority import DAY, Authority
 from tests.integration.managers.joining import get_certificate
 from tests.integration.managers.process import ManagerProcess, ManagerResponse, wait_until
+from tests.support.authority import DAY, Authority
 
 
 def all_rpc_methods() -> Iterator[str]:

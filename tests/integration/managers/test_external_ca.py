@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from manager.adapters.issuer import LocalIssuer
-from manager.core.ca.signer import SigningCa
+from manager.ca.core.signer import SigningCa
+from manager.ca.issuer import LocalIssuer
 from skep.pki.certificate_files import CertificateFiles
 from skep.pki.certificates import CertificateRole, Identity, is_issued_by, load_certificate
 from tests.integration.managers.conftest import MakeManager

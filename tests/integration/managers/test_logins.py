@@ -17,7 +17,7 @@ import pytest
 
 from tests.fakes.web_certificates import make_certificate
 from tests.integration.managers.process import ManagerProcess, wait_until
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 POLICY = {"Grants": [{"User": "alice", "Role": "viewer", "Scope": "*"}]}
 SKEP = (sys.executable, "-m", "skep")

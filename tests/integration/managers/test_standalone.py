@@ -12,10 +12,10 @@ from typing import Any
 
 import pytest
 
-from tests.certificates import create_context, make_certificates
 from tests.integration.managers.conftest import MakeManager, is_settled
 from tests.integration.managers.process import ManagerProcess, wait_until
-from tests.ports import free_port
+from tests.support.certificates import create_context, make_certificates
+from tests.support.ports import free_port
 
 
 class StandaloneCluster:

@@ -7,7 +7,7 @@ import socket
 from pathlib import Path
 
 from skep.api.frames import Stream
-from tests.frame_decoder import FrameDecoder
+from tests.support.frame_decoder import FrameDecoder
 
 
 class HijackedClient:

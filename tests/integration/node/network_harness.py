@@ -35,8 +35,8 @@ from engine.overlay.state import OverlayState
 from engine.settings import LiveSettings, Settings
 from skep.api.types.networks import EndpointSettings, PortBinding
 from skep.process.clock import SystemClock
-from tests import xdist_worker
 from tests.fakes.records import FakeRecords
+from tests.support import xdist_worker
 
 
 @dataclass

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from docker.client import DockerClient
 
-from tests import xdist_worker
+from tests.support import xdist_worker
 
 # The factor for all timeouts. It is raised on slow, emulated machines.
 TIMEOUT_SCALE = float(os.environ.get("SKEP_TEST_PATIENCE", "1"))

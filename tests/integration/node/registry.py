@@ -23,7 +23,7 @@ from aiohttp import ClientSession, web
 
 from tests.integration.node.images import ImageSpec, image_config
 from tests.integration.node.node import wait_until
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 BINARY = shutil.which("docker-registry")
 DOCKER_MANIFEST = "application/vnd.docker.distribution.manifest.v2+json"

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.integration.node.node import Node, wait_until
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 SLEEPER = ("busybox", "sleep", "1000")
 

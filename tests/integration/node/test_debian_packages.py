@@ -16,8 +16,8 @@ from tests.integration.node.images import busybox_archive
 from tests.integration.node.node import Node, answers_ping, wait_until
 from tests.integration.node.systemd_machine import SystemdMachine
 from tests.manual.pages import example
-from tests.source_packages import check_installed_dashboard
 from tests.suite.namespaces import machine_network
+from tests.support.source_packages import check_installed_dashboard
 
 pytestmark = pytest.mark.timeout(1200)
 

@@ -13,9 +13,9 @@ from docker.errors import APIError, ContainerError, ImageNotFound, NotFound
 from docker.types import LogConfig, Mount, Ulimit
 
 from skep.api.frames import Stream
-from tests.frame_decoder import FrameDecoder
 from tests.integration.node.images import busybox_archive
 from tests.integration.node.node import Node
+from tests.support.frame_decoder import FrameDecoder
 
 
 @pytest.fixture

@@ -25,8 +25,8 @@ from skep.signatures.core.rules import UntrustedImage
 from tests.integration.node.image_store import ImageStoreHarness
 from tests.integration.node.images import ImageFile, ImageSpec, docker_archive, make_layer
 from tests.integration.node.registry import BINARY, htpasswd_auth, run_registry
-from tests.signing import Cosign
-from tests.trust_policies import policy
+from tests.support.signing import Cosign
+from tests.support.trust_policies import policy
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0 or not BINARY, reason="needs root and a registry")
 

@@ -17,7 +17,6 @@ from pathlib import Path
 import pytest
 from docker.errors import APIError
 
-from tests.docker_plugins import CONFIGS, needs_plugins
 from tests.integration.node.conftest import new_node, with_busybox
 from tests.integration.node.daemon_health import connect
 from tests.integration.node.images import (
@@ -29,6 +28,7 @@ from tests.integration.node.images import (
 )
 from tests.integration.node.node import Node, wait_until
 from tests.integration.node.subordinate_ids import SubordinateIds, assign_subordinate_ids
+from tests.support.docker_plugins import CONFIGS, needs_plugins
 
 _SLEEP = ("busybox", "sleep", "1000")
 _WWW = 33

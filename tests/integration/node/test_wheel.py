@@ -11,8 +11,8 @@ import pytest
 from tests.integration.cluster.lan import run
 from tests.integration.node.conftest import new_node, with_busybox
 from tests.integration.node.debian import REPOSITORY
-from tests.source_packages import check_installed_dashboard
 from tests.suite.namespaces import machine_network
+from tests.support.source_packages import check_installed_dashboard
 
 
 @pytest.mark.timeout(600)

@@ -18,8 +18,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from tests.authority import Authority
 from tests.integration.node.registry import RegistryServer, run_registry
+from tests.support.authority import Authority
 
 _ISSUER, _SERVICE = "test", "registry"
 

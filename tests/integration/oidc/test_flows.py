@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from manager.access.oidc.core.claims import derive_user, merge_userinfo, verify_access_token
 from manager.access.oidc.core.providers import describe_provider
 from manager.access.oidc.core.tokens import verify_nonce
-from manager.adapters.lazy_id_token_verifier import LazyIdTokenVerifier
+from manager.access.oidc.lazy_id_token_verifier import LazyIdTokenVerifier
 from skep.api.errors import SkepError
 from skep.api.oidc import ProviderUnavailable, derive_nonce
 from skep.api.types.logins import CertificateRequest

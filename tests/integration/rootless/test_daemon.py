@@ -6,11 +6,11 @@ import tarfile
 
 import pytest
 
-from tests.docker_plugins import needs_plugins
 from tests.integration.node.registry import BINARY as REGISTRY
 from tests.integration.rootless.host import SUPERVISOR, create_host, needs_rootlesskit
 from tests.integration.rootless.host_init import ADDRESS, FIRST_SUBORDINATE_ID, UID
 from tests.manual.pages import example
+from tests.support.docker_plugins import needs_plugins
 
 pytestmark = needs_rootlesskit
 

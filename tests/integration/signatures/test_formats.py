@@ -28,9 +28,15 @@ from skep.signatures.verifier import Verifier
 from tests.fakes.signatures import build_index, push_signatures
 from tests.integration.node.registry import BINARY, run_intercepting_proxy, run_registry
 from tests.manual.pages import example
-from tests.private_sigstore import IDENTITY, ISSUER, PrivateSigstore, keyless_signer, serve_tuf
-from tests.programs import require_program
-from tests.signing import OFFLINE, Cosign, Notation, SigningCertificate
+from tests.support.private_sigstore import (
+    IDENTITY,
+    ISSUER,
+    PrivateSigstore,
+    keyless_signer,
+    serve_tuf,
+)
+from tests.support.programs import require_program
+from tests.support.signing import OFFLINE, Cosign, Notation, SigningCertificate
 
 pytestmark = pytest.mark.skipif(not BINARY, reason="needs docker-registry")
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import sys
 from collections.abc import Mapping, Sequence
 
-from tests.docker_plugins import CONFIGS
 from tests.releases.third_release.access import act_as
 from tests.releases.transcript import CREATE, REMOVE_SERVICES, BlockKey, Step
+from tests.support.docker_plugins import CONFIGS
 
 _NODE = {"node1": "$MANAGER"}
 _REGISTRY = {"registry.example.com": "$REGISTRY"}

@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable
 from random import Random
 
-from manager.core.raft.errors import ChangeRefused, ProposalDropped
-from manager.core.raft.messages import (
+from manager.raft.core.errors import ChangeRefused, ProposalDropped
+from manager.raft.core.messages import (
     ConfChange,
     ConfChangeKind,
     ConfChangeSingle,
     ConfChangeTransition,
     ConfState,
 )
-from manager.core.raft.status import RaftRole
+from manager.raft.core.status import RaftRole
 from tests.sim.schedule.member import Member
 from tests.sim.schedule.oracle import Oracle
 from tests.sim.schedule.plan import Probabilities

@@ -6,8 +6,8 @@ from random import Random
 
 import msgspec
 
-from manager.core.raft.messages import ConfState, Message, MessageKind, Snapshot, SnapshotMeta
-from manager.core.raft.status import RaftRole
+from manager.raft.core.messages import ConfState, Message, MessageKind, Snapshot, SnapshotMeta
+from manager.raft.core.status import RaftRole
 from tests.sim.schedule.clients import Clients
 from tests.sim.schedule.disk import Disk
 from tests.sim.schedule.faults import Faults

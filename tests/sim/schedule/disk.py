@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from manager.core.raft.config import NO_LIMIT
-from manager.core.raft.errors import EntriesCompacted
-from manager.core.raft.memory_log import MemoryLog
-from manager.core.raft.messages import ConfState, Entry, EntryId, HardState, Snapshot
+from manager.raft.core.config import NO_LIMIT
+from manager.raft.core.errors import EntriesCompacted
+from manager.raft.core.memory_log import MemoryLog
+from manager.raft.core.messages import ConfState, Entry, EntryId, HardState, Snapshot
 
 
 class DiskFailed(Exception):

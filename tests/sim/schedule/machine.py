@@ -6,7 +6,7 @@ import hashlib
 
 import msgspec
 
-from manager.core.raft.messages import ConfState, Entry
+from manager.raft.core.messages import ConfState, Entry
 
 
 def chain(digest: bytes, entry: Entry) -> bytes:

@@ -8,10 +8,10 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from random import Random
 
-from manager.core.raft.config import MemberConfig
-from manager.core.raft.errors import MessageRefused, ProposalDropped
-from manager.core.raft.memory_log import MemoryLog
-from manager.core.raft.messages import (
+from manager.raft.core.config import MemberConfig
+from manager.raft.core.errors import MessageRefused, ProposalDropped
+from manager.raft.core.memory_log import MemoryLog
+from manager.raft.core.messages import (
     LOCAL_APPEND,
     LOCAL_APPLY,
     Entry,
@@ -22,9 +22,9 @@ from manager.core.raft.messages import (
     Snapshot,
     decode_conf_change,
 )
-from manager.core.raft.raft import Raft
-from manager.core.raft.ready import Ready
-from manager.core.raft.status import RaftRole
+from manager.raft.core.raft import Raft
+from manager.raft.core.ready import Ready
+from manager.raft.core.status import RaftRole
 from tests.sim.schedule.disk import Disk, DiskFailed, LocalSnapshot, Write, apply_write, copy_log
 from tests.sim.schedule.machine import Machine
 from tests.sim.schedule.oracle import Oracle

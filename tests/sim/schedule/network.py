@@ -6,7 +6,7 @@ import heapq
 from dataclasses import dataclass
 from random import Random
 
-from manager.core.raft.messages import Message, MessageKind
+from manager.raft.core.messages import Message, MessageKind
 
 
 @dataclass(frozen=True, slots=True)

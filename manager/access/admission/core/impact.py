@@ -15,11 +15,11 @@ from manager.access.admission.core.references import iter_used_objects
 from manager.access.admission.core.violations import list_services
 from manager.access.core.nodes import may_run_on
 from manager.access.core.state import get_access_policy
-from manager.core.objects.owners import get_owner
-from manager.core.objects.service import Service
-from manager.core.store.query import View
-from manager.overview.core.finding import join_names
+from manager.reporting.finding import join_names
 from manager.secrets.core.names import is_older_version
+from manager.state.core.query import View
+from manager.state.objects.owners import get_owner
+from manager.state.objects.service import Service
 from manager.trust.core.checks import parse_image
 from skep.api.access.fields.references import may_refer
 from skep.api.access.grants import NO_POLICY, GrantIndex

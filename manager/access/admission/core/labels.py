@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from manager.notifications.core.labels import is_inactive_label
+from manager.rollouts.notifications.core.labels import is_inactive_label
 from skep.api import host_labels, socket_labels
 from skep.api.access.fields.references import is_reserved_label
 from skep.api.access.rights import Requirement

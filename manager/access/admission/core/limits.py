@@ -10,11 +10,11 @@ from typing import Final
 from manager.access.admission.core.placeholders import OPENING
 from manager.access.admission.core.quota import parse_quota
 from manager.access.admission.core.review import Review
-from manager.core.ingress_labels import health_ports
-from manager.core.objects.owners import get_owner
-from manager.core.scheduler.constraint import parse_constraints
+from manager.allocator.core.ingress_labels import health_ports
 from manager.gateway.core.certificate_label import get_certificate_settings
 from manager.gateway.core.labels import HOST, http_settings, parse_host_rule
+from manager.scheduler.core.constraint import parse_constraints
+from manager.state.objects.owners import get_owner
 from skep.api.access.fields.networks import list_port_requirements, parse_port_range
 from skep.api.access.rights import Requirement
 from skep.api.access.scopes import ScopeIndex

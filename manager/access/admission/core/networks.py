@@ -10,10 +10,10 @@ from msgspec.structs import replace
 from manager.access.admission.core.labels import list_label_requirements
 from manager.access.admission.core.owners import choose_new_owner, store_owner
 from manager.access.admission.core.review import Review
-from manager.core.objects.cluster import Cluster
-from manager.core.objects.network import Network
-from manager.core.objects.owners import get_owner
-from manager.core.store.tables import NETWORKS
+from manager.state.core.tables import NETWORKS
+from manager.state.objects.cluster import Cluster
+from manager.state.objects.network import Network
+from manager.state.objects.owners import get_owner
 from skep.api.access.fields.networks import list_driver_requirements
 from skep.api.access.fields.rules import HARMLESS, FieldRule, apply_rules, require_if
 from skep.api.access.rights import AdminRequired, Requirement

@@ -12,8 +12,8 @@ from manager.access.admission.core.quota import (
     parse_quota,
 )
 from manager.access.admission.core.review import Review
-from manager.core.objects.owners import get_owner
-from manager.core.objects.task import Task
+from manager.state.objects.owners import get_owner
+from manager.state.objects.task import Task
 from skep.api.errors import PermissionDenied
 from skep.api.types.tasks import TaskState
 

@@ -7,12 +7,12 @@ from typing import Final, TypeVar
 from msgspec.structs import replace
 
 from manager.access.admission.core.review import Review
-from manager.core.objects.config import Config
-from manager.core.objects.network import Network
-from manager.core.objects.owners import get_owner
-from manager.core.objects.secret import Secret
-from manager.core.objects.service import Service
-from manager.core.store.tables import Table
+from manager.state.core.tables import Table
+from manager.state.objects.config import Config
+from manager.state.objects.network import Network
+from manager.state.objects.owners import get_owner
+from manager.state.objects.secret import Secret
+from manager.state.objects.service import Service
 from skep.api.access.fields.references import check_unlisted
 from skep.api.access.operation import Resource
 from skep.api.access.ownership import choose_owner

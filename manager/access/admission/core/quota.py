@@ -18,18 +18,18 @@ from msgspec.structs import replace
 from manager.access.admission.core.review import Review
 from manager.access.core.nodes import may_run_on
 from manager.autoscale.core.policy import get_policy
-from manager.core.objects.owners import get_owner
-from manager.core.objects.rollout import Rollout
-from manager.core.objects.service import Service
-from manager.core.objects.task import Task
-from manager.core.orchestrator.global_ import meets_constraints
-from manager.core.orchestrator.replicated import get_replicas
-from manager.core.orchestrator.slots import is_global
-from manager.core.rollout.changes import stable_service
-from manager.core.specs_in_use import specs_in_use
-from manager.core.store.query import View
-from manager.core.store.tables import ROLLOUTS, SERVICES
-from manager.core.store.transaction import Transaction
+from manager.orchestrator.core.global_ import meets_constraints
+from manager.orchestrator.core.replicated import get_replicas
+from manager.orchestrator.core.slots import is_global
+from manager.rollouts.core.changes import stable_service
+from manager.state.core.query import View
+from manager.state.core.specs_in_use import specs_in_use
+from manager.state.core.tables import ROLLOUTS, SERVICES
+from manager.state.core.transaction import Transaction
+from manager.state.objects.owners import get_owner
+from manager.state.objects.rollout import Rollout
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import PermissionDenied
 from skep.api.go_text import parse_size

@@ -7,10 +7,10 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from manager.core.objects.meta import StoredObject
-from manager.core.store.query import Rows
-from manager.core.store.tables import STACK_REVISIONS, Table
-from manager.core.store.transaction import Transaction
+from manager.state.core.query import Rows
+from manager.state.core.tables import STACK_REVISIONS, Table
+from manager.state.core.transaction import Transaction
+from manager.state.objects.meta import StoredObject
 from skep.api.access.operation import Resource
 from skep.api.access.rights import Requirement, Rights
 

@@ -17,13 +17,13 @@ from manager.access.admission.core.references import check_references
 from manager.access.admission.core.registry_auth import check_registry_auth
 from manager.access.admission.core.review import Review
 from manager.access.core.state import get_access_policy
-from manager.core.objects.owners import get_owner
-from manager.core.objects.rollout import RolloutState
-from manager.core.objects.service import Service
-from manager.core.rollout.changes import stable_service
-from manager.core.service_spec import with_defaults
-from manager.core.specs_in_use import may_roll_back
-from manager.core.store.tables import ROLLOUTS, SERVICES
+from manager.rollouts.core.changes import stable_service
+from manager.state.core.service_spec import with_defaults
+from manager.state.core.specs_in_use import may_roll_back
+from manager.state.core.tables import ROLLOUTS, SERVICES
+from manager.state.objects.owners import get_owner
+from manager.state.objects.rollout import RolloutState
+from manager.state.objects.service import Service
 from skep.api import identity_labels
 from skep.api.access.rights import AdminRequired, OutsideScope
 from skep.api.label_values import unquote

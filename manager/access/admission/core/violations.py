@@ -10,12 +10,12 @@ from collections.abc import Iterator
 from manager.access.admission.core.limits import iter_foreign_hosts, list_new_port_requirements
 from manager.access.admission.core.quota import compute_scope_usage, iter_excesses, parse_quota
 from manager.access.core.nodes import may_run_on
-from manager.core.objects.service import Service
-from manager.core.orchestrator.global_ import meets_constraints
-from manager.core.orchestrator.slots import is_global
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
-from manager.overview.core.finding import FindingSubject
+from manager.orchestrator.core.global_ import meets_constraints
+from manager.orchestrator.core.slots import is_global
+from manager.reporting.finding import FindingSubject
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.service import Service
 from skep.api.access.scopes import ScopeIndex
 from skep.api.types.access import AccessPolicy, AccessScope
 from skep.api.types.overview import Finding, FindingLevel

@@ -7,9 +7,9 @@ from typing import Final
 
 from msgspec import Struct
 
-from manager.core.objects.access import StoredCredential
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.access import StoredCredential
 from skep.api.errors import Conflict, InvalidArgument, Unauthenticated
 from skep.api.types.access import Credential, CredentialKind, User
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from manager.core.object_events import ObjectEvent
-from manager.core.objects.access import StoredUser
-from manager.core.store.apply import StoreEvent
-from manager.core.store.command import Action
+from manager.reporting.object_events import ObjectEvent
+from manager.state.core.apply import StoreEvent
+from manager.state.core.command import Action
+from manager.state.objects.access import StoredUser
 
 
 def to_user_event(event: StoreEvent) -> ObjectEvent | None:

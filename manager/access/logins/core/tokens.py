@@ -18,8 +18,8 @@ from manager.access.logins.core.credentials import (
     validate_lifetime,
 )
 from manager.access.logins.core.users import require_user
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
 from skep.api.access.rights import AdminRequired
 from skep.api.errors import (
     AmbiguousPrefix,

@@ -9,9 +9,9 @@ from typing import Final
 from msgspec.structs import replace
 
 from manager.access.logins.core.credentials import list_credentials, remove_credentials
-from manager.core.objects.access import ACCESS_SETTINGS_ID, StoredUser
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.access import ACCESS_SETTINGS_ID, StoredUser
 from skep.api.access.identity import ANONYMOUS_USER
 from skep.api.errors import Conflict, InvalidArgument, NotFound
 from skep.api.types.access import User

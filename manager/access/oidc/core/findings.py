@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from manager.overview.core.finding import FindingSubject
+from manager.reporting.finding import FindingSubject
 from skep.api.types.overview import Finding, FindingLevel
 
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from manager.access.logins.core.users import revoke_user
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
 from skep.api.types.access import AccessPolicy, User
 from skep.api.types.providers import Provider
 

@@ -10,8 +10,8 @@ from manager.access.logins.core.credentials import get_now_s
 from manager.access.logins.core.users import find_user, save_user
 from manager.access.oidc.core.claims import ProviderUser
 from manager.access.oidc.core.tokens import IdToken, InvalidIdToken
-from manager.core.objects.access import UsedIdToken
-from manager.core.store.transaction import Transaction
+from manager.state.core.transaction import Transaction
+from manager.state.objects.access import UsedIdToken
 from skep.api.errors import PermissionDenied
 from skep.api.ids import new_object_id
 from skep.api.types.access import AccessPolicy, User

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from manager.core.objects.secret import Secret
-from manager.core.store.query import View
 from manager.gateway.core.certificate_secrets import format_time
-from manager.overview.core.finding import FindingSubject
+from manager.reporting.finding import FindingSubject
 from manager.secrets.generate.core.renewals import compute_renewal_ns, describe_obstacle
+from manager.state.core.query import View
+from manager.state.objects.secret import Secret
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 

@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from manager.core.cron_schedule import CronSchedule, parse_cron, parse_zone
+from manager.orchestrator.core.cron_schedule import CronSchedule, parse_cron, parse_zone
 from manager.secrets.generate.core.values import ValueFormat, ValueSpec
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.label_values import label_error, parse_duration, unquote

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import posixpath
 
-from manager.core.store.transaction import Transaction
+from manager.state.core.transaction import Transaction
 from skep.api.change_mode import (
     MODE_LABEL,
     RESERVED_PREFIX,

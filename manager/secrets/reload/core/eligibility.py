@@ -6,11 +6,11 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from manager.core.objects.node import Node
-from manager.core.objects.service import Service
-from manager.core.objects.task import Task
-from manager.core.orchestrator.dirty import needs_update
-from manager.core.orchestrator.view import is_up
+from manager.orchestrator.core.dirty import needs_update
+from manager.orchestrator.core.view import is_up
+from manager.state.objects.node import Node
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
 from skep.api.change_mode import is_reloadable
 from skep.api.secret_variables import list_variable_ids
 from skep.api.task_labels import has_same_tasks

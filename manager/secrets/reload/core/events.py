@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from manager.core.object_events import ObjectEvent
-from manager.core.objects.task import Task
+from manager.reporting.object_events import ObjectEvent
 from manager.secrets.reload.core.progress import get_reload_error, get_reload_number
+from manager.state.objects.task import Task
 
 
 def to_reload_event(task: Task, old: Task | None) -> ObjectEvent | None:

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from manager.core.objects.service import Service
-from manager.core.objects.task import Task
-from manager.core.orchestrator.defaults import UpdateSettings
-from manager.core.orchestrator.draft import ServiceDraft
-from manager.core.orchestrator.view import is_up
+from manager.orchestrator.core.defaults import UpdateSettings
+from manager.orchestrator.core.draft import ServiceDraft
+from manager.orchestrator.core.view import is_up
 from manager.secrets.reload.core.eligibility import may_reload
 from manager.secrets.reload.core.progress import get_ready_ns, has_reload_failed, is_reloading
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
 from skep.api.change_mode import is_reloadable
 from skep.api.types.tasks import TaskState
 

@@ -12,8 +12,8 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from manager.core.objects.task import Task, TaskReload
 from manager.secrets.core.references import secret_and_config_ids
+from manager.state.objects.task import Task, TaskReload
 from skep.api.types.tasks import NODE_RESTARTED, UNHEALTHY, TaskSpec, TaskState
 
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 import zlib
 from typing import Final, NamedTuple
 
-from manager.core.objects.secret import Secret
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
 from manager.identity.core.claims import get_stack
 from manager.secrets.core.names import is_older_version
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.secret import Secret
 from skep.api.types.secrets import SecretSpec
 from skep.vault.core.sources import (
     PATH,

@@ -9,10 +9,10 @@ from typing import Any, NamedTuple
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from manager.core.objects.secret import Secret
-from manager.core.store.query import View
-from manager.core.validate.secrets import SECRET_LIMIT_BYTES, check_secret_spec
 from manager.secrets.core.history import find_rolled_back, get_number
+from manager.secrets.core.validate import SECRET_LIMIT_BYTES, check_secret_spec
+from manager.state.core.query import View
+from manager.state.objects.secret import Secret
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.secrets import SecretSpec
 from skep.vault.core.sources import VaultSource

@@ -7,12 +7,12 @@ from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
-from manager.core.objects.owners import get_owner
-from manager.core.objects.secret import Secret
-from manager.core.objects.sync_problem import SyncProblem
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
 from manager.secrets.vault.core.plan import SyncPlan
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.owners import get_owner
+from manager.state.objects.secret import Secret
+from manager.state.objects.sync_problem import SyncProblem
 
 SERVER_PROBLEM_ID: Final = "vault"
 """The id of the problem that affects all secrets."""

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from manager.core.objects.secret import Secret
-from manager.core.store.transaction import Transaction
 from manager.secrets.core.history import list_versions
 from manager.secrets.core.names import get_original_name, is_older_version
 from manager.secrets.vault.core.groups import find_members, is_current_synced, parse_member
+from manager.state.core.transaction import Transaction
+from manager.state.objects.secret import Secret
 
 
 def list_rollback_siblings(tx: Transaction, current: Secret, target: Secret) -> list[Secret]:

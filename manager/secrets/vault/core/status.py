@@ -7,19 +7,19 @@ from collections.abc import Iterator
 from itertools import pairwise
 from typing import Final
 
-from manager.core.object_events import ObjectEvent
-from manager.core.objects.config import Config
-from manager.core.objects.secret import Secret
-from manager.core.objects.sync_problem import SyncProblem
-from manager.core.store.apply import StoreEvent
-from manager.core.store.command import Action
-from manager.core.store.query import View
-from manager.overview.core.finding import FindingSubject, join_names
+from manager.reporting.finding import FindingSubject, join_names
+from manager.reporting.object_events import ObjectEvent
 from manager.secrets.core.history import list_versions
 from manager.secrets.core.names import get_original_name, is_older_version
 from manager.secrets.core.references import secret_and_config_ids
 from manager.secrets.vault.core.groups import is_current_synced, parse_member
 from manager.secrets.vault.core.problems import SERVER_PROBLEM_ID, format_problem_id
+from manager.state.core.apply import StoreEvent
+from manager.state.core.command import Action
+from manager.state.core.query import View
+from manager.state.objects.config import Config
+from manager.state.objects.secret import Secret
+from manager.state.objects.sync_problem import SyncProblem
 from skep.api.types.contents import Cause
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level

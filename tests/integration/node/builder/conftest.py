@@ -12,9 +12,9 @@ from typing import IO
 
 import pytest
 
-from tests.docker_plugins import CONFIGS
 from tests.integration.node.conftest import new_node, with_busybox
 from tests.integration.node.node import TIMEOUT_SCALE, Node
+from tests.support.docker_plugins import CONFIGS
 
 _STEP_PREFIX = re.compile(r"^\[[^]]*[0-9]+/[0-9]+\] ")
 

@@ -38,11 +38,11 @@ from engine.images.load import load
 from engine.images.record import ImageRecord
 from engine.settings import LiveSettings, Settings
 from engine.wiring import Engine, start
-from tests import xdist_worker
 from tests.fakes.build_client import FakeBuildClient
 from tests.integration.node.image_store import stream_chunks
 from tests.integration.node.images import busybox_archive
 from tests.integration.node.network_harness import run
+from tests.support import xdist_worker
 
 CONTEXT = LocalFiles("context")
 _MAKES_LAYER = re.compile(r"\] (RunCommand|CopyFiles|MakeDirectory|RUN|COPY|WORKDIR)")

@@ -15,7 +15,7 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 
 from tests.integration.node.builder.fileops_harness import write_files
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 CONTENT = os.urandom(300_000)
 LAST_MODIFIED = "Wed, 21 Oct 2015 07:28:00 GMT"

@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from tests.docker_plugins import needs_plugins
 from tests.integration.node.builder.conftest import Project
 from tests.integration.node.registry import BINARY, RegistryServer, run_registry
+from tests.support.docker_plugins import needs_plugins
 
 pytestmark = needs_plugins
 needs_registry = pytest.mark.skipif(BINARY is None, reason="needs docker-registry")

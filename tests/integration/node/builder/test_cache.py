@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 
-from tests.docker_plugins import needs_plugins
 from tests.integration.node.builder.conftest import Project
+from tests.support.docker_plugins import needs_plugins
 
 pytestmark = needs_plugins
 

@@ -6,9 +6,9 @@ import subprocess
 
 import pytest
 
-from tests.docker_plugins import needs_plugins
 from tests.integration.node.builder.conftest import Project
 from tests.integration.node.registry import BINARY, run_registry
+from tests.support.docker_plugins import needs_plugins
 
 pytestmark = needs_plugins
 

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.docker_plugins import needs_plugins
 from tests.integration.node.builder.conftest import Project
 from tests.integration.node.node import wait_until
+from tests.support.docker_plugins import needs_plugins
 
 pytestmark = needs_plugins
 

@@ -14,10 +14,10 @@ from typing import Any
 import pytest
 
 from skep.registry.core.media_types import ACCEPTED_MANIFESTS
-from tests.docker_plugins import needs_plugins
 from tests.integration.node.builder.conftest import Project
 from tests.integration.node.builder.servers import GitServer, run_git_daemon
 from tests.integration.node.registry import BINARY, RegistryServer, run_registry
+from tests.support.docker_plugins import needs_plugins
 
 pytestmark = needs_plugins
 

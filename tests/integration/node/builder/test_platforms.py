@@ -14,10 +14,10 @@ import pytest
 
 from engine.adapters.mounts import detach
 from skep.process.linux import mount
-from tests.docker_plugins import needs_plugins
 from tests.integration.node.builder.conftest import Project
 from tests.integration.node.images import BUSYBOX, ImageFile, ImageSpec, docker_archive, make_layer
 from tests.integration.node.registry import BINARY, RegistryServer, run_registry
+from tests.support.docker_plugins import needs_plugins
 
 pytestmark = needs_plugins
 

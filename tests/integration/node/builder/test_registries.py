@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.docker_plugins import needs_plugins
 from tests.integration.node.builder.conftest import Project
 from tests.integration.node.registry import BINARY, RegistryServer, htpasswd_auth, run_registry
 from tests.integration.node.token_registry import run_token_registry
+from tests.support.docker_plugins import needs_plugins
 
 pytestmark = [
     needs_plugins,

@@ -7,9 +7,9 @@ from functools import partial
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-from tests.docker_plugins import needs_plugins
 from tests.integration.node.builder.conftest import Project
 from tests.integration.node.builder.servers import GitServer, run_git_daemon
+from tests.support.docker_plugins import needs_plugins
 
 pytestmark = needs_plugins
 

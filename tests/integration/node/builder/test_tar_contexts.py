@@ -15,8 +15,8 @@ from typing import Any
 
 import pytest
 
-from tests.docker_plugins import needs_plugins
 from tests.integration.node.builder.conftest import Project
+from tests.support.docker_plugins import needs_plugins
 
 pytestmark = needs_plugins
 

@@ -17,7 +17,7 @@ from skep.api.http.listeners import check_access
 from skep.api.http.server_tls import ServerTls
 from skep.client.main import main
 from skep.registry.hosts import RegistryHosts
-from tests.certificates import make_certificates
+from tests.support.certificates import make_certificates
 
 # The entries by which a release's data root is recognized.
 TRACES = {"new": [], "0.1.0": ["engine-id"], "0.2.0": ["engine-id", "build"]}

@@ -15,7 +15,7 @@ from skep.api.frames import Stream
 from skep.api.types.exec import ExecCreateRequest, ExecStartRequest
 from tests.fakes.client import FakeClient
 from tests.fakes.container_io import ContainerHarness
-from tests.frame_decoder import FrameDecoder
+from tests.support.frame_decoder import FrameDecoder
 from tests.unit.engine.containers.execs import (
     DETACHED,
     LIST,

@@ -8,7 +8,7 @@ from engine.containers.stdio import StreamConfig, StreamEndReason, copy_streams,
 from skep.api.frames import Stream
 from tests.fakes.client import FakeClient
 from tests.fakes.monitor_stream import FakeMonitorStream
-from tests.frame_decoder import FrameDecoder
+from tests.support.frame_decoder import FrameDecoder
 
 ALL_STREAMS = StreamConfig(stdin=True, stdout=True, stderr=True, raw=False)
 TERMINAL = StreamConfig(stdin=True, stdout=True, stderr=True, raw=True, detach_keys=b"\x10\x11")

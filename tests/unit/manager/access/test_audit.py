@@ -6,9 +6,9 @@ import msgspec
 import pytest
 
 from manager.access.audit import AuditSearchEnv, search_cluster
-from manager.core.objects.node import ManagerMember, Node
-from manager.ports.leadership import ApiRequest, ApiResponse
-from manager.ports.outcomes import Unreachable
+from manager.raft.leader_interface import ApiRequest, ApiResponse
+from manager.raft.outcomes import Unreachable
+from manager.state.objects.node import ManagerMember, Node
 from skep.api.audit.core.query import AuditQuery
 from skep.api.audit.core.record import format_time
 from skep.api.engineless import NO_ENGINE

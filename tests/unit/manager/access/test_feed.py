@@ -9,13 +9,13 @@ from msgspec.structs import replace
 
 from manager.access.feed import AccessFeed
 from manager.access.rpc import split_access_update
-from manager.core.objects.access import ACCESS_SETTINGS_ID, AccessSettings, StoredUser
-from manager.loops.agent_sessions import NoSession
+from manager.dispatcher.agent_sessions import NoSession
+from manager.state.objects.access import ACCESS_SETTINGS_ID, AccessSettings, StoredUser
 from skep.api.access.documents import AccessUpdate
 from skep.api.types.access import AccessPolicy, AccessScope, User
 from skep.api.types.providers import Provider
 from skep.process.tasks import cancel
-from tests.unit.manager.loops.test_agent_sessions import ARRIVAL, session_harness
+from tests.unit.manager.dispatcher.test_agent_sessions import ARRIVAL, session_harness
 
 POLICY = AccessPolicy(Scopes=[AccessScope(Name="gpu", Nodes=["node.labels.gpu==yes"])])
 

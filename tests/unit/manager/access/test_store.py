@@ -11,12 +11,12 @@ import pytest
 import pytest_asyncio
 from msgspec.structs import replace
 
-from manager.cluster import paging
-from manager.core.objects.claim import Claim, claim_id
-from manager.core.objects.owners import get_owner
-from manager.core.objects.rollout import Rollout, Step
-from manager.core.objects.task import Task
-from manager.core.store.transaction import Transaction
+from manager.state import paging
+from manager.state.core.transaction import Transaction
+from manager.state.objects.claim import Claim, claim_id
+from manager.state.objects.owners import get_owner
+from manager.state.objects.rollout import Rollout, Step
+from manager.state.objects.task import Task
 from skep.api.access.operation import Operation, Reach
 from skep.api.access.table import OPERATIONS
 from skep.api.types.access import AccessPolicy, AccessRole, AccessScope, Grant, RoleRule

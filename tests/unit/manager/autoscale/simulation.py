@@ -11,11 +11,11 @@ from msgspec.structs import replace
 
 from manager.autoscale.core.targets import get_limit
 from manager.autoscale.status import inspect_autoscaler
-from manager.cluster.services.create import create_service
-from manager.cluster.services.update import update_service
-from manager.core.dispatcher.network_members import is_target
-from manager.core.objects.service import Service
-from manager.core.rollout.traffic import compute_target_weights
+from manager.dispatcher.core.network_members import is_target
+from manager.rollouts.core.traffic import compute_target_weights
+from manager.services.create import create_service
+from manager.services.update import update_service
+from manager.state.objects.service import Service
 from skep.api.types.autoscale import AutoscalerStatus
 from skep.api.types.gateway import GatewayReport, ServiceRequests
 from skep.api.types.resources import Limit, ResourceObject, ResourceRequirements
@@ -23,7 +23,7 @@ from skep.api.types.services import ReplicatedService, ServiceMode, ServiceSpec
 from skep.api.types.usage import Usage, UsageReport, UsageSample
 from tests.stateful.cluster import NODES, Cluster
 from tests.stateful.gateway import routes_of
-from tests.unit.manager.core.orchestrator.world import spec
+from tests.unit.manager.orchestrator.core.world import spec
 
 MIB = 2**20
 QUERY = {"prometheus": "http://prometheus", "query": "backlog", "query.target": "10"}

@@ -5,14 +5,14 @@ from msgspec.structs import replace
 
 from manager.autoscale.core.events import to_scaling_event
 from manager.autoscale.status import NotAutoscaled, list_autoscalers
-from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import create_object
-from manager.cluster.services.create import create_service
-from manager.cluster.services.remove import remove_service
-from manager.cluster.services.rollout import control_rollout
-from manager.core.rollout.machine import RolloutCommand
-from manager.core.store.tables import SERVICES
-from manager.core.store.watch import WatchFilter
+from manager.rollouts.core.machine import RolloutCommand
+from manager.rollouts.operations import control_rollout
+from manager.secrets.secrets import SECRET
+from manager.secrets.secrets_and_configs import create_object
+from manager.services.create import create_service
+from manager.services.remove import remove_service
+from manager.state.core.tables import SERVICES
+from manager.state.core.watch import WatchFilter
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import UpdateConfig
 from skep.api.types.tasks import TaskState

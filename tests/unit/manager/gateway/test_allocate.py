@@ -2,12 +2,12 @@
 
 from msgspec.structs import replace
 
-from manager.cluster.networks.create import add_network, new_ingress_network
-from manager.cluster.services.remove import remove_service
+from manager.networks.create import add_network, new_ingress_network
+from manager.services.remove import remove_service
 from skep.api.types.cluster_networks import EndpointSpec, PortConfig
 from skep.api.types.gateway import HostRule, HttpRoute, gateway_id
-from tests.unit.manager.core.orchestrator.world import replicas, spec
-from tests.unit.manager.loops.test_overlays import on_net, overlay_harness
+from tests.unit.manager.dispatcher.test_overlays import on_net, overlay_harness
+from tests.unit.manager.orchestrator.core.world import replicas, spec
 
 PORT = {"skep.http.port": "80"}
 HOST = {**PORT, "skep.http.host": "shop.test"}

@@ -7,8 +7,8 @@ import sys
 
 import pytest
 
-from manager.cluster.services.remove import remove_service
 from manager.gateway.core.orders import AcmeError, OrderStatus, RenewalInfo
+from manager.services.remove import remove_service
 from tests.fakes.acme import DAY_S, https_cluster, https_spec
 from tests.fakes.web_certificates import make_certificate
 

@@ -5,10 +5,10 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from manager.cluster.networks.create import add_network, new_ingress_network
-from manager.core.orchestrator.stranded_update import STRANDED_REASON
-from manager.drain.loop import DrainLoop
-from manager.drain.operations import drain_node, inspect_drain
+from manager.networks.create import add_network, new_ingress_network
+from manager.orchestrator.core.stranded_update import STRANDED_REASON
+from manager.orchestrator.drain.loop import DrainLoop
+from manager.orchestrator.drain.operations import drain_node, inspect_drain
 from skep.api.types.cluster_networks import EndpointSpec, PortConfig
 from skep.api.types.node_health import BrokenPath, HealthReport, PathFault
 from skep.api.types.nodes import DrainRequest
@@ -16,7 +16,7 @@ from skep.api.types.services import UpdateState
 from skep.api.types.tasks import Placement, TaskState
 from skep.process.tasks import cancel
 from tests.fakes.service_cluster import service_cluster
-from tests.unit.manager.core.orchestrator.world import GLOBAL, replicas, spec
+from tests.unit.manager.orchestrator.core.world import GLOBAL, replicas, spec
 
 PUBLISHED = EndpointSpec(Ports=[PortConfig(Protocol="tcp", TargetPort=80, PublishedPort=8080)])
 PENDING_REASON = "cut off from the task's networks: 1 node"

@@ -7,11 +7,11 @@ from itertools import count
 
 import pytest
 
-from manager.core.objects.signing_key import SigningKey
 from manager.identity import keys, loop
 from manager.identity.core.documents import build_discovery_document, describe_keys
 from manager.identity.core.settings import DAY_NS, check_identity_labels
 from manager.identity.core.status import check_signing_keys
+from manager.state.objects.signing_key import SigningKey
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import Conflict, NotFound
 from tests.fakes.clock import FakeClock

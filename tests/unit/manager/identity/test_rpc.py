@@ -10,12 +10,12 @@ from joserfc import jwt
 from joserfc.jwk import KeySet
 from msgspec.structs import replace
 
-from manager.core.objects.secret import Secret
-from manager.core.objects.service import Service
-from manager.core.objects.task import Task
 from manager.identity import rpc
 from manager.identity.core.audiences import TokenRefused
 from manager.identity.core.documents import build_key_set
+from manager.state.objects.secret import Secret
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
 from protos.skep.v1.identity_pb2 import IssueTokenRequest, IssueTokenResponse
 from skep.api.errors import InvalidArgument
 from skep.api.types.container_spec import ContainerSpec

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from manager.claims.adopt import adopt
 from manager.inventory.services import describe_volumes
-from manager.overview.core.overview import Observations, build_overview
+from manager.monitoring.overview.core.overview import Observations, build_overview
+from manager.orchestrator.claims.adopt import adopt
 from manager.stacks.deploy import deploy_stack, plan_stack
 from manager.stacks.rollback import roll_back_stack
 from skep.api.access.principal import SYSTEM
@@ -21,7 +21,6 @@ from skep.api.types.stacks import (
     StackSpec,
 )
 from tests.stateful.specs import with_container
-from tests.unit.manager.core.orchestrator.world import GLOBAL
 from tests.unit.manager.inventory.world import (
     change_node,
     create,
@@ -30,6 +29,7 @@ from tests.unit.manager.inventory.world import (
     with_placement,
     with_volume,
 )
+from tests.unit.manager.orchestrator.core.world import GLOBAL
 
 DB = with_volume("shop_db")
 NFS = VolumeOptions(DriverConfig=VolumeDriverConfig(Options={"type": "nfs"}))

@@ -12,7 +12,6 @@ from skep.api.types.containers import VolumeOptions
 from skep.api.types.tasks import PlacementPreference, SpreadOver
 from tests.stateful.cluster import NODES
 from tests.stateful.specs import with_container
-from tests.unit.manager.core.orchestrator.world import replicas, spec
 from tests.unit.manager.inventory.world import (
     change_node,
     create,
@@ -22,6 +21,7 @@ from tests.unit.manager.inventory.world import (
     with_placement,
     with_volume,
 )
+from tests.unit.manager.orchestrator.core.world import replicas, spec
 
 
 def crowd(cluster, node_id):

@@ -14,12 +14,12 @@ from engine.core.volume import ANONYMOUS_LABEL
 from engine.volumes.record import VolumeRecord
 from engine.volumes.store import VolumeStore
 from manager.access.core.view import ScopedView
-from manager.cluster.nodes.remove import remove_node
-from manager.core.objects.task import Task
-from manager.core.store.query import View
 from manager.inventory.core.changes import MAX_NODE_VOLUMES, build_reply
 from manager.inventory.core.locations import has_volume, locate_volume
 from manager.inventory.reports import store_report
+from manager.nodes.remove import remove_node
+from manager.state.core.query import View
+from manager.state.objects.task import Task
 from skep.api.errors import InvalidArgument, Unsupported
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.containers import Mount
@@ -30,7 +30,7 @@ from skep.process.tasks import cancel
 from tests.fakes.clock import FakeClock
 from tests.fakes.records import FakeRecords
 from tests.fakes.small_cluster import small_cluster
-from tests.unit.manager.core.store.builders import node, state_after
+from tests.unit.manager.state.core.builders import node, state_after
 
 
 @pytest.fixture

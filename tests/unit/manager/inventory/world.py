@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from manager.cluster.services.create import create_service
-from manager.cluster.services.update import update_service
 from manager.inventory.reports import store_report
+from manager.services.create import create_service
+from manager.services.update import update_service
 from skep.api.types.containers import Mount
 from skep.api.types.node_volumes import InventoryReport, ReportedVolume
 from skep.api.types.tasks import Placement, TaskState
 from tests.stateful.invariants import live_tasks
 from tests.stateful.specs import with_container
-from tests.unit.manager.core.orchestrator.world import replicas, spec
+from tests.unit.manager.orchestrator.core.world import replicas, spec
 
 
 def with_volume(name="db", count=1, source="data", **mount):

@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager, suppress
 from structlog.testing import capture_logs
 
 from manager.leader.run_loops import TermLoops, run_leader_loops
-from manager.ports.outcomes import NotDone
+from manager.raft.outcomes import NotDone
 from skep.process.lazy_imports import InstallationChanged
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import until

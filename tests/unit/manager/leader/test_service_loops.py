@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from manager.cluster.networks.create import add_network, new_ingress_network
-from manager.cluster.services.remove import remove_service
-from manager.cluster.swarm.update import RotationFlags, update_swarm
-from manager.core.allocator.allocation import IngressMissing
-from manager.core.objects.node import Node
-from manager.core.objects.task import Task, TaskNetwork
+from manager.allocator.core.allocation import IngressMissing
+from manager.networks.create import add_network, new_ingress_network
+from manager.services.remove import remove_service
+from manager.state.objects.node import Node
+from manager.state.objects.task import Task, TaskNetwork
+from manager.swarm.update import RotationFlags, update_swarm
 from skep.api.types.cluster_networks import EndpointSpec, NetworkAttachmentConfig, PortConfig
 from skep.api.types.nodes import NodeSpec
 from skep.api.types.services import ReplicatedService, ServiceMode, ServiceSpec, UpdateConfig
 from skep.api.types.tasks import Placement, RestartPolicy, TaskState
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
-from tests.unit.manager.core.orchestrator.world import GLOBAL, job, replicas, spec
+from tests.unit.manager.orchestrator.core.world import GLOBAL, job, replicas, spec
 
 S = TaskState
 NO_DELAY = RestartPolicy(Delay=0)

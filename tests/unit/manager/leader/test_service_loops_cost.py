@@ -11,15 +11,15 @@ import pytest
 import pytest_asyncio
 from msgspec.structs import replace
 
-from manager.cluster.services.remove import remove_service
-from manager.core.dispatcher.node_status import mark_down, mark_unknown
-from manager.core.scheduler.layout import EligibleNodeTree
-from manager.core.scheduler.node_info import NodeInfo
-from manager.core.store.table_state import TableState
+from manager.scheduler.core.layout import EligibleNodeTree
+from manager.scheduler.core.node_info import NodeInfo
+from manager.services.remove import remove_service
+from manager.state.core.node_status import mark_down, mark_unknown
+from manager.state.core.table_state import TableState
 from skep.api.types.services import ServiceSpec, UpdateConfig
 from skep.api.types.tasks import RestartPolicy, TaskState
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
-from tests.unit.manager.core.orchestrator.world import GLOBAL, replicas, spec
+from tests.unit.manager.orchestrator.core.world import GLOBAL, replicas, spec
 
 NODES = 60
 REPLICAS = 600  # more than the orchestrator creates in one pass

@@ -6,14 +6,14 @@ import pytest
 from msgspec.structs import replace
 from structlog.testing import capture_logs
 
-from manager.cluster.services.update import update_service
-from manager.core.objects.service import JobRun, Service
+from manager.services.update import update_service
+from manager.state.objects.service import JobRun, Service
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels import MistypedLabel
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import Placement, PlacementPreference, SpreadOver
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
-from tests.unit.manager.core.orchestrator.world import job, replicas, spec
+from tests.unit.manager.orchestrator.core.world import job, replicas, spec
 
 GOOD = replace(spec(replicas(1)), Name="good")
 OLD = replace(spec(replicas(1)), Name="old")

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 
-from manager.core.object_events import to_object_event
-from manager.core.store.tables import NODES
-from manager.core.store.watch import WatchFilter
 from manager.overload.announce import announce_overload
 from manager.overload.monitor import LoadMonitor
+from manager.reporting.object_events import to_object_event
+from manager.state.core.tables import NODES
+from manager.state.core.watch import WatchFilter
 from skep.process.tasks import cancel
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import small_cluster

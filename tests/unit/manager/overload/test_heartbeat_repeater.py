@@ -8,8 +8,8 @@ from collections.abc import Mapping
 
 import pytest
 
-from manager.core.raft.messages import Message, MessageKind
 from manager.overload.heartbeat_repeater import MAX_STALL_S, HeartbeatRepeater
+from manager.raft.core.messages import Message, MessageKind
 from skep.process.tasks import cancel
 from tests.fakes.clock import FakeClock
 from tests.unit.agent.waiting import until

@@ -11,9 +11,9 @@ from starlette.types import Message, Receive, Scope, Send
 
 from manager.overload.middleware import RequestLimit, RequestPacer
 from manager.overload.monitor import LoadMonitor
-from manager.ports.leadership import ApiRequest
-from manager.routes.app import ManagerHttpApi
-from manager.routes.local_call import serve_forwarded, serve_local
+from manager.raft.leader_interface import ApiRequest
+from manager.server.app import ManagerHttpApi
+from manager.server.local_call import serve_forwarded, serve_local
 from skep.api.access.control import ALLOW_ALL
 from skep.api.http.hijack import CONNECTION_EXTENSION
 from skep.process.tasks import cancel

@@ -5,14 +5,14 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from manager.adapters.backup_file import AesGcmBackupCodec
-from manager.adapters.prometheus import PrometheusMetrics
-from manager.cluster.manager_env import ManagerEnv
+from manager.monitoring.prometheus import PrometheusMetrics
 from manager.relay.cut_off import explain_cut_off
+from manager.routing.manager_env import ManagerEnv
+from manager.swarm.backup_file import AesGcmBackupCodec
 from tests.fakes.clock import FakeClock
 from tests.fakes.leadership import FakeLeadership
 from tests.fakes.small_cluster import small_cluster
-from tests.unit.manager.cluster.test_status import FakeStatusSource, _status
+from tests.unit.manager.swarm.test_status import FakeStatusSource, _status
 
 CUT_OFF = (
     "the manager host-m2 is cut off from the leader host-m1 (10.0.0.1:2377), which host-m3 still "

@@ -6,14 +6,14 @@ from collections import Counter
 
 from msgspec.structs import replace
 
-from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import create_object
-from manager.cluster.services.update import roll_back_service
-from manager.core.objects.rollout import RolloutState
-from manager.core.objects.secret import Secret
 from manager.secrets.queries import list_history
 from manager.secrets.rollback import roll_back_secret_or_config
 from manager.secrets.rotate import rotate_secret_or_config
+from manager.secrets.secrets import SECRET
+from manager.secrets.secrets_and_configs import create_object
+from manager.services.update import roll_back_service
+from manager.state.objects.rollout import RolloutState
+from manager.state.objects.secret import Secret
 from skep.api.access.principal import SYSTEM
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.contents import RotateResponse
@@ -22,7 +22,7 @@ from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState
 from tests.fakes.access import user
 from tests.fakes.service_cluster import ServiceCluster
-from tests.unit.manager.core.orchestrator.world import replicas, spec
+from tests.unit.manager.orchestrator.core.world import replicas, spec
 
 
 def with_secret(secret_id: str) -> ServiceSpec:

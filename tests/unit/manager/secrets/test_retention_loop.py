@@ -5,15 +5,15 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import create_object
-from manager.cluster.services.remove import remove_service
-from manager.core.store.tables import SECRETS
-from manager.core.store.transaction import Transaction
 from manager.secrets.core.keep_label import KEEP_LABEL
 from manager.secrets.core.retention import split_surplus
 from manager.secrets.retention_loop import RELEASE_DELAY_S
 from manager.secrets.rotate import rotate_secret_or_config
+from manager.secrets.secrets import SECRET
+from manager.secrets.secrets_and_configs import create_object
+from manager.services.remove import remove_service
+from manager.state.core.tables import SECRETS
+from manager.state.core.transaction import Transaction
 from skep.api.access.principal import SYSTEM
 from skep.api.types.objects import Driver
 from skep.api.types.secrets import SecretSpec

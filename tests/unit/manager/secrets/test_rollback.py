@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import create_object
 from manager.secrets.rotate import rotate_secret_or_config
+from manager.secrets.secrets import SECRET
+from manager.secrets.secrets_and_configs import create_object
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import Conflict, NotFound
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import UpdateConfig
 from tests.fakes.service_cluster import service_cluster
-from tests.unit.manager.core.orchestrator.world import replicas
+from tests.unit.manager.orchestrator.core.world import replicas
 from tests.unit.manager.secrets.harness import (
     CANARY,
     fail_tasks_with,

@@ -7,21 +7,21 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from manager.cluster.networks.create import add_network, new_ingress_network
-from manager.cluster.networks.remove import remove_network
-from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import create_object, remove_object, update_object
-from manager.cluster.services.create import create_service
-from manager.cluster.services.revisions import roll_back_to_revision
-from manager.cluster.services.rollout import control_rollout, retry_rollout
-from manager.cluster.services.update import update_service, with_new_spec
-from manager.core.objects.network import Network
-from manager.core.rollout.changes import record_service_change
-from manager.core.rollout.machine import RolloutCommand
-from manager.core.rollout.traffic import compute_target_weights
-from manager.core.store.transaction import Transaction
+from manager.networks.create import add_network, new_ingress_network
+from manager.networks.remove import remove_network
+from manager.rollouts.core.changes import record_service_change
+from manager.rollouts.core.machine import RolloutCommand
+from manager.rollouts.core.traffic import compute_target_weights
+from manager.rollouts.operations import control_rollout, retry_rollout
 from manager.secrets.rotate import rotate_secret_or_config
+from manager.secrets.secrets import SECRET
+from manager.secrets.secrets_and_configs import create_object, remove_object, update_object
 from manager.secrets.update import update_secret_or_config
+from manager.services.create import create_service
+from manager.services.revisions import roll_back_to_revision
+from manager.services.update import update_service, with_new_spec
+from manager.state.core.transaction import Transaction
+from manager.state.objects.network import Network
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import (
     InvalidSpec,
@@ -43,7 +43,7 @@ from skep.api.types.services import UpdateConfig
 from skep.api.types.tasks import TaskState
 from tests.fakes.access import user
 from tests.fakes.service_cluster import service_cluster
-from tests.unit.manager.core.orchestrator.world import job, replicas, spec
+from tests.unit.manager.orchestrator.core.world import job, replicas, spec
 from tests.unit.manager.secrets.harness import (
     CANARY,
     change_container,

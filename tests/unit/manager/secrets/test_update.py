@@ -5,13 +5,13 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import create_object
-from manager.cluster.services.create import create_service
-from manager.core.objects.secret import Secret
 from manager.secrets.rotate import rotate_secret_or_config
+from manager.secrets.secrets import SECRET
+from manager.secrets.secrets_and_configs import create_object
 from manager.secrets.update import update_secret_or_config
+from manager.services.create import create_service
 from manager.stacks.deploy import StackRefused
+from manager.state.objects.secret import Secret
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import InvalidSpec, StaleVersion
 from skep.api.types.objects import Driver
@@ -19,7 +19,7 @@ from skep.api.types.secrets import SecretSpec
 from skep.api.types.stacks import DeployState, StackSpec
 from tests.fakes.service_cluster import service_cluster
 from tests.stateful.generated import build_spec, deploy, with_secret
-from tests.unit.manager.core.orchestrator.world import replicas, spec
+from tests.unit.manager.orchestrator.core.world import replicas, spec
 from tests.unit.manager.stacks.harness import BROKEN, Shop, service
 
 _AUTO = {"skep.rotate": "auto"}

@@ -6,13 +6,13 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from manager.cluster.services.rollout import control_rollout
-from manager.cluster.services.update import update_service
-from manager.core.objects.service import Service
-from manager.core.rollout.machine import RolloutCommand
+from manager.rollouts.core.machine import RolloutCommand
+from manager.rollouts.operations import control_rollout
+from manager.services.update import update_service
 from manager.stacks.deploy import deploy_stack, plan_stack
 from manager.stacks.rollback import roll_back_stack
 from manager.stacks.status import inspect_stack
+from manager.state.objects.service import Service
 from skep.api.access.principal import SYSTEM
 from skep.api.types.cluster_networks import EndpointSpec, NetworkAttachmentConfig, PortConfig
 from skep.api.types.networks import NetworkCreateRequest
@@ -31,7 +31,7 @@ from skep.api.types.stacks import (
 from tests.stateful.cluster import Cluster
 from tests.stateful.invariants import image_of, live_tasks
 from tests.stateful.specs import with_container
-from tests.unit.manager.core.orchestrator.world import replicas, spec
+from tests.unit.manager.orchestrator.core.world import replicas, spec
 
 BROKEN = "broken"
 CANARY = {

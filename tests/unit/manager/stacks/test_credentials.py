@@ -8,15 +8,15 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import create_object, remove_object
-from manager.cluster.services.revisions import roll_back_to_revision
-from manager.cluster.services.update import roll_back_service
-from manager.core.rollout.machine import RolloutCommand
+from manager.rollouts.core.machine import RolloutCommand
 from manager.secrets.core.old_values import MAX_REMOVED_VALUES
 from manager.secrets.retention_loop import RELEASE_DELAY_S
 from manager.secrets.rollback import roll_back_secret_or_config
 from manager.secrets.rotate import rotate_secret_or_config
+from manager.secrets.secrets import SECRET
+from manager.secrets.secrets_and_configs import create_object, remove_object
+from manager.services.revisions import roll_back_to_revision
+from manager.services.update import roll_back_service
 from manager.stacks.rollback import plan_rollback, roll_back_stack
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import InvalidArgument, NotFound
@@ -28,7 +28,7 @@ from skep.api.types.stacks import DeployState as S
 from skep.api.types.stacks import StackDefaults, StackRollbackPlan, StackRollbackRequest, StackSpec
 from tests.stateful.invariants import image_of, live_tasks
 from tests.stateful.specs import content_values, with_container
-from tests.unit.manager.core.orchestrator.world import replicas
+from tests.unit.manager.orchestrator.core.world import replicas
 from tests.unit.manager.stacks.harness import BROKEN, CANARY, Shop, service, stack
 
 KEY = ("shop_key",)

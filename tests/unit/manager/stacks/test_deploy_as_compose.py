@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from manager.core.dependencies import Condition, meets_condition
-from manager.overview.core.overview import Observations, build_overview
+from manager.monitoring.overview.core.overview import Observations, build_overview
+from manager.orchestrator.core.dependencies import Condition, meets_condition
 from manager.stacks.core.history import get_settings
 from manager.stacks.rollback import plan_rollback
 from skep.api.compose_labels import EARLY_NAMES, MAY_EXIT
@@ -24,7 +24,7 @@ from skep.api.types.stacks import (
 from skep.api.types.tasks import RestartPolicy, TaskState
 from tests.stateful.invariants import live_tasks
 from tests.stateful.specs import with_container
-from tests.unit.manager.core.orchestrator.world import replicas
+from tests.unit.manager.orchestrator.core.world import replicas
 from tests.unit.manager.stacks.harness import BROKEN, Shop, service, stack
 
 _PROJECT = StackProject(Dialect="compose", Directory="/srv/shop", Folders=("data",))

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from manager.cluster.services import references
-from manager.core.specs_in_use import specs_in_use
 from manager.gateway.core import admission
+from manager.services import references
+from manager.state.core.specs_in_use import specs_in_use
 from skep.api.types.cluster_networks import PortConfig
-from tests.unit.manager.core.orchestrator.world import replicas
+from tests.unit.manager.orchestrator.core.world import replicas
 from tests.unit.manager.stacks.harness import Shop, service, stack
 
 COUNT = 40

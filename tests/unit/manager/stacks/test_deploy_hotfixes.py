@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import create_object
 from manager.secrets.rotate import rotate_secret_or_config
+from manager.secrets.secrets import SECRET
+from manager.secrets.secrets_and_configs import create_object
 from manager.stacks.deploy import DeployInProgress, JobInProgress
 from manager.stacks.status import list_history
 from skep.api.access.principal import SYSTEM
@@ -15,7 +15,7 @@ from skep.api.types.stacks import DeployState, StackSpec
 from skep.api.types.tasks import TaskState
 from tests.stateful.invariants import image_of, live_tasks
 from tests.stateful.specs import content_values
-from tests.unit.manager.core.orchestrator.world import GLOBAL, job, replicas
+from tests.unit.manager.orchestrator.core.world import GLOBAL, job, replicas
 from tests.unit.manager.stacks.harness import BROKEN, CANARY, Shop, service, stack
 
 S = DeployState

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from manager.cluster.services.create import create_service
+from manager.services.create import create_service
 from manager.stacks.core.history import find_latest
 from manager.stacks.core.progress import assess_deploy
 from manager.stacks.deploy import DeployInProgress, StackRefused
@@ -19,7 +19,7 @@ from skep.api.types.services import UpdateConfig
 from skep.api.types.stacks import DeployState, FieldChange, TaskForecast
 from skep.api.types.tasks import Placement, RestartPolicy
 from tests.stateful.specs import with_container
-from tests.unit.manager.core.orchestrator.world import GLOBAL, GLOBAL_JOB, job, replicas
+from tests.unit.manager.orchestrator.core.world import GLOBAL, GLOBAL_JOB, job, replicas
 from tests.unit.manager.stacks.harness import CANARY, Shop, service, stack
 
 HOST_PORT = PortConfig(TargetPort=80, PublishedPort=8080, PublishMode="host")

@@ -2,7 +2,7 @@
 
 import pytest
 
-from manager.cluster.services.update import update_service
+from manager.services.update import update_service
 from manager.stacks.deploy import StackRefused
 from manager.trust.admission import ImageChanged
 from manager.trust.core.checks import get_image, with_image
@@ -10,7 +10,7 @@ from manager.trust.policy import apply_policy
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import Conflict
 from skep.api.types.stacks import DeployState
-from tests.trust_policies import policy
+from tests.support.trust_policies import policy
 from tests.unit.manager.stacks.harness import service, stack
 
 V1, V2 = "reg.test/web:1", "reg.test/web:2"

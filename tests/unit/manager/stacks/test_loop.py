@@ -5,19 +5,19 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from manager.cluster.nodes.update import update_node
-from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import create_object, remove_object
-from manager.cluster.services.create import create_service
-from manager.cluster.services.remove import remove_service
-from manager.core.rollout.machine import RolloutCommand
-from manager.core.store.tables import STACK_REVISIONS
-from manager.core.store.watch import WatchFilter
+from manager.nodes.update import update_node
+from manager.rollouts.core.machine import RolloutCommand
 from manager.secrets.retention_loop import RELEASE_DELAY_S
 from manager.secrets.rotate import rotate_secret_or_config
+from manager.secrets.secrets import SECRET
+from manager.secrets.secrets_and_configs import create_object, remove_object
+from manager.services.create import create_service
+from manager.services.remove import remove_service
 from manager.stacks.core.events import to_stack_event
 from manager.stacks.deploy import StackRefused
 from manager.stacks.status import inspect_stack, list_history, list_stacks
+from manager.state.core.tables import STACK_REVISIONS
+from manager.state.core.watch import WatchFilter
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import UsedByServices
 from skep.api.errors import NotFound
@@ -28,7 +28,7 @@ from skep.api.types.tasks import Placement, RestartPolicy
 from tests.stateful.cluster import NODES
 from tests.stateful.invariants import live_tasks
 from tests.stateful.specs import content_values, with_container
-from tests.unit.manager.core.orchestrator.world import GLOBAL, GLOBAL_JOB, job, replicas
+from tests.unit.manager.orchestrator.core.world import GLOBAL, GLOBAL_JOB, job, replicas
 from tests.unit.manager.stacks.harness import BROKEN, CANARY, Shop, service, stack
 
 S = DeployState

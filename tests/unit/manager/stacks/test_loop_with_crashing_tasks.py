@@ -7,14 +7,14 @@ import re
 import pytest
 from msgspec.structs import replace
 
-from manager.core.objects.task import Task
-from manager.overview.core.overview import Observations, build_overview
-from manager.summaries.core.task_index import TaskIndex
+from manager.monitoring.overview.core.overview import Observations, build_overview
+from manager.monitoring.summaries.core.task_index import TaskIndex
+from manager.state.objects.task import Task
 from skep.api.types.overview import Finding
 from skep.api.types.stacks import DeployState
 from skep.api.types.tasks import TaskState
 from tests.stateful.invariants import live_tasks
-from tests.unit.manager.core.orchestrator.world import GLOBAL, job, replicas
+from tests.unit.manager.orchestrator.core.world import GLOBAL, job, replicas
 from tests.unit.manager.stacks.harness import CANARY, Shop, service, stack
 
 SLOW = "slow"

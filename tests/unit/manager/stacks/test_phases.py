@@ -8,11 +8,11 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import create_object, remove_object
-from manager.cluster.services.create import create_service
-from manager.cluster.services.remove import remove_service
 from manager.secrets.rotate import rotate_secret_or_config
+from manager.secrets.secrets import SECRET
+from manager.secrets.secrets_and_configs import create_object, remove_object
+from manager.services.create import create_service
+from manager.services.remove import remove_service
 from manager.stacks.status import inspect_stack, list_stacks
 from skep.api.access.principal import SYSTEM
 from skep.api.types.secrets import SecretSpec
@@ -21,7 +21,7 @@ from skep.api.types.tasks import Placement, RestartPolicy, TaskState
 from tests.stateful.cluster import NODES
 from tests.stateful.invariants import image_of, live_tasks
 from tests.stateful.specs import content_values, with_container
-from tests.unit.manager.core.orchestrator.world import GLOBAL, job, replicas
+from tests.unit.manager.orchestrator.core.world import GLOBAL, job, replicas
 from tests.unit.manager.stacks.harness import BROKEN, Shop, service, stack
 
 S, P = DeployState, DeployPhase

@@ -6,19 +6,19 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from manager.core.objects.secret import Secret
-from manager.core.rollout.machine import RolloutCommand
+from manager.rollouts.core.machine import RolloutCommand
 from manager.secrets.core.references import with_versions
 from manager.stacks.core.failed_tasks import MAX_TASKS, TaskOutput, describe_failed_task
 from manager.stacks.status import inspect_stack, list_stacks
 from manager.stacks.task_output import TIMEOUT_S
+from manager.state.objects.secret import Secret
 from skep.api.access.redactor import hide_values
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import UpdateConfig
 from skep.api.types.stacks import DeployState, FailedTask
 from skep.api.types.tasks import TaskState
 from tests.stateful.invariants import live_tasks
-from tests.unit.manager.core.orchestrator.world import job
+from tests.unit.manager.orchestrator.core.world import job
 from tests.unit.manager.stacks.harness import BROKEN, CANARY, Shop, service, stack
 
 FATAL = "FATAL: DATABASE_URL is not set"

@@ -6,10 +6,10 @@ from datetime import UTC, datetime
 
 import pytest
 
-from manager.adapters.external_issuer import ExternalIssuerFailed
-from manager.adapters.issuer import LocalIssuer
-from manager.cluster.swarm.init import new_cluster
+from manager.ca.external_issuer import ExternalIssuerFailed
+from manager.ca.issuer import LocalIssuer
 from manager.startup.bootstrap import issue_first_credentials
+from manager.swarm.init import new_cluster
 from skep.api.types.swarm import CAConfig, ExternalCA, SwarmInitRequest, SwarmSpec
 from skep.pki.certificates import CertificateRole, Identity, load_certificate
 

@@ -7,13 +7,13 @@ import gc
 
 import pytest
 
-from manager.core.store.transaction import Transaction
 from manager.startup import gc_tuning
-from manager.store.replicated_store import ReplicatedStore
+from manager.state.core.transaction import Transaction
+from manager.state.replicated_store import ReplicatedStore
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import until
-from tests.unit.manager.core.store.builders import NOW_NS, encode_entry, node
 from tests.unit.manager.leader.test_run_loops import FakeTerms
+from tests.unit.manager.state.core.builders import NOW_NS, encode_entry, node
 
 
 def test_survivors_are_frozen_after_many_changes(monkeypatch: pytest.MonkeyPatch) -> None:

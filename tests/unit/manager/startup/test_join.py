@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
-from manager.consensus.member_table import MemberAddress
-from manager.core.member import RaftMember
+from manager.raft.core.managers import RaftMember
+from manager.raft.member_table import MemberAddress
 from manager.startup.join import join_cluster
 from skep.api.errors import Unavailable
 from tests.fakes.clock import FakeClock

@@ -7,15 +7,15 @@ import sys
 import pytest
 from msgspec.structs import replace
 
-from manager.cluster.services.create import create_service
-from manager.cluster.services.revisions import roll_back_to_revision
-from manager.cluster.services.rollout import retry_rollout
-from manager.cluster.services.update import roll_back_service, update_service
-from manager.core.store.tables import CLUSTERS, SERVICES
-from manager.core.store.watch import WatchFilter
-from manager.events.core.changes import convert_entry
-from manager.events.core.cursor import EventPosition
-from manager.events.core.filters import EventFilter
+from manager.monitoring.events.core.changes import convert_entry
+from manager.monitoring.events.core.cursor import EventPosition
+from manager.monitoring.events.core.filters import EventFilter
+from manager.rollouts.operations import retry_rollout
+from manager.services.create import create_service
+from manager.services.revisions import roll_back_to_revision
+from manager.services.update import roll_back_service, update_service
+from manager.state.core.tables import CLUSTERS, SERVICES
+from manager.state.core.watch import WatchFilter
 from manager.trust import admission
 from manager.trust.core.checks import get_image
 from manager.trust.core.findings import check_trust
@@ -28,7 +28,7 @@ from skep.api.types.tasks import ContainerSpec, TaskSpec
 from skep.signatures.core.rules import UntrustedImage
 from tests.fakes.service_cluster import service_cluster
 from tests.fakes.small_cluster import small_cluster
-from tests.trust_policies import policy
+from tests.support.trust_policies import policy
 
 V1, V2 = "reg.test/web:1", "reg.test/web:2"
 CANARY = {"skep.rollout.strategy": "canary", "skep.rollout.steps": "50:pause,100"}

@@ -6,13 +6,13 @@ import asyncio
 
 import pytest
 
-from manager.loops.agent_sessions import AgentSessions
+from manager.dispatcher.agent_sessions import AgentSessions
 from manager.tunnel.broker import _MAX_QUEUED_ORDERS, NodeBroker
 from manager.tunnel.core.orders import DialMessage
 from skep.api.errors import Unavailable
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import small_cluster, until
-from tests.unit.manager.loops.test_agent_sessions import ARRIVAL
+from tests.unit.manager.dispatcher.test_agent_sessions import ARRIVAL
 
 
 async def test_node_that_does_not_read_its_orders_loses_its_stream() -> None:

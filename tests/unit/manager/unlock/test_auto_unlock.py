@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from manager.adapters.keys import Keys
+from manager.raft.storage.keys import Keys
 from manager.unlock.auto_unlock import AutoUnlock
 from manager.unlock.command import CommandCipher
 from skep.api.auto_unlock import UnlockCommands

@@ -2,8 +2,8 @@
 
 import pytest
 
-from manager.cluster.services.create import create_service
-from manager.drain.operations import drain_node, inspect_drain
+from manager.orchestrator.drain.operations import drain_node, inspect_drain
+from manager.services.create import create_service
 from manager.volumes.operations import find_volume, to_api
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.containers import Mount

@@ -2,9 +2,9 @@
 
 import pytest
 
-from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import create_object
-from manager.core.features import WriteRequest, find_missing_feature
+from manager.secrets.secrets import SECRET
+from manager.secrets.secrets_and_configs import create_object
+from manager.upgrades.core.features import WriteRequest, find_missing_feature
 from manager.volumes.core.assignments import list_assigned_volumes
 from manager.volumes.operations import find_volume, to_api, update_volume
 from skep.api.cluster_errors import InvalidSpec, StaleVersion

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from skep.api.errors import InvalidArgument
 from skep.api.frames import Stream, pack_frame
-from tests.frame_decoder import FrameDecoder
+from tests.support.frame_decoder import FrameDecoder
 
 FRAMES = st.lists(st.tuples(st.sampled_from(Stream), st.binary(max_size=200)), max_size=8)
 

@@ -20,7 +20,7 @@ from skep.api.types.containers import ContainerCreateRequest
 from skep.api.types.networks import NetworkCreateRequest
 from skep.api.types.services import ServiceSpec
 from skep.api.types.swarm import SwarmSpec
-from tests.allocations import allocates_at_most
+from tests.support.allocations import allocates_at_most
 
 
 class _Leaf(msgspec.Struct):

@@ -11,10 +11,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 import manager
-from manager.core.rollout import policy
+from manager.rollouts.core import policy
 from skep.api.errors import InvalidArgument
 from skep.api.labels import LABELS, LabelScope, MistypedLabel, check_labels
-from tests.allocations import allocates_at_most
+from tests.support.allocations import allocates_at_most
 
 
 @pytest.mark.parametrize(

@@ -6,18 +6,19 @@ from collections import Counter
 
 import pytest
 from msgspec.structs import replace
+from tests.unit.manager.loops.conftest import leaders  # noqa: F401 - a fixture
 
-from manager.cluster.services.revisions import roll_back_to_revision
-from manager.cluster.services.update import roll_back_service
-from manager.core.objects.rollout import RolloutState
+from manager.services.revisions import roll_back_to_revision
+from manager.services.update import roll_back_service
+from manager.state.objects.rollout import RolloutState
 from skep.api.access.principal import SYSTEM
 from skep.api.task_labels import WIRE_VERSION_LABEL, required_task_version, with_task_labels
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskSpec
 from skep.api.wire_version import version_plugins
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
-from tests.unit.manager.core.orchestrator.world import replicas, spec
-from tests.unit.manager.core.scheduler.samples import (
+from tests.unit.manager.orchestrator.core.world import replicas, spec
+from tests.unit.manager.scheduler.core.samples import (
     assigned_nodes,
     decide,
     new_scheduler,
@@ -25,7 +26,6 @@ from tests.unit.manager.core.scheduler.samples import (
     reasons,
     tasks,
 )
-from tests.unit.manager.loops.conftest import leaders  # noqa: F401 - a fixture
 
 LABEL = "skep.secrets.change-signal"
 CANARY = {"skep.rollout.strategy": "canary", "skep.rollout.steps": "25:pause"}

@@ -18,10 +18,10 @@ import msgspec
 import pytest
 from msgspec.inspect import StructType, Type, type_info
 
-from manager.cluster.networks.create import parse_network_request
-from manager.core.store.migrate import SCHEMA
-from manager.core.validate.ignored import list_ignored_swarm_fields
-from manager.core.validate.services import check_service_spec
+from manager.networks.create import parse_network_request
+from manager.services.core.ignored import list_ignored_swarm_fields
+from manager.services.core.services import check_service_spec
+from manager.state.core.migrate import SCHEMA
 from protos.buildkit import control_pb2, gateway_pb2
 from skep.api.compatibility import NEWEST_LEVEL
 from skep.api.plugins.authorization.core.bodies import BODY_TYPES

@@ -5,17 +5,17 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from manager.cluster.nodes import render
-from manager.core.dispatcher.assign import NodeAssignments
-from manager.core.orchestrator.enforcer import AGENT_TOO_OLD, enforce_constraints
-from manager.core.store.draft import StoreDraft
-from manager.core.store.query import View
-from manager.core.store.state import empty_state
-from manager.core.store.transaction import Transaction
+from manager.dispatcher.core.assign import NodeAssignments
+from manager.nodes import render
+from manager.orchestrator.core.enforcer import AGENT_TOO_OLD, enforce_constraints
+from manager.state.core.draft import StoreDraft
+from manager.state.core.query import View
+from manager.state.core.state import empty_state
+from manager.state.core.transaction import Transaction
 from skep.api import wire_version
 from skep.api.types.tasks import TaskSpec, TaskState
 from skep.api.wire_version import required_version, supported_version, version_plugins
-from tests.unit.manager.core.scheduler.samples import (
+from tests.unit.manager.scheduler.core.samples import (
     assigned_nodes,
     decide,
     new_scheduler,

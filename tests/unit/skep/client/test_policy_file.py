@@ -7,8 +7,8 @@ from skep.api.errors import InvalidArgument
 from skep.api.types.trust import TrustPolicy
 from skep.client.policy_file import read_policy_file
 from skep.signatures.core.policy import validate_policy
-from tests.signing import SigningCertificate, private_pem
-from tests.trust_policies import policy, signer
+from tests.support.signing import SigningCertificate, private_pem
+from tests.support.trust_policies import policy, signer
 
 POLICY = policy({"reg.test/*": "warn release"})
 TEXT = """\

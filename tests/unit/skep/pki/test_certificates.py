@@ -20,7 +20,7 @@ from skep.pki.certificates import (
 )
 from skep.pki.errors import BadCertificate, BadSigningRequest, UnusableKey
 from skep.pki.keys import is_encrypted, key_from_pem, key_to_pem, new_key
-from tests.authority import Authority, name
+from tests.support.authority import Authority, name
 
 WORKER = Identity("node1", CertificateRole.WORKER, "cluster1")
 

@@ -9,7 +9,7 @@ import pytest
 
 from skep.api.errors import NotFound, SkepError, Unavailable
 from skep.process.error_groups import first_error, unwrap_group
-from tests.source_packages import PACKAGES, find_source_files
+from tests.support.source_packages import PACKAGES, find_source_files
 
 _ROOT = Path(__file__).parents[4]
 

@@ -1,4 +1,4 @@
-/** Interpret a rollout's status. manager/core/rollout/machine.py has the state machine. */
+/** Interpret a rollout's status. manager/rollouts/core/machine.py has the state machine. */
 
 import type { RolloutStatus } from "~/api/types";
 

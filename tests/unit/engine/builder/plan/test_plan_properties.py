@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from engine.builder.cache.core.keys import list_inputs
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.plan.steps import BuildPlan, StepFiles
-from tests.examples import scaled
+from tests.support.examples import scaled
 from tests.unit.engine.builder.plan.plans import image_config, make_plan
 
 WORD = st.sampled_from(

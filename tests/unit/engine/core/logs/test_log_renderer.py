@@ -15,7 +15,7 @@ from engine.core.logs.partial_lines import MAX_LINE_BYTES
 from engine.core.timestamps import format_utc, parse_timestamp
 from skep.api.frames import Stream
 from skep.api.types.logs import LogPosition
-from tests.frame_decoder import FrameDecoder
+from tests.support.frame_decoder import FrameDecoder
 
 STAMP = b"2024-01-01T00:00:00.000000000"
 LATER = b"2024-01-01T00:00:01.000000000"

@@ -4,7 +4,7 @@ import pytest
 
 from engine.trust.core.local_rules import ImageNames, list_sources, select_rule
 from skep.api.references import parse_normalized
-from tests.trust_policies import policy
+from tests.support.trust_policies import policy
 
 AT = "@sha256:" + "a" * 64
 RULES = {

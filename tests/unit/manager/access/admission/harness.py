@@ -10,18 +10,18 @@ import pytest
 from msgspec.structs import replace
 
 from manager.access.store import restrict_env
-from manager.cluster.configs import CONFIG
-from manager.cluster.env import ClusterEnv
-from manager.cluster.networks.create import create_network
-from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import create_object
-from manager.cluster.services.create import create_service
-from manager.cluster.services.update import roll_back_service, update_service
-from manager.core.objects.access import ACCESS_SETTINGS_ID, AccessSettings
-from manager.core.objects.service import Service
-from manager.core.store.transaction import Transaction
+from manager.networks.create import create_network
+from manager.routing.env import ClusterEnv
+from manager.secrets.configs import CONFIG
 from manager.secrets.rotate import rotate_secret_or_config
+from manager.secrets.secrets import SECRET
+from manager.secrets.secrets_and_configs import create_object
+from manager.services.create import create_service
+from manager.services.update import roll_back_service, update_service
 from manager.stacks.deploy import deploy_stack
+from manager.state.core.transaction import Transaction
+from manager.state.objects.access import ACCESS_SETTINGS_ID, AccessSettings
+from manager.state.objects.service import Service
 from skep.api.access.principal import SYSTEM
 from skep.api.access.table import find_operation
 from skep.api.errors import PermissionDenied

@@ -2,10 +2,10 @@
 
 import pytest
 
-from manager.cluster.networks.remove import remove_network
-from manager.core.objects.owners import get_owner
+from manager.networks.remove import remove_network
 from manager.stacks.deploy import deploy_stack, plan_stack
 from manager.stacks.rollback import roll_back_stack
+from manager.state.objects.owners import get_owner
 from skep.api.access.principal import SYSTEM
 from skep.api.types.access import Quota
 from skep.api.types.networks import NetworkCreateRequest

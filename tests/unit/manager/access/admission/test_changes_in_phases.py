@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from manager.access.store import restrict_env
-from manager.core.dispatcher.assign import NodeAssignments
-from manager.core.objects.access import ACCESS_SETTINGS_ID
+from manager.dispatcher.core.assign import NodeAssignments
 from manager.stacks.deploy import deploy_stack
+from manager.state.objects.access import ACCESS_SETTINGS_ID
 from skep.api.access.grants import NO_POLICY, GrantIndex
 from skep.api.access.principal import STACK_SCOPE_PREFIX, SYSTEM
 from skep.api.access.table import find_operation

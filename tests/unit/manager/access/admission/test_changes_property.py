@@ -21,16 +21,16 @@ from engine.core.runtime.mount_record import MountRecord
 from engine.core.runtime.oci_mounts import SpecMount
 from engine.core.runtime.oci_spec import HOST, Namespaces, build_spec
 from engine.core.volume import plan_mount
-from manager.cluster.services.remove import remove_service
-from manager.cluster.services.revisions import roll_back_to_revision
-from manager.cluster.services.rollout import control_rollout, retry_rollout
-from manager.core.cluster_network import find_network, network_to_api
-from manager.core.dispatcher.assign import _to_assigned_task
-from manager.core.dispatcher.network_members import build_network_member, build_overlay_service
-from manager.core.objects.task import Task
-from manager.core.rollout.machine import RolloutCommand
-from manager.core.store.query import View
+from manager.dispatcher.core.assign import _to_assigned_task
+from manager.dispatcher.core.network_members import build_network_member, build_overlay_service
+from manager.rollouts.core.machine import RolloutCommand
+from manager.rollouts.operations import control_rollout, retry_rollout
+from manager.services.remove import remove_service
+from manager.services.revisions import roll_back_to_revision
 from manager.stacks.rollback import roll_back_stack
+from manager.state.core.cluster_network import find_network, network_to_api
+from manager.state.core.query import View
+from manager.state.objects.task import Task
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import SkepError
 from skep.api.types.containers import HostConfig

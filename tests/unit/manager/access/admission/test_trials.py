@@ -2,12 +2,12 @@
 
 import pytest
 
-from manager.cluster.services.revisions import roll_back_to_revision
+from manager.services.revisions import roll_back_to_revision
 from manager.stacks.deploy import StackRefused
 from manager.trust.policy import apply_policy, explain_verdict
 from skep.api.access.principal import SYSTEM
 from skep.api.types.stacks import NAMESPACE_LABEL
-from tests.trust_policies import policy
+from tests.support.trust_policies import policy
 from tests.unit.manager.access.admission.harness import (
     LOGIN,
     container,

@@ -10,17 +10,17 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from manager.access.core.view import ScopedView
-from manager.core.objects.access import StoredUser
-from manager.core.objects.owners import get_owner
-from manager.core.store.migrate import SCHEMA
-from manager.core.store.query import View
-from manager.core.store.state import StoreState
-from manager.core.store.table_state import TableState
-from manager.core.store.transaction import Transaction
+from manager.state.core.migrate import SCHEMA
+from manager.state.core.query import View
+from manager.state.core.state import StoreState
+from manager.state.core.table_state import TableState
+from manager.state.core.transaction import Transaction
+from manager.state.objects.access import StoredUser
+from manager.state.objects.owners import get_owner
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.types.access import User
 from skep.api.types.stacks import NAMESPACE_LABEL
-from tests.unit.manager.core.store.builders import service, state_after, task
+from tests.unit.manager.state.core.builders import service, state_after, task
 
 STACKS = st.sampled_from(["", "web", "web2", "web_admin"])
 

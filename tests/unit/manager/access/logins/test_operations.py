@@ -15,9 +15,9 @@ from manager.access.logins.core.events import to_user_event
 from manager.access.logins.core.tokens import Caller
 from manager.access.logins.loop import remove_expired_credentials
 from manager.access.logins.sessions import start_session_with_token
-from manager.core.objects.access import ACCESS_SETTINGS_ID, AccessSettings
-from manager.core.store.tables import USERS
-from manager.core.store.watch import WatchFilter
+from manager.state.core.tables import USERS
+from manager.state.core.watch import WatchFilter
+from manager.state.objects.access import ACCESS_SETTINGS_ID, AccessSettings
 from skep.api.access.credentials import compute_credential_id
 from skep.api.errors import Conflict, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
 from skep.api.types.access import AccessPolicy, Grant, User

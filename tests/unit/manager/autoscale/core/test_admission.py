@@ -12,7 +12,7 @@ from manager.autoscale.core.policy import PREFIX, ResourceTarget, get_policy
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels import LABELS
 from tests.unit.manager.autoscale.simulation import MIB, QUERY, ROUTE, stack_spec
-from tests.unit.manager.core.orchestrator.world import GLOBAL, job
+from tests.unit.manager.orchestrator.core.world import GLOBAL, job
 
 VALID = {"max": 5, "cpu": "50%"}
 KEYS = [name.removeprefix(PREFIX) for name in LABELS if name.startswith(PREFIX)]

@@ -3,15 +3,15 @@
 import pytest
 from msgspec.structs import replace
 
-from manager.cluster.services.revisions import roll_back_to_revision
-from manager.cluster.services.update import roll_back_service
-from manager.core.revisions import revisions_of
+from manager.services.revisions import roll_back_to_revision
+from manager.services.update import roll_back_service
+from manager.state.core.revisions import revisions_of
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import InvalidSpec, StaleVersion
 from skep.api.types.services import UpdateConfig
 from tests.stateful.specs import with_container
 from tests.unit.manager.autoscale.simulation import QUERY, stack_spec
-from tests.unit.manager.core.orchestrator.world import replicas
+from tests.unit.manager.orchestrator.core.world import replicas
 
 POLICY = {**QUERY, "min": 2, "max": 8}
 

@@ -4,9 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import remove_object
-from manager.core.features import WriteRequest, find_missing_feature
 from manager.gateway.core.acme_settings import (
     CA,
     DIRECTORY,
@@ -15,6 +12,9 @@ from manager.gateway.core.acme_settings import (
     load_acme_settings,
 )
 from manager.secrets.rotate import rotate_secret_or_config
+from manager.secrets.secrets import SECRET
+from manager.secrets.secrets_and_configs import remove_object
+from manager.upgrades.core.features import WriteRequest, find_missing_feature
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import InvalidArgument
 from skep.api.types.swarm import SwarmSpec

@@ -3,15 +3,15 @@
 import pytest
 from msgspec.structs import replace
 
-from manager.cluster.networks.create import add_network, new_ingress_network
-from manager.cluster.services.remove import remove_service
-from manager.cluster.services.update import roll_back_service, update_service
 from manager.gateway.core.admission import GatewayPortTaken, HostTaken
+from manager.networks.create import add_network, new_ingress_network
+from manager.services.remove import remove_service
+from manager.services.update import roll_back_service, update_service
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.cluster_networks import EndpointSpec, NetworkAttachmentConfig, PortConfig
 from tests.fakes.service_cluster import service_cluster
-from tests.unit.manager.core.orchestrator.world import replicas, spec
-from tests.unit.manager.loops.test_overlays import on_net, overlay_harness
+from tests.unit.manager.dispatcher.test_overlays import on_net, overlay_harness
+from tests.unit.manager.orchestrator.core.world import replicas, spec
 
 
 def web(name, host="", published=0, **labels):

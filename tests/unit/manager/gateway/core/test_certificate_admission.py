@@ -8,16 +8,16 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from engine.gateway.core.haproxy.certificates import normalize
-from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import remove_object
-from manager.cluster.services.create import create_service
-from manager.cluster.services.remove import remove_service
-from manager.cluster.services.update import roll_back_service
 from manager.gateway.core.certificate_admission import check_certificate
 from manager.gateway.core.labels import MAX_ENTRIES
 from manager.secrets.core.retention import split_surplus
 from manager.secrets.queries import list_usage
 from manager.secrets.rotate import rotate_secret_or_config
+from manager.secrets.secrets import SECRET
+from manager.secrets.secrets_and_configs import remove_object
+from manager.services.create import create_service
+from manager.services.remove import remove_service
+from manager.services.update import roll_back_service
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import InvalidArgument
 from skep.api.types.gateway import MAX_PEM_BYTES

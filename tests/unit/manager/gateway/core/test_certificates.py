@@ -5,14 +5,14 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from agent.adapters.dispatcher_client import reassemble_updates
-from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import create_object
-from manager.cluster.services.remove import remove_service
-from manager.core.store.tables import SECRETS
-from manager.core.store.watch import WatchFilter
+from manager.dispatcher.overlay_messages import split_update
 from manager.gateway.core.certificates import find_affected_services
-from manager.rpc.overlay_messages import split_update
 from manager.secrets.rotate import rotate_secret_or_config
+from manager.secrets.secrets import SECRET
+from manager.secrets.secrets_and_configs import create_object
+from manager.services.remove import remove_service
+from manager.state.core.tables import SECRETS
+from manager.state.core.watch import WatchFilter
 from skep.api.access.principal import SYSTEM
 from skep.api.types.gateway import HostCertificate, HttpRoute
 from skep.api.types.overlay import NetworkUpdate, OverlayService, OverlayUpdate
@@ -20,7 +20,7 @@ from skep.api.types.secrets import SecretSpec
 from skep.transport.core.messages import MESSAGE_LIMIT_BYTES
 from tests.fakes.acme import https_spec
 from tests.fakes.web_certificates import make_certificate
-from tests.unit.manager.loops.test_overlays import on_net, overlay_harness
+from tests.unit.manager.dispatcher.test_overlays import on_net, overlay_harness
 
 
 async def test_nodes_get_a_rotated_certificate_for_all_services_of_its_name():

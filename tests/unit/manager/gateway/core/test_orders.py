@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from manager.core.objects.certificate import Certificate, PendingOrder
 from manager.gateway.core.acme_settings import AcmeSettings
 from manager.gateway.core.orders import (
     AcmeError,
@@ -16,6 +15,7 @@ from manager.gateway.core.orders import (
     with_failure,
     with_renewal_info,
 )
+from manager.state.objects.certificate import Certificate, PendingOrder
 from tests.fakes.web_certificates import make_certificate
 
 S = 10**9

@@ -3,8 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
-from manager.core.objects.rollout import Analysis, Rollout, RolloutState, Step
 from manager.gateway.core.split import COOKIE, HEADER, STICKY, build_split, parse_split_rules
+from manager.state.objects.rollout import Analysis, Rollout, RolloutState, Step
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.gateway import RequestField
 

@@ -5,16 +5,16 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from manager.core.objects.config import Config
 from manager.gateway.core.warnings import iter_gateway_warnings
+from manager.state.objects.config import Config
 from skep.api.types.cluster_networks import EndpointSpec, PortConfig
 from skep.api.types.configs import ConfigReference, ConfigSpec
 from skep.api.types.gateway import GatewayReport
 from skep.api.types.secrets import FileTarget
 from skep.api.types.services import UpdateConfig
 from skep.api.types.tasks import ContainerSpec
-from tests.unit.manager.loops.test_overlays import on_net, overlay_harness
-from tests.unit.manager.loops.test_rollouts_results import update
+from tests.unit.manager.dispatcher.test_overlays import on_net, overlay_harness
+from tests.unit.manager.rollouts.test_loop_results import update
 
 CANARY = {"skep.rollout.strategy": "canary"}
 BLUE_GREEN = {"skep.rollout.strategy": "blue-green"}

@@ -4,8 +4,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from manager.health.core.graph import blame_nodes, build_links
-from manager.store.replicated_store import ReplicatedStore
-from tests.unit.manager.overview.core.test_overview_health import report_broken
+from manager.state.replicated_store import ReplicatedStore
+from tests.unit.manager.monitoring.overview.core.test_overview_health import report_broken
 
 NUMBERS = st.integers(1, 8)
 

@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from manager.core.dispatcher.sessions import MAX_MISSED_HEARTBEATS
+from manager.dispatcher.core.sessions import MAX_MISSED_HEARTBEATS
 from manager.overload.core.cluster_size import get_min_heartbeat_period_s, get_reconnect_window_s
 
 

@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from manager.core.dispatcher.sessions import SessionTable
+from manager.dispatcher.core.sessions import SessionTable
 from manager.overload.core.node_clock import NodeClock
 
 

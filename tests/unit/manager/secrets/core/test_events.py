@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import remove_object
-from manager.core.store.tables import SECRETS
-from manager.core.store.watch import WatchFilter
 from manager.secrets.core.events import to_version_event
+from manager.secrets.secrets import SECRET
+from manager.secrets.secrets_and_configs import remove_object
+from manager.state.core.tables import SECRETS
+from manager.state.core.watch import WatchFilter
 from tests.fakes.service_cluster import service_cluster
 from tests.unit.manager.secrets.harness import (
     roll_back_secret,

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import create_object, remove_object
 from manager.secrets.queries import list_history
 from manager.secrets.rotate import rotate_secret_or_config
+from manager.secrets.secrets import SECRET
+from manager.secrets.secrets_and_configs import create_object, remove_object
 from skep.api.cluster_errors import NoSuchSecret
 from skep.api.types.contents import Cause
 from skep.api.types.secrets import SecretSpec

@@ -5,17 +5,17 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import create_object
-from manager.cluster.services.rollout import control_rollout
-from manager.core.rollout.machine import RolloutCommand
+from manager.rollouts.core.machine import RolloutCommand
+from manager.rollouts.operations import control_rollout
 from manager.secrets.queries import inspect_rotation
+from manager.secrets.secrets import SECRET
+from manager.secrets.secrets_and_configs import create_object
 from skep.api.types.contents import RotationState, ServiceRotation
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import UpdateConfig
 from skep.api.types.tasks import Placement, TaskState
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
-from tests.unit.manager.core.orchestrator.world import GLOBAL, replicas
+from tests.unit.manager.orchestrator.core.world import GLOBAL, replicas
 from tests.unit.manager.secrets.harness import (
     CANARY,
     change_container,

@@ -11,12 +11,12 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import create_object
-from manager.cluster.services.remove import remove_service
 from manager.secrets.drivers.core.values import DriverValues
 from manager.secrets.drivers.loop import DriverLoop
 from manager.secrets.rotate import rotate_secret_or_config
+from manager.secrets.secrets import SECRET
+from manager.secrets.secrets_and_configs import create_object
+from manager.services.remove import remove_service
 from skep.api.access.principal import SYSTEM
 from skep.api.plugins.discovery import PluginDirectories
 from skep.api.types.assignments import AssignedSecret, AssignedTask
@@ -26,9 +26,9 @@ from skep.api.types.secrets import FileTarget, SecretReference, SecretSpec
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
-from tests.secret_plugin import VALUE_PREFIX, SecretPlugin, run_plugin
 from tests.stateful.specs import with_container
-from tests.unit.manager.core.orchestrator.world import replicas, spec
+from tests.support.secret_plugin import VALUE_PREFIX, SecretPlugin, run_plugin
+from tests.unit.manager.orchestrator.core.world import replicas, spec
 
 
 @dataclass

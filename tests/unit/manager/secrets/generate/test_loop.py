@@ -9,21 +9,21 @@ import pytest
 from msgspec.structs import replace
 from structlog.testing import capture_logs
 
-from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import remove_object
-from manager.cluster.services.create import create_service
-from manager.core.objects.secret import Secret
-from manager.core.rollout.machine import RolloutCommand
+from manager.rollouts.core.machine import RolloutCommand
 from manager.secrets.generate.core.findings import check_renewals
 from manager.secrets.generate.core.renewals import compute_renewal_ns
 from manager.secrets.rotate import rotate_secret_or_config
+from manager.secrets.secrets import SECRET
+from manager.secrets.secrets_and_configs import remove_object
+from manager.services.create import create_service
+from manager.state.objects.secret import Secret
 from skep.api.access.principal import SYSTEM
 from skep.api.types.contents import Cause
 from skep.api.types.services import ServiceSpec, UpdateConfig
 from tests.stateful.generated import build_spec, deploy, with_secret
 from tests.stateful.invariants import live_tasks
 from tests.stateful.specs import content_values, with_container
-from tests.unit.manager.core.orchestrator.world import job, replicas, spec
+from tests.unit.manager.orchestrator.core.world import job, replicas, spec
 from tests.unit.manager.stacks.harness import BROKEN, CANARY, Shop
 
 

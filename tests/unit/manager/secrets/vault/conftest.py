@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from manager.cluster.services.create import create_service
+from manager.services.create import create_service
 from tests.stateful import synced
 from tests.stateful.cluster import Cluster
 from tests.stateful.specs import KINDS

@@ -9,17 +9,17 @@ from collections import Counter
 import pytest
 from msgspec.structs import replace
 
-from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import remove_object
-from manager.cluster.services.update import roll_back_service, update_service
-from manager.cluster.tasks.render import to_api
-from manager.core.store.query import View
-from manager.core.store.transaction import Transaction
 from manager.secrets.metrics import build_secret_gauges
 from manager.secrets.queries import list_history
 from manager.secrets.rollback import roll_back_secret_or_config
 from manager.secrets.rotate import rotate_secret_or_config
+from manager.secrets.secrets import SECRET
+from manager.secrets.secrets_and_configs import remove_object
 from manager.secrets.vault.core.status import check_synced_secrets, check_unstable_secrets
+from manager.services.update import roll_back_service, update_service
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.tasks.render import to_api
 from skep.api.access.principal import SYSTEM
 from skep.api.types.services import UpdateConfig
 from skep.api.types.tasks import TaskSpec, TaskState

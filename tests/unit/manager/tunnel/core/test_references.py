@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from manager.core.objects.service import JobRun, Service
-from manager.core.objects.task import Task
-from manager.core.store.query import View
+from manager.state.core.query import View
+from manager.state.objects.service import JobRun, Service
+from manager.state.objects.task import Task
 from manager.tunnel.core.references import find_task
 from skep.api.errors import AmbiguousPrefix
 from skep.api.ids import get_exec_container_prefix, new_exec_id

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator
 from msgspec import Struct
 from msgspec.structs import fields
 
+from skep.api import types as api_types
 from skep.api.access.field_plans import find_field_class, has_text, iter_leaf_types
 from skep.api.access.redaction import HIDDEN
 from skep.api.access.redactor import hide_values
@@ -42,7 +43,7 @@ def is_struct(value: object) -> bool:
 
 
 def iter_response_types() -> Iterator[type[Struct]]:
-    for module in pkgutil.iter_modules(api.types.__path__):
+    for module in pkgutil.iter_modules(api_types.__path__):
         if module.name not in MODULES_WITHOUT_RESPONSES | MODULES_FOR_ADMINISTRATORS:
             path = f"skep.api.types.{module.name}"
             for name, value in vars(importlib.import_module(path)).items():

@@ -16,8 +16,8 @@ from msgspec import Struct
 from skep.api.plugins.client import PluginClient
 from skep.api.plugins.discovery import PluginDirectories, PluginError
 from skep.api.trust import allow_partial_chain
-from tests.certificates import create_context, make_certificates
-from tests.secret_plugin import run_plugin
+from tests.support.certificates import create_context, make_certificates
+from tests.support.secret_plugin import run_plugin
 
 
 class Request(Struct):

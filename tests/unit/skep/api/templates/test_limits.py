@@ -13,7 +13,7 @@ from skep.api.templates.execute import render
 from skep.api.templates.functions import PREDEFINED
 from skep.api.templates.limits import DEPTH_LIMIT, TEXT_LIMIT_BYTES, TOKEN_LIMIT, Budget
 from skep.api.templates.log_functions import LOG_FUNCTIONS
-from tests.allocations import allocates_at_most
+from tests.support.allocations import allocates_at_most
 from tests.unit.skep.api.templates.test_execute import DATA, OUTPUTS
 
 _OPERANDS = st.sampled_from([

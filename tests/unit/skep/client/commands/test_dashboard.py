@@ -17,7 +17,7 @@ from skep.api.errors import NotFound, SkepError, Unauthenticated
 from skep.api.swarm_errors import ManagerNotReady, ManagerRequired, NotManager
 from skep.client.commands.dashboard import parse_page
 from skep.client.main import main
-from tests.loopback_dashboard import PageClient
+from tests.support.loopback_dashboard import PageClient
 
 
 @pytest.fixture(autouse=True)

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from manager.routes.leader_proxy import LeaderTooOld
+from manager.server.leader_proxy import LeaderTooOld
 from skep.api.errors import SkepError
 from skep.api.types.stacks import StackDefaults, StackSettings
 from skep.client.commands.stack_files import fetch_settings

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from manager.core.objects.stack import StackRevision
 from manager.stacks.deploy import DeployInProgress, JobInProgress
+from manager.state.objects.stack import StackRevision
 from skep.api.types.stacks import StackDeployRequest, StackSpec
 from skep.client import waiting
 from skep.client.commands import stack_deploy

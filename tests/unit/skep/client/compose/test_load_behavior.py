@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from manager.core.validate.containers import SAMPLE_CONTEXT, check_container
-from manager.core.validate.names import check_dns_name, check_file_name
+from manager.services.core.containers import SAMPLE_CONTEXT, check_container
+from manager.state.core.names import check_dns_name, check_file_name
 from skep.api.container_templates import build_expander, expand_container
 from skep.api.templates.limits import Budget
 from skep.api.types.stacks import StackDefaults, StackSettings

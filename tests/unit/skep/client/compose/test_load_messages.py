@@ -14,8 +14,8 @@ from hypothesis import strategies as st
 
 from skep.client.compose.errors import ComposeError
 from skep.client.compose.load import load_stack
-from tests.examples import scaled
 from tests.integration.compose.corpus import DIRECTORY
+from tests.support.examples import scaled
 from tests.unit.skep.client.compose.conftest import Folder, compose_file, stack_file
 
 

@@ -13,7 +13,7 @@ from skep.client.command_line import CommandParser, find_command
 from skep.client.command_table import load_command
 from skep.client.connection.resolve import resolve_endpoint
 from skep.client.core.endpoint import Endpoint, TlsFiles, parse_endpoint
-from tests.certificates import make_certificates
+from tests.support.certificates import make_certificates
 
 needs_docker = pytest.mark.skipif(not shutil.which("docker"), reason="needs docker")
 

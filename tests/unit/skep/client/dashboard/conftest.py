@@ -13,7 +13,7 @@ from skep.client.core.endpoint import parse_endpoint
 from skep.client.dashboard.server import LoopbackDashboard
 from skep.client.dashboard.upstream import UpstreamPool
 from tests.fakes.scripted_daemon import ScriptedDaemon
-from tests.loopback_dashboard import PageClient
+from tests.support.loopback_dashboard import PageClient
 
 
 @pytest.fixture

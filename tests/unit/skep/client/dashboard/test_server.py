@@ -6,7 +6,7 @@ import pytest
 
 from skep.dashboard.core.operations import MAX_BODY_BYTES
 from skep.dashboard.core.responses import SECURITY_HEADERS
-from tests.loopback_dashboard import PageClient, connect_locally
+from tests.support.loopback_dashboard import PageClient, connect_locally
 
 STATUS = "GET /cluster/status"
 

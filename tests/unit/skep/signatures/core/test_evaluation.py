@@ -14,7 +14,6 @@ from skep.signatures.core.errors import SignatureRejected
 from skep.signatures.core.evaluation import evaluate_signatures
 from skep.signatures.core.keys import is_signed_by
 from skep.signatures.core.proof import Proof, SignatureFormat
-from tests.examples import scaled
 from tests.fakes.signatures import (
     IMAGE,
     OTHER_IMAGE,
@@ -29,8 +28,9 @@ from tests.fakes.signatures import (
     sign_jws,
     to_json,
 )
-from tests.private_sigstore import PrivateSigstore, keyless_signer
-from tests.signing import SigningCertificate
+from tests.support.examples import scaled
+from tests.support.private_sigstore import PrivateSigstore, keyless_signer
+from tests.support.signing import SigningCertificate
 
 KEY = new_key()
 CA = SigningCertificate("CN=root", ca=True)

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from skep.signatures.core.evaluation import evaluate_signatures
 from skep.signatures.core.proof import SignatureFormat
 from tests.fakes.signatures import IMAGE, new_key, sign_bundle, sign_for_tag
-from tests.private_sigstore import IDENTITY, ISSUER, PrivateSigstore, keyless_signer
+from tests.support.private_sigstore import IDENTITY, ISSUER, PrivateSigstore, keyless_signer
 
 SIGSTORE = PrivateSigstore()
 FORMATS = [SignatureFormat.COSIGN_TAG, SignatureFormat.COSIGN_BUNDLE]

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from skep.api.errors import InvalidArgument
 from skep.api.types.trust import TrustPolicy, TrustRule
 from skep.signatures.core.policy import MAX_PATTERNS, validate_policy
-from tests.trust_policies import policy, signer
+from tests.support.trust_policies import policy, signer
 
 
 @pytest.mark.parametrize(

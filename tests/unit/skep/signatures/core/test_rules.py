@@ -5,7 +5,7 @@ import pytest
 from skep.api.references import parse_normalized
 from skep.signatures.core.policy import validate_policy
 from skep.signatures.core.rules import compute_fingerprint, find_rule
-from tests.trust_policies import policy, signer
+from tests.support.trust_policies import policy, signer
 
 PATTERNS = [
     "*", "*.example.com/*", "*.eu.example.com/*", "reg.example.com/*", "reg.example.com/shop/*",

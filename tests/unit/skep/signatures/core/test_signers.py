@@ -12,8 +12,8 @@ from skep.api.errors import InvalidArgument
 from skep.api.types.signers import CosignSigner, NotationSigner, Signer, SigstoreInstance
 from skep.signatures.core.signers import validate_signer
 from tests.fakes.signatures import b64, key_signer, new_key, notation_signer
-from tests.private_sigstore import keyless_signer
-from tests.signing import SigningCertificate, private_pem, public_pem
+from tests.support.private_sigstore import keyless_signer
+from tests.support.signing import SigningCertificate, private_pem, public_pem
 
 KEY = new_key()
 PEM = public_pem(KEY)

@@ -31,7 +31,12 @@ from tests.fakes.signatures import (
     to_json,
 )
 from tests.integration.node.node import wait_until
-from tests.private_sigstore import IDENTITY, PrivateSigstore, find_sigstore_pids, keyless_signer
+from tests.support.private_sigstore import (
+    IDENTITY,
+    PrivateSigstore,
+    find_sigstore_pids,
+    keyless_signer,
+)
 
 SIGSTORE = PrivateSigstore()
 SIGNER = keyless_signer(SIGSTORE.instance)

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from skep.signatures.core.errors import VerificationUnavailable
 from skep.signatures.keyless.tuf_cache import fetch_trusted_root
-from tests.private_sigstore import serve_tuf
+from tests.support.private_sigstore import serve_tuf
 
 HOUR_S = 3600
 

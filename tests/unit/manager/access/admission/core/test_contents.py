@@ -3,13 +3,13 @@
 import pytest
 from msgspec.structs import replace
 
-from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import remove_object, update_object
-from manager.cluster.services.create import create_service
 from manager.secrets.core.names import format_old_version_name
 from manager.secrets.plan import plan_rotation
 from manager.secrets.rollback import roll_back_secret_or_config
+from manager.secrets.secrets import SECRET
+from manager.secrets.secrets_and_configs import remove_object, update_object
 from manager.secrets.update import update_secret_or_config
+from manager.services.create import create_service
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.types.secrets import SecretSpec

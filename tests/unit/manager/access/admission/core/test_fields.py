@@ -7,7 +7,7 @@ from manager.access.admission.core.contents import CONTENT_RULES
 from manager.access.admission.core.fields import RULES, list_service_requirements
 from manager.access.admission.core.labels import HARMLESS_LABELS, PRIVILEGE_LABELS, REQUEST_LABELS
 from manager.access.admission.core.networks import NETWORK_SPEC_RULES
-from manager.core.service_spec import with_defaults
+from manager.state.core.service_spec import with_defaults
 from skep.api.access.rights import Requirement
 from skep.api.labels import LABELS, LabelScope
 from skep.api.types.access import Entitlement

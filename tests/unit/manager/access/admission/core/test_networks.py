@@ -2,7 +2,7 @@
 
 import pytest
 
-from manager.cluster.networks.remove import remove_network
+from manager.networks.remove import remove_network
 from tests.unit.manager.access.admission.harness import refused
 
 

@@ -4,9 +4,9 @@ import pytest
 from msgspec.structs import replace
 
 from manager.access.admission.core.quota import compute_scope_usage
-from manager.cluster.services.rollout import control_rollout
-from manager.core.objects.service import JobRun
-from manager.core.rollout.machine import RolloutCommand
+from manager.rollouts.core.machine import RolloutCommand
+from manager.rollouts.operations import control_rollout
+from manager.state.objects.service import JobRun
 from skep.api.types.access import Quota
 from skep.api.types.tasks import TaskState
 from tests.unit.manager.access.admission.harness import (

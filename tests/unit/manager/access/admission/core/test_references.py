@@ -2,8 +2,8 @@
 
 import pytest
 
-from manager.cluster.services.remove import remove_service
-from manager.core.dispatcher.network_members import build_network_member, build_overlay_service
+from manager.dispatcher.core.network_members import build_network_member, build_overlay_service
+from manager.services.remove import remove_service
 from tests.unit.manager.access.admission.harness import (
     CANARY,
     IN_SHOP,

@@ -4,14 +4,14 @@ import msgspec
 import pytest
 
 from manager.access.store import restrict_env
-from manager.claims.operations import move_claim, release_claim
-from manager.cluster.services.create import create_service
-from manager.cluster.services.remove import remove_service
-from manager.cluster.services.revisions import roll_back_to_revision
-from manager.cluster.services.rollout import control_rollout, retry_rollout
-from manager.core.objects.access import ACCESS_SETTINGS_ID
-from manager.core.rollout.machine import RolloutCommand
-from manager.core.service_spec import with_defaults
+from manager.orchestrator.claims.operations import move_claim, release_claim
+from manager.rollouts.core.machine import RolloutCommand
+from manager.rollouts.operations import control_rollout, retry_rollout
+from manager.services.create import create_service
+from manager.services.remove import remove_service
+from manager.services.revisions import roll_back_to_revision
+from manager.state.core.service_spec import with_defaults
+from manager.state.objects.access import ACCESS_SETTINGS_ID
 from skep.api.access.grants import NO_POLICY, GrantIndex
 from skep.api.access.principal import STACK_SCOPE_PREFIX, SYSTEM
 from skep.api.access.redaction import HIDDEN

@@ -5,17 +5,17 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from manager.cluster.configs import CONFIG
-from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import create_object
-from manager.cluster.services.create import create_service
-from manager.core.objects.secret import Secret
-from manager.core.rollout.machine import RolloutCommand
-from manager.overview.core.cluster import Voter
-from manager.overview.core.overview import Observations, build_overview
+from manager.monitoring.overview.core.cluster import Voter
+from manager.monitoring.overview.core.overview import Observations, build_overview
+from manager.rollouts.core.machine import RolloutCommand
+from manager.secrets.configs import CONFIG
 from manager.secrets.expiry.core.findings import check_expiries
 from manager.secrets.metrics import build_secret_gauges
 from manager.secrets.rotate import rotate_secret_or_config
+from manager.secrets.secrets import SECRET
+from manager.secrets.secrets_and_configs import create_object
+from manager.services.create import create_service
+from manager.state.objects.secret import Secret
 from skep.api.access.principal import SYSTEM
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.secrets import SecretSpec
@@ -25,7 +25,7 @@ from tests.fakes.acme import https_cluster, https_spec
 from tests.fakes.small_cluster import NOW_NS
 from tests.fakes.web_certificates import make_certificate
 from tests.stateful.generated import build_spec, deploy, with_secret
-from tests.unit.manager.core.orchestrator.world import replicas, spec
+from tests.unit.manager.orchestrator.core.world import replicas, spec
 from tests.unit.manager.stacks.harness import CANARY, Shop
 
 _DAY_NS = 24 * 3600 * 10**9

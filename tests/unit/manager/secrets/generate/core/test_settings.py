@@ -9,13 +9,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from manager.core.features import WriteRequest, find_missing_feature
 from manager.secrets.generate.core.settings import (
     check_generated_secret,
     check_has_driver,
     parse_settings,
 )
 from manager.secrets.generate.core.values import ValueFormat, ValueSpec
+from manager.upgrades.core.features import WriteRequest, find_missing_feature
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.objects import Driver

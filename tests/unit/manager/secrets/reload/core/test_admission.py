@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import create_object
-from manager.core.validate.labels import check_service_labels
+from manager.secrets.secrets import SECRET
+from manager.secrets.secrets_and_configs import create_object
+from manager.services.core.labels import check_service_labels
 from skep.api.change_mode import MODE_LABEL, SIGNAL_LABEL, get_change_signal
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.containers import Mount

@@ -12,7 +12,7 @@ from skep.api.change_mode import MODE_LABEL, SIGNAL_LABEL
 from skep.api.types.secrets import FileTarget, SecretReference
 from skep.api.types.services import ServiceSpec
 from tests.stateful.specs import with_container
-from tests.unit.manager.core.orchestrator.world import replicas, spec
+from tests.unit.manager.orchestrator.core.world import replicas, spec
 
 LABELS = {MODE_LABEL: "signal", "skep.secrets.env.TOKEN": "token"}
 

@@ -8,15 +8,15 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from manager.cluster.secrets import SECRET
-from manager.cluster.secrets_and_configs import create_object
-from manager.cluster.tasks.list import list_tasks
-from manager.cluster.tasks.render import to_api
-from manager.core.objects.task import Task
 from manager.secrets.core.history import list_versions
 from manager.secrets.core.usage import list_uses
 from manager.secrets.plan import plan_rotation
 from manager.secrets.reload.core.progress import get_reload_number, is_reloading, list_notified_ids
+from manager.secrets.secrets import SECRET
+from manager.secrets.secrets_and_configs import create_object
+from manager.state.objects.task import Task
+from manager.tasks.list import list_tasks
+from manager.tasks.render import to_api
 from skep.api.change_mode import MODE_LABEL
 from skep.api.filters import Filters
 from skep.api.types.assignments import AssignedSecret
@@ -26,7 +26,7 @@ from skep.api.types.secrets import FileTarget, SecretReference, SecretSpec
 from skep.api.types.services import ServiceMode, UpdateConfig, UpdateState
 from skep.api.types.tasks import NODE_RESTARTED, UNHEALTHY, ReloadStatus, TaskState, TaskStatus
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
-from tests.unit.manager.core.orchestrator.world import GLOBAL, job, replicas
+from tests.unit.manager.orchestrator.core.world import GLOBAL, job, replicas
 from tests.unit.manager.secrets.test_rotate import (
     CANARY,
     change_container,

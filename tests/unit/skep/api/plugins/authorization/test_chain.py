@@ -15,7 +15,7 @@ from fastapi import APIRouter, Request
 from starlette.responses import Response
 
 from agent.access.replica import AccessReplica
-from manager.routes.arguments import body
+from manager.routing.arguments import body
 from skep.api.access.control import ALLOW_ALL, AccessControl
 from skep.api.errors import NotFound
 from skep.api.http.bodies import JSON_LIMIT_BYTES, JsonResponse, StreamResponse
@@ -26,8 +26,8 @@ from skep.api.plugins.authorization.gate import PluginGate
 from skep.api.plugins.discovery import PluginDirectories
 from skep.api.types.containers import ContainerCreateRequest
 from tests.api.served import Client, serve
-from tests.authorization_plugin import AuthorizationPlugin, Call, run_authorization_plugin
 from tests.fakes.access import FakeAuditLog
+from tests.support.authorization_plugin import AuthorizationPlugin, Call, run_authorization_plugin
 
 JSON = "Content-Type: application/json\r\n"
 PRIVILEGED = b'{"HostConfig":{"Privileged":true}}'

@@ -25,7 +25,7 @@ from tests.fakes.signatures import (
     sign_jws,
     to_json,
 )
-from tests.signing import SigningCertificate, key_usage
+from tests.support.signing import SigningCertificate, key_usage
 
 NOW = datetime.now(UTC).replace(microsecond=0)
 DAY = timedelta(days=1)

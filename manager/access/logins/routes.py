@@ -1,0 +1,172 @@
+"""Routes of logins, users and tokens. Not in Docker's API.
+
+Each route imports its operation, since most clusters have no users.
+"""
+
+# ruff: noqa: PLC0415 - see above
+
+from __future__ import annotations
+
+from contextlib import AbstractAsyncContextManager
+from typing import TYPE_CHECKING, Annotated
+
+from fastapi import APIRouter, Request
+
+from manager.routing.arguments import Query, body
+from manager.routing.envs import FORCE_QUERY, Cluster
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.http.authentication import limit_failures
+from skep.api.http.bodies import EmptyResponse, JsonResponse
+from skep.api.http.openapi import describe
+from skep.api.http.principals import annotate, get_access_request, get_principal, get_rights
+from skep.api.types.logins import (
+    AccessChangeResponse,
+    CredentialStatus,
+    GroupChange,
+    LoginResponse,
+    SessionRequest,
+    TokenLoginRequest,
+    TokenResponse,
+    TokenSpec,
+    UserSpec,
+    UserStatus,
+)
+
+if TYPE_CHECKING:
+    from manager.access.logins.core.tokens import Caller
+
+router = APIRouter()
+
+_CHANGE = describe(AccessChangeResponse, query=FORCE_QUERY)
+_USER_QUERY = {"user": (str, "List only the credentials of this user.")}
+
+
+def limit_failed_logins(request: Request) -> AbstractAsyncContextManager[None]:
+    """Return `limit_failures` for the address of a login's client."""
+    principal = get_principal(request.scope)
+    return limit_failures(request.app.state.login_failures, principal.address or principal.name)
+
+
+@router.post("/cluster/access/login", openapi_extra=describe(LoginResponse))
+async def post_login(
+    env: Cluster, request: Request, login: Annotated[TokenLoginRequest, body(TokenLoginRequest)]
+) -> JsonResponse:
+    """Exchange a token and a signing request for a certificate."""
+    from manager.access.logins.certificates import log_in_with_token
+
+    annotate(request.scope, method="token")
+    async with limit_failed_logins(request):
+        response = await log_in_with_token(env, login)
+    annotate(request.scope, user=response.User)
+    return JsonResponse(response)
+
+
+@router.post("/cluster/access/login/session", openapi_extra=describe(TokenResponse))
+async def post_session_login(
+    env: Cluster, request: Request, login: Annotated[SessionRequest, body(SessionRequest)]
+) -> JsonResponse:
+    """Exchange a token for a session, which is a short-lived token."""
+    from manager.access.logins.sessions import start_session_with_token
+
+    annotate(request.scope, method="token")
+    async with limit_failed_logins(request):
+        response = await start_session_with_token(env, login)
+    annotate(request.scope, user=response.User, credential=response.ID[:12])
+    return JsonResponse(response)
+
+
+@router.post("/cluster/access/logout", openapi_extra=describe(AccessChangeResponse))
+async def post_logout(env: Cluster, request: Request) -> JsonResponse:
+    """Revoke the certificate or token of this request."""
+    from manager.access.logins.operations import log_out
+
+    return JsonResponse(await log_out(env, _get_caller(request)))
+
+
+@router.get("/cluster/access/users", openapi_extra=describe(list[UserStatus]))
+async def get_users(env: Cluster) -> JsonResponse:
+    """List the users."""
+    from manager.access.logins.operations import list_users
+
+    return JsonResponse(list_users(env))
+
+
+@router.post("/cluster/access/users", openapi_extra=describe(None, status=201))
+async def post_user(
+    env: Cluster, request: Request, spec: Annotated[UserSpec, body(UserSpec)]
+) -> EmptyResponse:
+    """Create a user."""
+    from manager.access.logins.operations import create_user
+
+    annotate(request.scope, name=spec.Name, groups=spec.Groups)
+    await create_user(env, spec)
+    return EmptyResponse(201)
+
+
+@router.post("/cluster/access/users/{name:path}/update", openapi_extra=_CHANGE)
+async def post_user_update(
+    env: Cluster, request: Request, name: str, change: Annotated[GroupChange, body(GroupChange)]
+) -> JsonResponse:
+    """Change the groups of a user."""
+    from manager.access.logins.operations import update_user
+
+    annotate(request.scope, added=change.Add, removed=change.Remove)
+    return JsonResponse(await update_user(env, name, change))
+
+
+@router.post("/cluster/access/users/{name:path}/revoke", openapi_extra=_CHANGE)
+async def post_user_revoke(env: Cluster, name: str) -> JsonResponse:
+    """Revoke all tokens and certificates of a user."""
+    from manager.access.logins.operations import revoke_user
+
+    return JsonResponse(await revoke_user(env, name))
+
+
+@router.delete("/cluster/access/users/{name:path}", openapi_extra=_CHANGE)
+async def delete_user(env: Cluster, name: str) -> JsonResponse:
+    """Remove a user, with the credentials and the grants to the user's name."""
+    from manager.access.logins.operations import remove_user
+
+    return JsonResponse(await remove_user(env, name))
+
+
+@router.post("/cluster/access/tokens", openapi_extra=describe(TokenResponse, status=201))
+async def post_token(
+    env: Cluster, request: Request, spec: Annotated[TokenSpec, body(TokenSpec)]
+) -> JsonResponse:
+    """Create a token. Only this response shows it."""
+    from manager.access.logins.operations import create_token
+
+    caller = _get_caller(request)
+    annotate(request.scope, name=spec.User or caller.name, one_time=spec.OneTime)
+    response = await create_token(env, caller, spec)
+    annotate(request.scope, credential=response.ID[:12])
+    return JsonResponse(response, 201)
+
+
+@router.get(
+    "/cluster/access/credentials", openapi_extra=describe(list[CredentialStatus], query=_USER_QUERY)
+)
+async def get_credentials(env: Cluster, request: Request, query: Query) -> JsonResponse:
+    """List valid tokens and certificates: the sender's own, or all for an administrator."""
+    from manager.access.logins.operations import list_tokens
+
+    return JsonResponse(list_tokens(env, _get_caller(request), query.text("user")))
+
+
+@router.delete("/cluster/access/credentials/{ref}", openapi_extra=_CHANGE)
+async def delete_credential(env: Cluster, request: Request, ref: str) -> JsonResponse:
+    """Revoke a token or certificate, and all that were obtained with it."""
+    from manager.access.logins.operations import revoke
+
+    return JsonResponse(await revoke(env, _get_caller(request), ref))
+
+
+def _get_caller(request: Request) -> Caller:
+    from manager.access.logins.core.tokens import Caller
+
+    checked = get_access_request(request.scope)
+    is_admin = get_rights(request.scope) is UNRESTRICTED
+    if checked is None:
+        return Caller("", is_admin)
+    return Caller(checked.user, is_admin, checked.principal.credential_id)

@@ -1,0 +1,112 @@
+"""Routes of the access policy. Not in Docker's API.
+
+They import their operations at the first request, since most clusters have no policy.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from fastapi import APIRouter, Request
+
+from manager.routing.arguments import Query, body
+from manager.routing.envs import FORCE_QUERY, Cluster
+from skep.api.http.bodies import JsonResponse
+from skep.api.http.enforcer import PolicyEnforcer
+from skep.api.http.openapi import describe
+from skep.api.http.principals import annotate, get_rights
+from skep.api.types.access import AccessPolicy, Grant
+from skep.api.types.access_status import AccessChange, ScopeStatus
+
+# ruff: noqa: PLC0415 - see above
+
+router = APIRouter()
+
+_APPLY_QUERY = {**FORCE_QUERY, "dry-run": (bool, "Only return the changes and warnings.")}
+
+
+@router.get("/cluster/access", openapi_extra=describe(AccessPolicy))
+async def get_policy(env: Cluster) -> JsonResponse:
+    """Show the access policy: 404 if there is none."""
+    from manager.access.policy import inspect_policy
+
+    return JsonResponse(inspect_policy(env))
+
+
+@router.post("/cluster/access", openapi_extra=describe(AccessChange, query=_APPLY_QUERY))
+async def post_policy(
+    env: Cluster,
+    query: Query,
+    request: Request,
+    policy: Annotated[AccessPolicy, body(AccessPolicy)],
+) -> JsonResponse:
+    """Replace the access policy, and wait until the nodes enforce it."""
+    from manager.access.policy import apply_policy
+
+    is_dry_run = query.strict_boolean("dry-run")
+    annotate(request.scope, name="policy", dry_run=is_dry_run)
+    change = await apply_policy(env, policy, is_dry_run=is_dry_run)
+    annotate(request.scope, changes=change.Changes)
+    return JsonResponse(change)
+
+
+@router.delete("/cluster/access", openapi_extra=describe(AccessChange, query=FORCE_QUERY))
+async def delete_policy(env: Cluster, request: Request) -> JsonResponse:
+    """Remove the access policy, so that everybody who reaches the API is an administrator."""
+    from manager.access.policy import remove_policy
+
+    annotate(request.scope, name="policy")
+    return JsonResponse(await remove_policy(env))
+
+
+@router.get("/cluster/access/scopes", openapi_extra=describe(list[ScopeStatus]))
+async def get_scopes(env: Cluster) -> JsonResponse:
+    """List the sender's scopes, with their limits and the use of their quotas."""
+    from manager.access.policy import list_scopes
+
+    return JsonResponse(list_scopes(env))
+
+
+@router.get("/cluster/access/grants", openapi_extra=describe(list[Grant]))
+async def get_grants(env: Cluster, request: Request) -> JsonResponse:
+    """List the grants in the scopes that the sender manages."""
+    from manager.access.policy import list_grants
+
+    return JsonResponse(list_grants(env, get_rights(request.scope)))
+
+
+@router.post("/cluster/access/grants/create", openapi_extra=describe(AccessChange))
+async def post_grant(
+    env: Cluster, request: Request, grant: Annotated[Grant, body(Grant)]
+) -> JsonResponse:
+    """Add a grant, or replace its entitlements. The sender must have all that it gives."""
+    from manager.access.policy import add_grant
+
+    _annotate_grant(request, grant)
+    return JsonResponse(await add_grant(env, grant, get_rights(request.scope)))
+
+
+@router.post(
+    "/cluster/access/grants/remove", openapi_extra=describe(AccessChange, query=FORCE_QUERY)
+)
+async def post_grant_removal(
+    env: Cluster, request: Request, grant: Annotated[Grant, body(Grant)]
+) -> JsonResponse:
+    """Remove a grant, whatever its entitlements."""
+    from manager.access.policy import remove_grant
+
+    _annotate_grant(request, grant)
+    return JsonResponse(await remove_grant(env, grant, get_rights(request.scope)))
+
+
+def _annotate_grant(request: Request, grant: Grant) -> None:
+    enforcer: PolicyEnforcer = request.app.state.enforcer
+    scope = enforcer.roles.index.scopes.by_name.get(grant.Scope)
+    annotate(
+        request.scope,
+        name=grant.User or grant.Group,
+        stack=scope.stacks[0] if scope else "",
+        role=grant.Role,
+        scope_name=grant.Scope,
+        entitlements=list(map(str, grant.Entitlements)),
+    )

@@ -1,1 +1,0 @@
-"""Adapters for disk, network and key storage. Only manager/wiring.py selects them."""

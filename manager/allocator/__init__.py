@@ -1,0 +1,1 @@
+"""The allocator: assigns subnets, addresses and published ports."""

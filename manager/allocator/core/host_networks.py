@@ -1,0 +1,167 @@
+"""Keep the cluster's subnets apart from the networks that its nodes are on."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from functools import lru_cache
+from ipaddress import ip_network
+from typing import Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from manager.allocator.core.networks import OVERLAY, list_subnets
+from manager.state.objects.network import Network
+from manager.state.objects.node import Node
+from skep.api.addresses import overlaps, parse_cidr, parse_ip
+from skep.api.engineless import has_engine
+from skep.api.subnet_choice import contains, get_prefix_length, summarize_subnets
+from skep.api.types.host_networks import MAX_HOST_NETWORKS, HostNetworks
+from skep.api.types.nodes import NodeState
+
+DEFAULT_POOL: Final = "10.0.0.0/8"
+# For a machine that has a route to all of the default pool. The engine's bridges use neither; the
+# second is reserved for benchmarks (RFC 2544), and not routed.
+_SPARE_POOLS: Final = ("172.16.0.0/16", "198.18.0.0/15")
+# The prefix lengths of the network that is assumed around an address.
+_BLOCK_LENGTHS: Final = {4: 24, 6: 64}
+_WIDE_BLOCK_LENGTH: Final = 16
+_NO_NETWORKS: Final = HostNetworks()
+
+
+class HiddenNetwork(Struct, frozen=True):
+    """A network of some nodes that the containers of an overlay network cannot reach."""
+
+    network: Network
+    subnet: str
+    host_network: str
+    node_names: Sequence[str]
+
+    def describe(self) -> str:
+        """Return the overlap and its effect."""
+        others = len(self.node_names) - 1
+        nodes = min(self.node_names) + (f" and {others} more" if others else "")
+        return (
+            f"its subnet {self.subnet} overlaps {self.host_network} of the node {nodes}, so its "
+            "containers cannot reach the machines at these addresses"
+        )
+
+
+def normalize_host_networks(networks: HostNetworks) -> HostNetworks:
+    """Return a node's report in canonical form. Errors: ValueError."""
+    lists = {name: getattr(networks, name) for name in ("subnets", "routes", "bridges")}
+    if any(len(subnets) > MAX_HOST_NETWORKS for subnets in lists.values()):
+        raise ValueError(f"a list has more than {MAX_HOST_NETWORKS} networks")
+    return replace(
+        networks, **{name: tuple(map(_normalize, subnets)) for name, subnets in lists.items()}
+    )
+
+
+def choose_default_pools(first_node: HostNetworks) -> list[str]:
+    """Return the address pools of a new cluster whose user has named none."""
+    own = [*first_node.subnets, *first_node.routes]
+    if not any(contains(subnet, DEFAULT_POOL) for subnet in summarize_subnets(own, len(own))):
+        return [DEFAULT_POOL]
+    free = [pool for pool in _SPARE_POOLS if not any(contains(subnet, pool) for subnet in own)]
+    return free or [DEFAULT_POOL]
+
+
+def list_avoided_subnets(nodes: Iterable[Node]) -> set[str]:
+    """Return the networks that an automatic subnet should not overlap."""
+    avoided: set[str] = set()
+    for node in nodes:
+        networks = node.host_networks or _NO_NETWORKS
+        avoided.update(networks.subnets, networks.routes, networks.bridges)
+        avoided.update(_list_surroundings(list_node_addresses(node), networks))
+    return avoided
+
+
+def list_node_addresses(node: Node) -> tuple[str, ...]:
+    """Return the addresses at which other nodes reach a node. Every release reports these."""
+    return tuple(filter(None, dict.fromkeys((node.status.Addr, node.data_path_address))))
+
+
+@lru_cache(maxsize=1 << 14)
+def find_block(address: str) -> str:
+    """Return the network that an address presumably is on; "" for a loopback address or a name."""
+    try:
+        parsed = parse_ip(address)
+    except ValueError:
+        return ""
+    if parsed.is_loopback:
+        return ""
+    return str(ip_network((parsed, _BLOCK_LENGTHS[parsed.version]), strict=False))
+
+
+def find_hidden_networks(
+    networks: Iterable[Network], nodes: Iterable[Node], pools: Sequence[str]
+) -> Iterator[HiddenNetwork]:
+    """Yield one overlap for each overlay network that overlaps a network of a node.
+
+    A route to a whole pool is none: it says nothing about where the machines are.
+    """
+    overlays = [(network, _list_overlay_subnets(network)) for network in networks]
+    all_subnets = summarize_subnets(
+        (subnet for _, subnets in overlays for subnet in subnets), MAX_HOST_NETWORKS
+    )
+    names = _group_node_names(nodes, tuple(pools))
+    candidates = sorted(
+        (host_network for host_network in names if overlaps(host_network, all_subnets)),
+        key=lambda host_network: (get_prefix_length(host_network), host_network),
+    )
+    for network, subnets in overlays if candidates else ():
+        pairs = ((a, b) for a in subnets for b in candidates if overlaps(a, [b]))
+        if (pair := next(pairs, None)) is not None:
+            yield HiddenNetwork(network, *pair, names[pair[1]])
+
+
+def _group_node_names(nodes: Iterable[Node], pools: tuple[str, ...]) -> dict[str, list[str]]:
+    """Return the names of the nodes that are on each network."""
+    names: dict[str, list[str]] = {}
+    for node in nodes:
+        if node.status.State != NodeState.DOWN and has_engine(node.description):
+            networks = node.host_networks or _NO_NETWORKS
+            for subnet in _list_known_networks(list_node_addresses(node), networks, pools):
+                names.setdefault(subnet, []).append(node.display_name)
+    return names
+
+
+@lru_cache(maxsize=1 << 14)
+def _list_known_networks(
+    addresses: tuple[str, ...], networks: HostNetworks, pools: tuple[str, ...]
+) -> frozenset[str]:
+    routes = (r for r in networks.routes if not any(contains(r, pool) for pool in pools))
+    hosts = (_normalize(address) for address in addresses if find_block(address))
+    return frozenset((*networks.subnets, *routes, *hosts))
+
+
+@lru_cache(maxsize=1 << 14)
+def _list_surroundings(addresses: tuple[str, ...], networks: HostNetworks) -> frozenset[str]:
+    """Return the networks on which the machine's neighbours presumably are.
+
+    Clouds give a machine a /32 address, and a very wide network may have to be given up. In both
+    cases its neighbours are most likely in the /16 around it.
+    """
+    singles = [subnet.removesuffix("/32") for subnet in networks.subnets if subnet.endswith("/32")]
+    wide = [
+        subnet
+        for subnet in (*networks.subnets, *networks.routes)
+        if get_prefix_length(subnet) < _WIDE_BLOCK_LENGTH
+    ]
+    surroundings = set()
+    for address in (*addresses, *singles):
+        if block := find_block(address):
+            surroundings.add(block)
+            if ":" not in address and (address in singles or overlaps(block, wide)):
+                surroundings.add(str(ip_network((address, _WIDE_BLOCK_LENGTH), strict=False)))
+    return frozenset(surroundings)
+
+
+def _list_overlay_subnets(network: Network) -> list[str]:
+    """Return no subnets for other drivers: a macvlan network is meant to be on the LAN."""
+    is_overlay = network.driver_state.Name == OVERLAY
+    return list_subnets([network]) if is_overlay and not network.is_removed else []
+
+
+def _normalize(subnet: str) -> str:
+    return str(parse_cidr(subnet))

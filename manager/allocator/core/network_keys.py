@@ -1,0 +1,110 @@
+"""IPsec keys of encrypted overlay networks. Nodes hold three, so that rotation drops no packets.
+
+    next       nodes can decrypt with it, but do not encrypt yet
+    current    nodes encrypt with it
+    previous   nodes that missed the latest rotation still encrypt with it
+
+A rotation adds a new `next` key, shifts the other keys, and deletes the oldest. So a node can miss
+one rotation. Keys exist only while there is an encrypted network.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from msgspec.structs import replace
+
+from manager.state.objects.cluster import Cluster, NetworkKey
+from manager.state.objects.network import Network
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.swarm import SwarmSpec
+
+KEYRING_SIZE = 3
+SECRET_BYTES = 32
+ENCRYPTED_OPTION = "encrypted"
+ROTATION_LABEL = "skep.overlay.key-rotation"
+"""The swarm label that sets the key rotation interval, such as `90s`, `15m` or `6h`."""
+
+_SUBSYSTEM = "ipsec"
+_DEFAULT_ROTATION_S = 12 * 3600
+_MIN_ROTATION_S = 5
+_EARLY_ROTATION_S = 60
+_UNITS_S = {"s": 1, "m": 60, "h": 3600}
+_NS_PER_S = 1_000_000_000
+NEVER_NS = -1
+
+
+def is_encrypted(network: Network) -> bool:
+    """Return whether traffic between nodes is encrypted on this network."""
+    driver = network.spec.DriverConfiguration
+    options: Iterable[str] = driver.Options if driver is not None else ()
+    return ENCRYPTED_OPTION in options or ENCRYPTED_OPTION in network.driver_state.Options
+
+
+def get_keyring(cluster: Cluster | None) -> tuple[NetworkKey, ...]:
+    """Return the keys, the newest first."""
+    keys = cluster.network_keys if cluster is not None else []
+    ipsec_keys = (key for key in keys if key.subsystem == _SUBSYSTEM)
+    return tuple(sorted(ipsec_keys, key=lambda key: key.clock, reverse=True))
+
+
+def compute_next_rotation_ns(
+    cluster: Cluster, *, is_needed: bool, is_overused: bool = False
+) -> int:
+    """Return the time of the next key rotation: 0 if it is due now, NEVER_NS if none is needed.
+
+    is_overused: the current key has encrypted so many packets that it must be rotated early, as
+    soon as all nodes have had time to receive the next key.
+    """
+    keys = get_keyring(cluster)
+    if not is_needed:
+        return 0 if keys else NEVER_NS
+    if len(keys) < KEYRING_SIZE:
+        return 0
+    interval_s = get_rotation_interval_s(cluster.spec)
+    return (
+        keys[0].created_ns
+        + (min(interval_s, _EARLY_ROTATION_S) if is_overused else interval_s) * _NS_PER_S
+    )
+
+
+def rotate_keys(
+    cluster: Cluster, now_ns: int, secrets: Sequence[bytes], *, is_needed: bool
+) -> Cluster:
+    """Return the cluster after a due rotation.
+
+    Without an encrypted network, all keys are deleted. Otherwise the keyring gets one new key from
+    `secrets`, or three if it was empty. Each key has a unique, increasing Lamport `clock`.
+    """
+    if not is_needed:
+        return replace(cluster, network_keys=[])
+    keys = [*get_keyring(cluster)]
+    clock = cluster.network_key_clock
+    for secret in secrets[: max(KEYRING_SIZE - len(keys), 1)]:
+        clock += 1
+        key = NetworkKey(subsystem=_SUBSYSTEM, key=secret, clock=clock, created_ns=now_ns)
+        keys.insert(0, key)
+    return replace(cluster, network_keys=keys[:KEYRING_SIZE], network_key_clock=clock)
+
+
+def get_rotation_interval_s(spec: SwarmSpec) -> int:
+    """Return the seconds between rotations."""
+    text = spec.Labels.get(ROTATION_LABEL, "")
+    return _parse_seconds(text) or _DEFAULT_ROTATION_S
+
+
+def check_rotation_label(spec: SwarmSpec) -> None:
+    """Reject a label without a valid duration. Errors: InvalidSpec."""
+    text = spec.Labels.get(ROTATION_LABEL, "")
+    if text and (_parse_seconds(text) or 0) < _MIN_ROTATION_S:
+        raise InvalidSpec(
+            f"the label {ROTATION_LABEL} must be a duration of at least {_MIN_ROTATION_S}s, "
+            f"such as 90s, 15m or 6h: {text}"
+        )
+
+
+def _parse_seconds(text: str) -> int | None:
+    number, unit = text[:-1], text[-1:]
+    if unit not in _UNITS_S or not number.isascii() or not number.isdecimal() or len(number) > 6:
+        return None
+    return int(number) * _UNITS_S[unit]

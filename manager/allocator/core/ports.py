@@ -1,0 +1,124 @@
+"""Allocate the ingress ports that services publish on every node (the routing mesh).
+
+Host-mode ports are per node, and are reserved by the scheduler instead.
+Source:  Docker's swarm mode: dynamic ports range from 30000 to 32767, and a service keeps its
+         dynamic port for as long as it publishes the same target port.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from msgspec.structs import replace
+
+from manager.allocator.core.ingress_labels import health_ports
+from manager.state.objects.service import Service
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.cluster_networks import Endpoint, PortConfig, PublishMode
+
+DYNAMIC_PORT_START, DYNAMIC_PORT_END = 30000, 32767
+
+_PortKey = tuple[str, int]
+
+
+class PortsExhausted(InvalidSpec):
+    """All ports of the dynamic range are in use."""
+
+    def __init__(self, protocol: str) -> None:
+        super().__init__(
+            f"no {protocol} port from {DYNAMIC_PORT_START} to {DYNAMIC_PORT_END} is free"
+        )
+
+
+class PortAllocator:
+    """The ingress ports of all services.
+
+    Changing a service takes two steps: `plan`, then `reserve`.
+    """
+
+    def __init__(self, services: Iterable[Service] = ()) -> None:
+        self._owners: dict[_PortKey, str] = {}
+        self._keys_by_service: dict[str, list[_PortKey]] = {}
+        self._next = DYNAMIC_PORT_START
+        for service in services:
+            self.reserve(service, service.endpoint)
+
+    def owner(self, protocol: str, port: int) -> str | None:
+        """Return the id of the service that publishes a port."""
+        return self._owners.get((protocol, port))
+
+    def reserve(self, service: Service, endpoint: Endpoint) -> None:
+        """Record a service's published ports and health port, replacing its previous ports."""
+        self.release(service.id)
+        for port in (*endpoint.Ports, *health_ports(service.spec)):
+            if _is_ingress(port) and port.PublishedPort:
+                self._owners[_port_key(port)] = service.id
+                self._keys_by_service.setdefault(service.id, []).append(_port_key(port))
+
+    def release(self, service_id: str) -> None:
+        """Release all ports of a service."""
+        for key in self._keys_by_service.pop(service_id, ()):
+            if self._owners.get(key) == service_id:
+                del self._owners[key]
+
+    def plan(
+        self, service_id: str, requested: Sequence[PortConfig], current: Sequence[PortConfig]
+    ) -> list[PortConfig]:
+        """Return the ports that a service will publish, without reserving them.
+
+        A target port keeps the dynamic port that it was assigned before.
+        Errors:  PortsExhausted, PortConflict.
+        """
+        planned_keys: set[_PortKey] = {_port_key(port) for port in requested if port.PublishedPort}
+        previous_ports = {
+            _target_key(port): port.PublishedPort for port in current if _is_ingress(port)
+        }
+        ports: list[PortConfig] = []
+        for port in requested:
+            if not _is_ingress(port):
+                ports.append(port)
+                continue
+            if not port.PublishedPort:
+                port = replace(port, PublishedPort=previous_ports.pop(_target_key(port), 0))  # noqa: PLW2901
+            if not port.PublishedPort or not self._is_free(port, service_id):
+                port = self._choose_dynamic_port(port, service_id, planned_keys)  # noqa: PLW2901
+            planned_keys.add(_port_key(port))
+            ports.append(port)
+        return ports
+
+    def _choose_dynamic_port(
+        self, port: PortConfig, service_id: str, planned_keys: set[_PortKey]
+    ) -> PortConfig:
+        if port.PublishedPort:
+            raise PortConflict(port.PublishedPort, self._owners[_port_key(port)])
+        span = DYNAMIC_PORT_END - DYNAMIC_PORT_START + 1
+        for offset in range(span):
+            number = DYNAMIC_PORT_START + (self._next - DYNAMIC_PORT_START + offset) % span
+            candidate = replace(port, PublishedPort=number)
+            if _port_key(candidate) not in planned_keys and self._is_free(candidate, service_id):
+                self._next = number + 1
+                return candidate
+        raise PortsExhausted(port.Protocol)
+
+    def _is_free(self, port: PortConfig, service_id: str) -> bool:
+        return self._owners.get(_port_key(port), service_id) == service_id
+
+
+class PortConflict(InvalidSpec):
+    """Another service already publishes the port."""
+
+    def __init__(self, port: int, owner: str) -> None:
+        super().__init__(f"port '{port}' is already in use by service {owner}")
+        self.owner = owner
+
+
+def _is_ingress(port: PortConfig) -> bool:
+    return port.PublishMode != PublishMode.HOST
+
+
+def _port_key(port: PortConfig) -> _PortKey:
+    return port.Protocol or "tcp", port.PublishedPort
+
+
+def _target_key(port: PortConfig) -> tuple[str, int, str]:
+    return port.Protocol or "tcp", port.TargetPort, port.Name

@@ -1,0 +1,107 @@
+"""The leader's records of the networks that nodes are on."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import partial
+from ipaddress import ip_network
+
+import structlog
+from msgspec.structs import replace
+
+from manager.allocator.core.host_networks import find_block, list_node_addresses
+from manager.state.core.additions import FIELDS
+from manager.state.core.apply import StoreEvent
+from manager.state.core.command import Action
+from manager.state.core.transaction import Transaction
+from manager.state.objects.node import Node
+from manager.state.replicated_store import ReplicatedStore
+from skep.api.addresses import overlaps
+from skep.api.errors import Unavailable
+from skep.api.subnet_choice import summarize_subnets
+from skep.api.types.host_networks import MAX_HOST_NETWORKS, HostNetworks
+from skep.process.clock import Clock
+
+log = structlog.get_logger(__name__)
+
+_SCHEMA = FIELDS[Node]["host_networks"]
+_POLL_INTERVAL_S = 1.0
+_NODES_PER_WRITE = 100
+
+
+class HostNetworkRecords:
+    """Stores each node's networks, and summarizes where the nodes are, for session messages."""
+
+    def __init__(self, store: ReplicatedStore, clock: Clock) -> None:
+        self._store = store
+        self._clock = clock
+        self._unstored: dict[str, HostNetworks | None] = {}
+        self._node_blocks: tuple[str, ...] | None = None
+
+    @property
+    def node_blocks(self) -> tuple[str, ...]:
+        """A few private networks, each with a node in it, that cover all nodes' addresses."""
+        if self._node_blocks is None:
+            blocks = _list_private_blocks(self._store.view().nodes.scan())
+            self._node_blocks = summarize_subnets(blocks, MAX_HOST_NETWORKS)
+        return self._node_blocks
+
+    def forget_blocks(self) -> None:
+        """Compute `node_blocks` again, after changes that were missed."""
+        self._node_blocks = None
+
+    def note_changes(self, events: Iterable[StoreEvent]) -> bool:
+        """Return whether these changes have changed `node_blocks`."""
+        for event in events:
+            if isinstance(node := event.object, Node):
+                old = event.old if isinstance(event.old, Node) else None
+                is_removed = event.action is Action.REMOVE
+                if self._may_change(node if is_removed else old, None if is_removed else node):
+                    before, self._node_blocks = self._node_blocks, None
+                    return self.node_blocks != before
+        return False
+
+    def _may_change(self, old: Node | None, new: Node | None) -> bool:
+        before, after = (() if node is None else list_node_addresses(node) for node in (old, new))
+        if before == after:
+            return False
+        blocks = _list_private_blocks([] if new is None else [new])
+        return bool(before) or not all(overlaps(block, self._node_blocks or ()) for block in blocks)
+
+    def record(self, tx: Transaction, node_id: str, networks: HostNetworks | None) -> None:
+        """Store a node's networks, or keep them until the cluster's state can hold them."""
+        if tx.schema < _SCHEMA:
+            self._unstored[node_id] = networks
+            return
+        self._unstored.pop(node_id, None)
+        _store_networks(tx, node_id, networks)
+
+    async def store_after_upgrade(self) -> None:
+        """Store the networks of nodes that registered before the last manager was upgraded."""
+        while self._store.view().schema < _SCHEMA or self._unstored:
+            await self._clock.sleep(_POLL_INTERVAL_S)
+            while self._unstored and self._store.view().schema >= _SCHEMA:
+                node_ids = [*self._unstored][:_NODES_PER_WRITE]
+                try:
+                    await self._store.update(partial(self._store_kept, node_ids))
+                except Unavailable as error:
+                    log.info("sessions.networks_not_stored", reason=error.message)
+                    break
+                for node_id in node_ids:
+                    self._unstored.pop(node_id, None)
+
+    def _store_kept(self, node_ids: Iterable[str], tx: Transaction) -> None:
+        for node_id in node_ids:
+            if node_id in self._unstored:
+                _store_networks(tx, node_id, self._unstored[node_id])
+
+
+def _store_networks(tx: Transaction, node_id: str, networks: HostNetworks | None) -> None:
+    node = tx.nodes.get(node_id)
+    if node is not None and node.host_networks != networks:
+        tx.nodes.update(replace(node, host_networks=networks))
+
+
+def _list_private_blocks(nodes: Iterable[Node]) -> list[str]:
+    blocks = {find_block(address) for node in nodes for address in list_node_addresses(node)}
+    return [block for block in blocks if block and not ip_network(block).is_global]

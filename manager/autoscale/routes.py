@@ -1,0 +1,25 @@
+"""The routes behind `skep autoscale`."""
+
+from __future__ import annotations
+
+from fastapi import APIRouter
+
+from manager.autoscale.status import inspect_autoscaler, list_autoscalers
+from manager.routing.envs import Cluster
+from skep.api.http.bodies import JsonResponse
+from skep.api.http.openapi import describe
+from skep.api.types.autoscale import AutoscalerStatus
+
+router = APIRouter()
+
+
+@router.get("/cluster/autoscalers", openapi_extra=describe(list[AutoscalerStatus]))
+async def get_autoscalers(env: Cluster) -> JsonResponse:
+    """List the autoscaled services."""
+    return JsonResponse(list_autoscalers(env))
+
+
+@router.get("/services/{ref}/autoscaler", openapi_extra=describe(AutoscalerStatus))
+async def get_autoscaler(ref: str, env: Cluster) -> JsonResponse:
+    """Show an autoscaled service's readings and its last decisions."""
+    return JsonResponse(inspect_autoscaler(env, ref))

@@ -1,0 +1,77 @@
+"""Let join tokens expire, if the swarm has the label `skep.join-token.ttl`.
+
+A token is replaced halfway through its life, and stays valid to its end. So a token that
+`docker swarm join-token` has just printed is good for at least half the lifetime.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from typing import Final
+
+from msgspec.structs import replace
+
+from manager.state.objects.cluster import Cluster, ExpiringToken, RootCA
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.label_values import label_error, parse_duration, unquote
+from skep.api.types.nodes import NodeRole
+
+TTL: Final = "skep.join-token.ttl"
+_MIN_TTL_NS: Final = 60 * 10**9
+_MAX_TTL_NS: Final = 3650 * 24 * 3600 * 10**9
+
+
+def check_ttl_label(labels: Mapping[str, str], stored: Mapping[str, str]) -> None:
+    """Validate the label if it has changed. Errors: InvalidSpec."""
+    if labels.get(TTL) != stored.get(TTL):
+        _parse_ttl(labels)
+
+
+def get_ttl_ns(cluster: Cluster) -> int | None:
+    """Return the lifetime of join tokens; None if they do not expire."""
+    with suppress(InvalidSpec):  # an older release stored any value
+        return _parse_ttl(cluster.spec.Labels)
+    return None
+
+
+def renew_tokens(
+    root: RootCA, ttl_ns: int | None, now_ns: int, new_token: Callable[[], str]
+) -> RootCA:
+    """Return the CA without expired tokens, and with successors for those past half their life."""
+    if ttl_ns is None:
+        return replace(root, expiring_tokens=[])
+    tokens = {
+        entry.token: replace(entry, expires_ns=min(entry.expires_ns, now_ns + ttl_ns))
+        for entry in root.expiring_tokens
+    }
+    current = {NodeRole.WORKER: root.worker_token, NodeRole.MANAGER: root.manager_token}
+    for role, token in current.items():
+        if token in tokens and tokens[token].expires_ns - ttl_ns // 2 <= now_ns:
+            current[role] = new_token()
+        tokens.setdefault(current[role], ExpiringToken(current[role], role, now_ns + ttl_ns))
+    return replace(
+        root,
+        worker_token=current[NodeRole.WORKER],
+        manager_token=current[NodeRole.MANAGER],
+        expiring_tokens=[entry for entry in tokens.values() if entry.expires_ns > now_ns],
+    )
+
+
+def find_next_change_ns(root: RootCA, ttl_ns: int) -> int:
+    """Return when `renew_tokens` must run next, for a CA that it has returned."""
+    current = (root.worker_token, root.manager_token)
+    return min(
+        entry.expires_ns - (ttl_ns // 2 if entry.token in current else 0)
+        for entry in root.expiring_tokens
+    )
+
+
+def _parse_ttl(labels: Mapping[str, str]) -> int | None:
+    text = unquote(labels.get(TTL, ""))
+    if text.lower() in ("", "off", "never"):
+        return None
+    ttl_ns = parse_duration(text[:100])
+    if ttl_ns is None or not _MIN_TTL_NS <= ttl_ns <= _MAX_TTL_NS:
+        raise label_error(TTL, "write off, or a duration from 1m to 3650d, such as 24h")
+    return ttl_ns

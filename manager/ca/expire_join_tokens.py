@@ -1,0 +1,66 @@
+"""Replace and remove join tokens as they expire."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+from msgspec.structs import replace
+
+from manager.ca.core.token_expiry import find_next_change_ns, get_ttl_ns, renew_tokens
+from manager.ca.issuer_interface import Issuer
+from manager.loops.controller import NEVER, run_controller
+from manager.state.core.apply import StoreEvent
+from manager.state.core.query import View
+from manager.state.core.tables import CLUSTERS
+from manager.state.core.transaction import Transaction
+from manager.state.core.watch import WatchFilter
+from manager.state.objects.cluster import RootCA
+from manager.state.replicated_store import ReplicatedStore
+from manager.upgrades.core.features import EXPIRING_JOIN_TOKENS
+from skep.process.clock import Clock
+
+# The wall clock may jump while the loop sleeps.
+_MAX_SLEEP_S: Final = 60.0
+
+
+class JoinTokenLoop:
+    """Applies `ca/core/token_expiry.py` whenever a token is due, or the cluster changes."""
+
+    def __init__(self, store: ReplicatedStore, clock: Clock, issuer: Issuer) -> None:
+        self._store = store
+        self._clock = clock
+        self._issuer = issuer
+
+    async def run(self) -> None:
+        """Renew tokens until cancelled."""
+        await run_controller(self, self._store, self._clock, WatchFilter(CLUSTERS))
+
+    def resync(self, view: View) -> None:
+        """Do nothing: `reconcile` reads the current state."""
+
+    def on_event(self, event: StoreEvent) -> None:
+        """Do nothing: `reconcile` reads the current state."""
+
+    async def reconcile(self) -> float:
+        """Renew the tokens that are due; return the seconds until the next check."""
+        view = self._store.view()
+        cluster = next(iter(view.clusters), None)
+        if cluster is None or (get_ttl_ns(cluster) is None and not cluster.root.expiring_tokens):
+            return NEVER
+        if view.schema < EXPIRING_JOIN_TOKENS.schema:
+            return _MAX_SLEEP_S
+        root, ttl_ns = await self._store.update(partial(self._renew, cluster_id=cluster.id))
+        if ttl_ns is None:
+            return NEVER
+        delay_s = (find_next_change_ns(root, ttl_ns) - self._store.now_ns()) / 1e9
+        return min(max(delay_s, 0), _MAX_SLEEP_S)
+
+    def _renew(self, tx: Transaction, cluster_id: str) -> tuple[RootCA, int | None]:
+        cluster = tx.clusters.require(cluster_id)
+        ttl_ns = get_ttl_ns(cluster)
+        new_token = partial(self._issuer.new_token, cluster.root.certificate)
+        root = renew_tokens(cluster.root, ttl_ns, tx.now_ns, new_token)
+        if root != cluster.root:
+            tx.clusters.update(replace(cluster, root=root))
+        return root, ttl_ns

@@ -1,0 +1,127 @@
+"""Issue certificates to joining nodes, and renew the certificates of existing nodes."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from manager.ca.core.tokens import verify_join_token
+from manager.ca.sign import roots_pem, sign
+from manager.nodes.core.validate import check_availability
+from manager.routing.env import ClusterEnv
+from manager.state.cluster_object import get_cluster
+from manager.state.core.query import View
+from manager.state.core.tables import request_key
+from manager.state.core.transaction import Transaction
+from manager.state.objects.cluster import Cluster
+from manager.state.objects.node import IssuanceState, Node, NodeCertificate
+from skep.api.errors import Forbidden
+from skep.api.ids import new_object_id
+from skep.api.types.nodes import NodeAvailability, NodeRole, NodeSpec
+from skep.pki.certificates import CertificateRole, Identity, verify_csr
+
+CERTIFICATE_ROLES = {
+    NodeRole.MANAGER: CertificateRole.MANAGER,
+    NodeRole.WORKER: CertificateRole.WORKER,
+}
+
+
+class NotAMember(Forbidden):
+    """The certificate's node does not belong to the cluster, or was removed."""
+
+    def __init__(self, node_id: str) -> None:
+        super().__init__(
+            f"node {node_id} is not a member of this cluster any more: let it leave the swarm "
+            "(docker swarm leave --force) and join again"
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class NodeCertificateChain:
+    """A node's certificate chain in PEM, and the trusted roots."""
+
+    node_id: str
+    role: CertificateRole
+    chain: bytes
+    roots: bytes
+
+
+async def admit_node(
+    env: ClusterEnv, csr: bytes, token: str, availability: str
+) -> NodeCertificateChain:
+    """Create a node for a join request; return its certificate, with the join token's role.
+
+    A retry with the same CSR gets the same node, since the first response may have been lost.
+    Errors:  InvalidJoinToken, BadSigningRequest, InvalidArgument, ExternalIssuerFailed.
+    """
+    view = env.store.view()
+    cluster = get_cluster(view.clusters)
+    role = verify_join_token(token, cluster.root, env.store.now_ns())
+    verify_csr(csr)  # only to reject an invalid CSR
+    if (existing := _find_node_by_csr(view, csr)) is not None:
+        return await renew_certificate(env, csr, existing.id)
+    availability = availability.lower() or NodeAvailability.ACTIVE.value
+    check_availability(availability)
+    node_id = new_object_id()
+    chain = await _sign_for_node(env, cluster, csr, node_id, role)
+    node = Node(
+        id=node_id,
+        spec=NodeSpec(Role=role.value, Availability=availability),
+        role=role,
+        certificate=_build_certificate_record(role, csr, chain),
+    )
+
+    def change(tx: Transaction) -> Cluster:
+        current = get_cluster(tx.clusters)
+        verify_join_token(token, current.root, tx.now_ns)  # it may have been rotated meanwhile
+        tx.nodes.create(node)
+        return current
+
+    current = await env.store.update(change)
+    return NodeCertificateChain(node_id, CERTIFICATE_ROLES[role], chain, roots_pem(current.root))
+
+
+async def renew_certificate(env: ClusterEnv, csr: bytes, node_id: str) -> NodeCertificateChain:
+    """Issue a new certificate to an existing node, with the node's current role.
+
+    Errors:  NotAMember, BadSigningRequest, ExternalIssuerFailed.
+    """
+    view = env.store.view()
+    cluster = get_cluster(view.clusters)
+    existing = view.nodes.get(node_id)
+    if existing is None:
+        raise NotAMember(node_id)
+    chain = await _sign_for_node(env, cluster, csr, node_id, existing.role)
+
+    def change(tx: Transaction) -> Cluster:
+        node = tx.nodes.get(node_id)
+        if node is None:
+            raise NotAMember(node_id)
+        tx.nodes.update(
+            replace(node, certificate=_build_certificate_record(existing.role, csr, chain))
+        )
+        return get_cluster(tx.clusters)
+
+    current = await env.store.update(change)
+    return NodeCertificateChain(
+        node_id, CERTIFICATE_ROLES[existing.role], chain, roots_pem(current.root)
+    )
+
+
+async def _sign_for_node(
+    env: ClusterEnv, cluster: Cluster, csr: bytes, node_id: str, role: NodeRole
+) -> bytes:
+    identity = Identity(node_id, CERTIFICATE_ROLES[role], cluster.id)
+    config = cluster.spec.CAConfig
+    return await sign(env.issuer, env.external_issuer, cluster.root, config, csr, identity)
+
+
+def _build_certificate_record(role: NodeRole, csr: bytes, chain: bytes) -> NodeCertificate:
+    return NodeCertificate(role=role, state=IssuanceState.ISSUED, request=csr, certificate=chain)
+
+
+def _find_node_by_csr(view: View, csr: bytes) -> Node | None:
+    """Return the node whose certificate was issued for this CSR."""
+    nodes = view.nodes.by(request=request_key(csr))
+    return next((node for node in nodes if node.certificate.request == csr), None)

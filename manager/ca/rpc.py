@@ -1,0 +1,162 @@
+"""The CA gRPC service: issues and renews certificates for nodes, including joining nodes."""
+
+from __future__ import annotations
+
+from manager.ca.issue import NodeCertificateChain, admit_node, renew_certificate
+from manager.ca.leader_interface import LeaderCA
+from manager.ca.sign import roots_pem
+from manager.ca.status import get_certificate_status
+from manager.raft.leader_interface import Leadership
+from manager.routing.env import ClusterEnv
+from manager.rpc.auth import caller
+from manager.state.cluster_object import get_cluster
+from manager.state.core.compatibility import is_withheld
+from protos.skep.v1.ca_pb2 import (
+    AdoptUnlockKeyRequest,
+    AdoptUnlockKeyResponse,
+    GetRootCertificateRequest,
+    GetRootCertificateResponse,
+    GetSourceAddressRequest,
+    GetSourceAddressResponse,
+    GetUnlockKeyRequest,
+    GetUnlockKeyResponse,
+    IssueNodeCertificateRequest,
+    IssueNodeCertificateResponse,
+    NodeCertificateStatusRequest,
+    NodeCertificateStatusResponse,
+    OnBehalfOf,
+)
+from skep.api.compatibility import JOINS_BEHIND_NAT
+from skep.api.engineless import has_engine
+from skep.api.errors import Forbidden, InvalidArgument
+from skep.api.swarm_errors import InvalidJoinToken, NoLeader
+from skep.pki.certificates import CertificateRole, Identity
+from skep.pki.tokens import format_unlock_key
+from skep.pki.trust import JOINING_IDENTITY
+from skep.transport.server import ServerCall
+
+
+class CAService:
+    """Runs on every manager; a follower forwards signing requests to the leader."""
+
+    def __init__(self, env: ClusterEnv, leadership: Leadership, leader: LeaderCA) -> None:
+        self._env = env
+        self._leadership = leadership
+        self._leader_ca = leader
+
+    async def GetRootCertificate(
+        self, request: GetRootCertificateRequest, context: ServerCall
+    ) -> GetRootCertificateResponse:
+        """Return the roots that nodes trust now."""
+        cluster = get_cluster(self._env.store.view().clusters)
+        return GetRootCertificateResponse(roots=roots_pem(cluster.root))
+
+    async def GetSourceAddress(
+        self, request: GetSourceAddressRequest, context: ServerCall
+    ) -> GetSourceAddressResponse:
+        """Return the caller's address, and those at which other nodes reach this manager."""
+        response = GetSourceAddressResponse(source=context.connection.peer_host)
+        view = self._env.store.view()
+        if is_withheld(view, JOINS_BEHIND_NAT):
+            return response  # without direct addresses, the caller has no proof of NAT, and joins
+        node = view.nodes.get(self._env.node_id)
+        if node is not None and node.manager is not None and has_engine(node.description):
+            addresses = [node.manager.address]
+            if host := node.data_path_address:
+                port = node.manager.address.rpartition(":")[2]
+                addresses.append(f"[{host}]:{port}" if ":" in host else f"{host}:{port}")
+            response.direct_addresses.extend(dict.fromkeys(addresses))
+        return response
+
+    async def IssueNodeCertificate(
+        self, request: IssueNodeCertificateRequest, context: ServerCall
+    ) -> IssueNodeCertificateResponse:
+        """Admit a joining node, or renew a member's certificate.
+
+        Errors:  InvalidJoinToken, NotAMember, BadSigningRequest, NoLeader.
+        """
+        requester = _identify_requester(request)
+        if not self._leadership.is_leader:
+            return await self._forward_to_leader(request, requester)
+        if requester.role is not CertificateRole.JOIN:
+            return _to_wire(
+                await renew_certificate(self._env, request.signing_request, requester.node_id)
+            )
+        if not request.token:
+            raise InvalidJoinToken
+        return _to_wire(
+            await admit_node(
+                self._env, request.signing_request, request.token, request.availability
+            )
+        )
+
+    async def NodeCertificateStatus(
+        self, request: NodeCertificateStatusRequest, context: ServerCall
+    ) -> NodeCertificateStatusResponse:
+        """Return a node's last certificate. Errors: NotAMember, NotYours, Unavailable."""
+        await self._leadership.read_barrier()
+        status = get_certificate_status(
+            self._env, caller(), request.node_id, request.signing_request
+        )
+        return NodeCertificateStatusResponse(
+            role=status.issued.role,
+            chain=status.issued.chain,
+            roots=status.issued.roots,
+            renewal_wanted=status.needs_renewal,
+        )
+
+    async def GetUnlockKey(
+        self, request: GetUnlockKeyRequest, context: ServerCall
+    ) -> GetUnlockKeyResponse:
+        """Return the unlock key; "" if autolock is off."""
+        await self._leadership.read_barrier()
+        key = get_cluster(self._env.store.view().clusters).unlock_key
+        return GetUnlockKeyResponse(unlock_key=format_unlock_key(key) if key else "")
+
+    async def AdoptUnlockKey(
+        self, request: AdoptUnlockKeyRequest, context: ServerCall
+    ) -> AdoptUnlockKeyResponse:
+        """Lock this manager with the key that another manager has shown, or remove its lock."""
+        await self._env.autolock.adopt_locally(request.kek_digest)
+        return AdoptUnlockKeyResponse()
+
+    async def _forward_to_leader(
+        self, request: IssueNodeCertificateRequest, requester: Identity
+    ) -> IssueNodeCertificateResponse:
+        address = self._leadership.leader_address
+        if address is None or request.HasField("on_behalf_of"):
+            raise NoLeader  # already forwarded once: leadership is changing
+        request.on_behalf_of.CopyFrom(
+            OnBehalfOf(
+                node_id=requester.node_id, role=requester.role, cluster_id=requester.cluster_id
+            )
+        )
+        return await self._leader_ca.issue(address, request)
+
+
+def _identify_requester(request: IssueNodeCertificateRequest) -> Identity:
+    """Return the requesting node. Only a manager may send a request on behalf of another node.
+
+    Errors:  Forbidden, InvalidArgument.
+    """
+    identity = caller()
+    if not request.HasField("on_behalf_of"):
+        return identity
+    if identity.role is not CertificateRole.MANAGER:
+        raise Forbidden("only managers may send a request on behalf of another node")
+    subject = request.on_behalf_of
+    try:
+        role = CertificateRole(subject.role)
+    except ValueError:
+        raise InvalidArgument("invalid role in a request on behalf of another node") from None
+    return (
+        JOINING_IDENTITY
+        if role is CertificateRole.JOIN
+        else Identity(subject.node_id, role, subject.cluster_id)
+    )
+
+
+def _to_wire(issued: NodeCertificateChain) -> IssueNodeCertificateResponse:
+    return IssueNodeCertificateResponse(
+        node_id=issued.node_id, role=issued.role, chain=issued.chain, roots=issued.roots
+    )

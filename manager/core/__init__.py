@@ -1,1 +1,0 @@
-"""The manager's decision logic, free of I/O."""

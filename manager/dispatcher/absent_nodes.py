@@ -1,0 +1,107 @@
+"""Probe the nodes that have no session, and withdraw the tasks that no node reaches."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Final
+
+from manager.dispatcher.core.reachability import Absence, has_nodes_without_probes, is_within_reach
+from manager.health.core.reports import HealthReports
+from manager.overload.core.lag import LagMeter
+from manager.state.replicated_store import ReplicatedStore
+
+_PROBE_INTERVAL_S: Final = 1.0
+_MAX_CONCURRENT_PROBES: Final = 100
+_VERSION_CHECK_INTERVAL_S: Final = 5.0  # the check visits all nodes
+
+
+class AbsentNodes:
+    """The evidence about the nodes whose tasks get traffic although their daemons are silent.
+
+    now_s:        returns the time of the `NodeClock`.
+    on_host_up:   receives each node whose machine has answered.
+    """
+
+    def __init__(
+        self,
+        store: ReplicatedStore,
+        meter: LagMeter,
+        reports: HealthReports,
+        is_host_up: Callable[[str], Awaitable[bool]],
+        now_s: Callable[[], float],
+        on_host_up: Callable[[str], None],
+    ) -> None:
+        self._store = store
+        self._meter = meter
+        self._reports = reports
+        self._is_host_up = is_host_up
+        self._now_s = now_s
+        self._on_host_up = on_host_up
+        self._absences: dict[str, Absence] = {}
+        self._probed_s: dict[str, float] = {}
+        self._probing_ids: set[str] = set()
+        self._has_older_nodes = False
+        self._next_version_check_s = -math.inf
+
+    def follow(self, since_by_node: Mapping[str, float], group: asyncio.TaskGroup) -> None:
+        """Start the probes that are due for these nodes, and forget all other nodes."""
+        for node_id in self._absences.keys() - since_by_node.keys():
+            self.forget(node_id)
+        now_s = self._now_s()
+        if since_by_node and now_s >= self._next_version_check_s:
+            self._next_version_check_s = now_s + _VERSION_CHECK_INTERVAL_S
+            self._has_older_nodes = has_nodes_without_probes(self._store.view())
+        for node_id, since_s in since_by_node.items():
+            self._absences.setdefault(node_id, Absence(since_s))
+            self._probed_s.setdefault(node_id, now_s - _PROBE_INTERVAL_S)
+        due = [
+            node_id
+            for node_id, probed_s in self._probed_s.items()
+            if probed_s <= now_s - _PROBE_INTERVAL_S and node_id not in self._probing_ids
+        ]
+        due.sort(key=self._probed_s.__getitem__)
+        for node_id in due[: _MAX_CONCURRENT_PROBES - len(self._probing_ids)]:
+            self._probing_ids.add(node_id)
+            self._probed_s[node_id] = now_s
+            group.create_task(self._probe(node_id, self._absences[node_id]))
+
+    def forget(self, node_id: str) -> None:
+        """Discard the evidence about a node."""
+        self._absences.pop(node_id, None)
+        self._probed_s.pop(node_id, None)
+
+    def is_reachable(self, node_id: str) -> bool:
+        """Return whether the last probe has found a node's tasks within reach."""
+        absence = self._absences.get(node_id)
+        return absence is not None and bool(absence.is_reachable)
+
+    def list_unreachable(self) -> list[str]:
+        """Return the nodes that have been out of reach for long enough to lose their traffic."""
+        now_s = self._now_s()
+        return [
+            node_id
+            for node_id, absence in self._absences.items()
+            if absence.is_withdrawal_due(now_s, has_older_nodes=self._has_older_nodes)
+        ]
+
+    async def _probe(self, node_id: str, absence: Absence) -> None:
+        node = self._store.view().nodes.get(node_id)
+        try:
+            is_host_up = node is not None and await self._is_host_up(node.status.Addr)
+        finally:
+            self._probing_ids.discard(node_id)
+        # A manager that is behind may have missed the answer.
+        if self._absences.get(node_id) is not absence or (self._meter.is_behind and not is_host_up):
+            return
+        if is_host_up:
+            self._on_host_up(node_id)
+        is_reachable = is_within_reach(
+            self._store.view(),
+            node_id,
+            self._reports.get_paths_to(node_id),
+            is_host_up=is_host_up,
+            has_older_nodes=self._has_older_nodes,
+        )
+        absence.record(self._now_s(), is_host_up=is_host_up, is_reachable=is_reachable)

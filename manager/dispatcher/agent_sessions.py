@@ -1,0 +1,399 @@
+"""Dispatcher sessions: agent registration, heartbeats, and session messages."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
+from functools import partial
+
+import structlog
+
+from manager.access.core.state import get_access_policy
+from manager.allocator.host_networks import HostNetworkRecords
+from manager.dispatcher.core.session_info import (
+    ClusterSessionInfo,
+    SessionInfo,
+    build_cluster_info,
+    build_session_info,
+)
+from manager.dispatcher.core.sessions import compute_lost_grace_s
+from manager.dispatcher.failure_detector import FailureDetector, change_nodes
+from manager.health.core.link_mtus import LinkMtus
+from manager.health.core.reports import HealthReports
+from manager.monitoring.stats.core.store import StatsStore
+from manager.overload.core.cluster_size import get_min_heartbeat_period_s, get_reconnect_window_s
+from manager.overload.core.retry_hints import MAX_RETRY_AFTER_S
+from manager.overload.monitor import LoadMonitor
+from manager.raft.outcomes import NotLeader
+from manager.rollouts.core.connections import ConnectionReports
+from manager.state.core.apply import StoreEvent
+from manager.state.core.command import Action
+from manager.state.core.compatibility import get_level
+from manager.state.core.errors import LaggedBehind
+from manager.state.core.node_status import Registration, mark_left, mark_paused, mark_ready
+from manager.state.core.query import View
+from manager.state.core.swarm_spec import DEFAULT_HEARTBEAT_NS
+from manager.state.core.tables import ACCESS_SETTINGS, CLUSTERS, NODES
+from manager.state.core.transaction import Transaction
+from manager.state.core.watch import WatchFilter
+from manager.state.objects.cluster import Cluster
+from manager.state.objects.node import Node
+from manager.state.replicated_store import ReplicatedStore
+from skep.api.errors import NotFound, SkepError
+from skep.api.ids import new_object_id
+from skep.api.types.usage import UsageReport
+from skep.api.wire_version import supported_version
+from skep.process.batches import iter_batches
+from skep.process.clock import Clock
+from skep.process.error_groups import first_error
+from skep.process.feed import Feed
+
+log = structlog.get_logger(__name__)
+
+# How long a node that was kept from registering has to come back.
+_RETURN_TIMEOUT_S = MAX_RETRY_AFTER_S + 5.0
+# After a registration this slow, an agent of release 0.2 may give up before it has the response.
+_SLOW_REGISTRATION_S = 2.0
+# Agents from 0.3.0 on wait a minute. Waiting is free, whereas a refusal may leave the leader idle.
+_PATIENT_WAIT_S = 30.0
+_NS_PER_S = 1_000_000_000
+
+
+class NoSession(NotFound):
+    """The session has ended, or belongs to another node: the agent must register again."""
+
+    def __init__(self) -> None:
+        super().__init__("the session has ended: register again")
+
+
+async def _assume_host_down(address: str) -> bool:
+    del address
+    return False
+
+
+class AgentSessions:
+    """The agent sessions of one leadership term: created on election, closed on stepping down."""
+
+    def __init__(
+        self,
+        node_id: str,
+        store: ReplicatedStore,
+        clock: Clock,
+        unreachable_managers: Callable[[], Collection[str]] = tuple,
+        is_host_up: Callable[[str], Awaitable[bool]] = _assume_host_down,
+        load: LoadMonitor | None = None,
+    ) -> None:
+        """Start without sessions.
+
+        unreachable_managers: returns the nodes whose Raft members do not respond to the leader.
+        is_host_up: returns whether the host at an address is up, even if its daemon is not.
+        """
+        self.load = load or LoadMonitor(clock)
+        self._node_id = node_id
+        self._store = store
+        self._clock = clock
+        self.health = HealthReports()
+        self._link_mtus = LinkMtus()
+        self._detector = FailureDetector(
+            store,
+            clock,
+            self.load.meter,
+            self.health,
+            unreachable_managers,
+            is_host_up,
+            self._end_streams,
+        )
+        self._table = self._detector.table
+        self._reconnect_window_s = 0.0
+        self._update_intervals()
+        self._is_closed = False
+        # By node: the callbacks for the end of its session, and the feed of its session messages.
+        self._on_end: dict[str, list[Callable[[SkepError], None]]] = {}
+        self._feeds: dict[str, _SessionFeed] = {}
+        self._cluster_info_cache: tuple[object, ClusterSessionInfo] | None = None
+        self._host_networks = HostNetworkRecords(store, clock)
+        self.connections = ConnectionReports(lambda: self.period_s)
+        self.stats = StatsStore(clock.now_s(), lambda: self.period_s)
+
+    def __len__(self) -> int:
+        return len(self._table)
+
+    @property
+    def period_s(self) -> float:
+        """The heartbeat period, in seconds."""
+        return self._table.period_s
+
+    async def run(self) -> None:
+        """Expire sessions, and send session messages on store changes, until cancelled."""
+        await self._detector.mark_live_nodes_unknown()
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(self._watch_store())
+                group.create_task(self._host_networks.store_after_upgrade())
+                group.create_task(self._detector.expire_sessions(group))
+        except BaseExceptionGroup as errors:
+            if (first := first_error(errors, SkepError)) is None:
+                raise
+            raise first from errors
+
+    def close(self) -> None:
+        """End all sessions: this manager has lost leadership."""
+        self._is_closed = True
+        for callbacks in self._on_end.values():
+            reason = NotLeader()
+            for callback in callbacks:
+                callback(reason)
+
+    async def admit(self, node_id: str, registration: Registration) -> str:
+        """Register a node when its turn has come. The wait does not count against the node.
+
+        Errors:  Overloaded; as `register`.
+        """
+        self._store.view().nodes.require(node_id)
+        self._table.excuse(node_id, math.inf)
+        started_s, may_have_left = self._clock.now_s(), True
+        is_patient = supported_version(registration.description) > 1
+        try:
+            await self.load.registrations.enter(_PATIENT_WAIT_S if is_patient else None)
+            try:
+                session_id = await self.register(node_id, registration)
+            finally:
+                self.load.registrations.leave()
+            may_have_left = self._clock.now_s() - started_s >= _SLOW_REGISTRATION_S
+            return session_id
+        finally:
+            if may_have_left:
+                self._table.excuse(node_id, self._detector.now_s() + _RETURN_TIMEOUT_S)
+
+    async def register(self, node_id: str, registration: Registration) -> str:
+        """Start a session, replacing the node's previous session; return the session id.
+
+        Errors:  NoSuchNode when the node was removed; NotDone, OutcomeUnknown.
+        """
+        if self._is_closed:
+            raise NotLeader
+        self._store.view().nodes.require(node_id)
+        session_id = new_object_id()
+        self._end_streams(node_id)
+        self._detector.register(node_id, session_id)
+        self._on_end[node_id] = []
+        # The agent cannot send heartbeats before it knows the session.
+        self._table.excuse(node_id, math.inf)
+        try:
+            # Write it even if the node looks ready: a change that marks it down may be in flight.
+            await self._store.update(partial(self._store_registration, node_id, registration))
+        finally:
+            self._table.excuse(node_id, self._detector.now_s())
+        self._table.heartbeat(node_id, session_id, self._detector.now_s())
+        log.info("session.registered", node_id=node_id, address=registration.address)
+        return session_id
+
+    def _store_registration(
+        self, node_id: str, registration: Registration, tx: Transaction
+    ) -> None:
+        change_nodes([node_id], lambda node: mark_ready(node, registration), tx)
+        self._host_networks.record(tx, node_id, registration.host_networks)
+
+    def heartbeat(self, node_id: str, session_id: str) -> float:
+        """Record a heartbeat; return the seconds until the next one. Errors: NoSession."""
+        if not self._table.heartbeat(node_id, session_id, self._detector.now_s()):
+            raise NoSession
+        return self._table.period_s
+
+    def record_link_mtu(self, node_id: str, link_mtu: int) -> None:
+        """Record a node's narrowest link, or none with 0, and tell all nodes the narrowest."""
+        if self._link_mtus.put(node_id, link_mtu):
+            for feed in self._feeds.values():
+                feed.wake()
+
+    def record_usage(self, node_id: str, report: UsageReport | None) -> None:
+        """Store the samples that came with a node's heartbeat."""
+        now_s = self._clock.now_s()
+        if self.load.meter.is_overloaded:
+            self.stats.slow_down(now_s)
+        self.stats.record(self._store.view(), node_id, report, now_s)
+
+    def list_peer_hostnames(self, node_id: str) -> dict[str, str]:
+        """Return the names of the nodes that a node cannot reach, by their ids."""
+        report, nodes = self.health.latest.get(node_id), self._store.view().nodes
+        peers = (nodes.get(path.node_id) for path in (report.broken_paths if report else ()))
+        return {peer.id: peer.display_name for peer in peers if peer is not None}
+
+    def mark_disconnected(self, node_id: str, session_id: str) -> None:
+        """Record that a session's connection broke; the agent has a grace period to return."""
+        self._detector.mark_disconnected(node_id, session_id)
+
+    async def pause(self, node_id: str, session_id: str) -> None:
+        """Record that an agent is restarting. This is stored, so that a new leader knows it too.
+
+        Errors:  NoSession; NotDone or OutcomeUnknown if the pause was recorded only in memory.
+        """
+        if not self._table.pause(node_id, session_id, self._detector.now_s()):
+            raise NoSession
+        log.info("session.paused", node_id=node_id)
+
+        def pause_if_current(node: Node) -> Node:
+            return mark_paused(node) if self._table.is_current(node_id, session_id) else node
+
+        await self._store.update(partial(change_nodes, [node_id], pause_if_current))
+
+    async def leave(self, node_id: str) -> None:
+        """Mark a node that has left the swarm as down. Errors: NotDone, OutcomeUnknown."""
+        log.info("node.left", node_id=node_id)
+        await self._store.update(partial(change_nodes, [node_id], mark_left))
+        self._detector.forget(node_id)
+        self._end_streams(node_id)
+
+    def has(self, node_id: str) -> bool:
+        """Return whether a node has a session, even if its connection is broken."""
+        return self._table.has(node_id)
+
+    def attach(
+        self, node_id: str, session_id: str, on_end: Callable[[SkepError], None] | None = None
+    ) -> None:
+        """Check that a session is current, and register `on_end` to be called when it ends.
+
+        Errors:  NoSession if it has already ended.
+        """
+        if not self._table.is_current(node_id, session_id):
+            raise NoSession
+        if on_end is not None:
+            if self._is_closed:
+                raise NotLeader
+            self._on_end[node_id].append(on_end)
+
+    def watch_session(self, node_id: str, session_id: str) -> Feed[SessionInfo]:
+        """Return a feed of the node's session info. Its release counts as a broken connection.
+
+        Errors:  NoSession at the session's end; NotLeader when leadership is lost.
+        """
+        feed = _SessionFeed(self, node_id, session_id)
+        self.attach(node_id, session_id, feed.close)
+        self._feeds[node_id] = feed
+        return feed
+
+    def build_session_info(self, node_id: str, session_id: str) -> SessionInfo:
+        """Return the present content of a node's session messages. Errors: NoSession."""
+        view = self._store.view()
+        node = view.nodes.get(node_id)
+        if node is None:
+            raise NoSession
+        return build_session_info(node, session_id, self._get_cluster_info(view))
+
+    def _get_cluster_info(self, view: View) -> ClusterSessionInfo:
+        """Return the session info that all nodes share, cached until its inputs change."""
+        cluster = _get_cluster_or_default(view)
+        managers = view.nodes.by(membership="manager")
+        has_policy = get_access_policy(view) is not None
+        level = get_level(view)
+        cache_key = [
+            level,
+            cluster.meta.version_index,
+            has_policy,
+            self._host_networks.node_blocks,
+            self._link_mtus.smallest,
+            self._reconnect_window_s,
+            self.period_s,
+            *((node.id, node.manager) for node in managers),
+        ]
+        cached_key, _ = self._cluster_info_cache or (None, None)
+        if self._cluster_info_cache is None or cached_key != cache_key:
+            self._cluster_info_cache = (
+                cache_key,
+                build_cluster_info(
+                    cluster,
+                    managers,
+                    self._node_id,
+                    has_access_policy=has_policy,
+                    reconnect_window_s=self._reconnect_window_s,
+                    heartbeat_period_s=self.period_s,
+                    compatibility_level=level,
+                    node_blocks=self._host_networks.node_blocks,
+                    link_mtu=self._link_mtus.smallest,
+                ),
+            )
+        _, info = self._cluster_info_cache
+        return info
+
+    def _update_intervals(self) -> None:
+        """Adapt the intervals to the cluster's spec and size."""
+        view = self._store.view()
+        configured_ns = _get_cluster_or_default(view).spec.Dispatcher.HeartbeatPeriod
+        period_s = (configured_ns if configured_ns > 0 else DEFAULT_HEARTBEAT_NS) / _NS_PER_S
+        self._table.change_period(max(period_s, get_min_heartbeat_period_s(len(view.nodes))))
+        self._reconnect_window_s = get_reconnect_window_s(len(view.nodes))
+        self._table.lost_grace_s = compute_lost_grace_s(self.period_s) + self._reconnect_window_s
+
+    async def _watch_store(self) -> None:
+        """Notify the sessions of changes."""
+        while True:
+            try:
+                with self._store.watch(
+                    WatchFilter(NODES), WatchFilter(CLUSTERS), WatchFilter(ACCESS_SETTINGS)
+                ) as changes:
+                    self._host_networks.forget_blocks()
+                    await self._refresh_sessions()
+                    async for events in changes:
+                        for event in events:
+                            self._on_event(event)
+                        has_moved = self._host_networks.note_changes(events)
+                        if has_moved or self._concerns_all_sessions(events):
+                            await self._refresh_sessions()
+            except LaggedBehind:
+                log.warning("sessions.lagged")
+
+    def _on_event(self, event: StoreEvent) -> None:
+        match event.object:
+            case Node(id=node_id) if event.action is Action.REMOVE:
+                self._detector.forget(node_id)
+                self._end_streams(node_id)
+            case Node(id=node_id) if node_id in self._feeds:
+                self._feeds[node_id].wake()
+
+    def _concerns_all_sessions(self, events: Sequence[StoreEvent]) -> bool:
+        window_s = get_reconnect_window_s(len(self._store.view().nodes))
+        return window_s != self._reconnect_window_s or any(
+            not isinstance(event.object, Node)
+            or event.object.manager != (event.old and event.old.manager)
+            for event in events
+        )
+
+    async def _refresh_sessions(self) -> None:
+        self._update_intervals()
+        async for feeds in iter_batches(list(self._feeds.values())):
+            for feed in feeds:
+                feed.wake()
+
+    def _end_streams(self, node_id: str) -> None:
+        self._feeds.pop(node_id, None)
+        self.health.drop(node_id)
+        self.record_link_mtu(node_id, 0)
+        for callback in self._on_end.pop(node_id, ()):
+            callback(NoSession())
+
+
+class _SessionFeed(Feed[SessionInfo]):
+    """A session's info: at the start, and whenever it has changed."""
+
+    __slots__ = ("_node_id", "_sent", "_session_id", "_sessions")
+
+    def __init__(self, sessions: AgentSessions, node_id: str, session_id: str) -> None:
+        super().__init__()
+        self._sessions = sessions
+        self._node_id = node_id
+        self._session_id = session_id
+        self._sent: SessionInfo | None = None
+
+    def collect(self) -> Iterator[SessionInfo]:
+        info = self._sessions.build_session_info(self._node_id, self._session_id)
+        if info != self._sent:
+            self._sent = info
+            yield info
+
+    def release(self) -> None:
+        self._sessions.mark_disconnected(self._node_id, self._session_id)
+
+
+def _get_cluster_or_default(view: View) -> Cluster:
+    return next(iter(view.clusters), None) or Cluster(id="")

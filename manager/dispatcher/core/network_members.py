@@ -1,0 +1,225 @@
+"""Build the overlay state that nodes receive: members, and services with their target weights.
+
+A *member* is a task, node or HTTP gateway with an address on a network. A *target* is a task that
+its service's load balancer may send connections to. A task is a member from its assignment until
+it ends, but a target only while it is healthy and its desired state is running. Nodes therefore
+know its address before the first connection, and until after the last. With `skep.dns.early`,
+starting tasks stand in while a service has no target.
+
+This is where the canary weight of a rollout reaches the nodes: `build_overlay_service` puts each
+target's weight (see `rollout/traffic.py`) into `OverlayService.targets`, and the weights for the
+HTTP gateway into `OverlayService.http`. overlay_networks.py keeps the result.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from manager.access.core.placement import find_hidden_alias
+from manager.allocator.core.ingress_labels import health_port, is_local_only
+from manager.allocator.core.port_addresses import map_port_subnets
+from manager.allocator.core.vips import get_network_attachments, group_vip_addresses
+from manager.dispatcher.core.member_names import get_primary_names, has_slot_names, list_dns_names
+from manager.gateway.core.routes import build_route
+from manager.orchestrator.core.view import is_up, may_get_traffic
+from manager.rollouts.core.traffic import (
+    compute_target_weights,
+    get_side_name_and_tasks,
+    split_side_id,
+)
+from manager.state.core.query import View
+from manager.state.objects.network import Network
+from manager.state.objects.node import Node
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task, TaskNetwork
+from skep.api.compose_labels import EARLY_NAMES, is_on
+from skep.api.types.cluster_networks import PortConfig, PublishMode
+from skep.api.types.gateway import PORT_LABEL, gateway_id
+from skep.api.types.overlay import Member, OverlayService, canary_side_id
+from skep.api.types.tasks import UNHEALTHY, TaskState
+
+
+def is_member(task: Task) -> bool:
+    """Return whether a task is assigned to a node and has not ended."""
+    return bool(task.node_id) and TaskState.ASSIGNED <= task.status.State <= TaskState.RUNNING
+
+
+def is_target(task: Task) -> bool:
+    """Return whether a task may receive traffic."""
+    return (
+        is_member(task)
+        and task.status.State is TaskState.RUNNING
+        and task.status.Err != UNHEALTHY
+        and task.desired_state <= TaskState.RUNNING
+    )
+
+
+def gets_traffic(view: View, task: Task) -> bool:
+    """Return whether a task is a target, and its node is within reach.
+
+    On a down node, no agent would notice that a task has failed, and a global service's task is
+    never replaced. So it is used only while the service has no task on a node that is up.
+    """
+    node = view.nodes.get(task.node_id)
+    if not is_target(task) or not may_get_traffic(node):
+        return False
+    if task.slot or is_up(node):
+        return True
+    others = map(view.tasks.require, view.tasks.list_ids(service=task.service_id))
+    return not any(
+        is_target(other) and is_up(peer := view.nodes.get(other.node_id)) and may_get_traffic(peer)
+        for other in others
+    )
+
+
+def is_target_of(view: View, task: Task, service_id: str, network_id: str) -> bool:
+    """Return whether a task is a target of a service on a network, and gets traffic."""
+    is_attached = any(network.network_id == network_id for network in task.networks)
+    return is_attached and task.service_id == service_id and gets_traffic(view, task)
+
+
+def has_early_targets(service: Service | None, network: Network) -> bool:
+    """Return whether a service's starting tasks get its connections while no task is healthy.
+
+    Published ports and the gateway wait for a healthy task all the same.
+    """
+    return (
+        service is not None
+        and is_on(service.spec.Labels, EARLY_NAMES)
+        and not network.spec.Ingress
+        and PORT_LABEL not in service.spec.Labels
+    )
+
+
+def is_starting(task: Task) -> bool:
+    """Return whether a task's container starts, or has yet to pass its health check."""
+    return task.status.State is TaskState.STARTING and task.desired_state <= TaskState.COMPLETE
+
+
+def list_early_targets(view: View, service: Service, network_id: str) -> list[Task]:
+    """Return the starting tasks of a service on a network, by id."""
+    return [
+        task
+        for task in sorted(view.tasks.by(service=service.id), key=lambda task: task.id)
+        if is_starting(task)
+        and any(network.network_id == network_id for network in task.networks)
+        and is_up(node := view.nodes.get(task.node_id))
+        and may_get_traffic(node)
+    ]
+
+
+def build_network_member(view: View, network_id: str, member_id: str) -> Member | None:
+    """Return the member with this task, node or gateway id; None if it is not a member."""
+    task = view.tasks.get(member_id)
+    if task is not None:
+        node = view.nodes.get(task.node_id)
+        if node is None or not is_member(task):
+            return None
+        network = view.networks.get(network_id)
+        # Every node receives the ingress network's members, and DNS never uses them: omit names.
+        is_ingress = network is not None and network.spec.Ingress
+        names = (
+            get_primary_names(task, network_id)
+            if is_ingress
+            else list_dns_names(task, network_id, node)
+        )
+        if has_slot_names(task) and (
+            alias := find_hidden_alias(view, view.services.get(task.service_id), network)
+        ):
+            names = tuple(name for name in names if name != f"{alias}-{task.slot}")
+        return _build_member(task.id, names, task.networks, network_id, node)
+    node = view.nodes.get(member_id.removesuffix(gateway_id("")))
+    if node is None:
+        return None
+    attachments = node.networks if member_id == node.id else node.gateway_networks
+    return _build_member(member_id, (), attachments, network_id, node)
+
+
+def build_overlay_service(
+    view: View, network: Network, endpoint_id: str, tasks: list[Task]
+) -> OverlayService | None:
+    """Return a service with its VIPs and weighted targets; None if it is not on the network.
+
+    `endpoint_id` is a service id, or the id of the canary or stable side of the service's rollout.
+    `tasks` are the service's targets on the network, by id.
+    """
+    service_id, side = split_side_id(endpoint_id)
+    service = view.services.get(service_id)
+    if service is None or service.is_removed:
+        return None
+    if side:
+        # Nodes need the canary side to keep its share when they withdraw unreachable targets.
+        is_needed = not network.spec.Ingress or endpoint_id == canary_side_id(service_id)
+        return _build_side(view, service, endpoint_id, tasks) if is_needed else None
+    targets = compute_target_weights(view, service, tasks)
+    if not targets and has_early_targets(service, network):
+        targets = {task.id: 1 for task in list_early_targets(view, service, network.id)}
+    addresses = group_vip_addresses(service.endpoint.VirtualIPs).get(network.id, ())
+    route = build_route(view, service, network, targets)
+    if not targets and not addresses and (route is None or not route.hosts):
+        return None
+    is_ingress = network.spec.Ingress
+    return OverlayService(
+        id=service.id,
+        names=(service.spec.Name, *_aliases(view, service, network)),
+        addresses=addresses,
+        targets=targets,
+        ports=tuple(_ingress_ports(service)) if is_ingress else (),
+        port_subnets=map_port_subnets(service) if is_ingress else {},
+        is_local_only=is_local_only(service.spec),
+        health_port=health_port(service.spec) if is_ingress else 0,
+        http=route,
+    )
+
+
+def _build_side(
+    view: View, service: Service, endpoint_id: str, targets: list[Task]
+) -> OverlayService | None:
+    """Return a DNS-only service that resolves to the canary or the stable tasks."""
+    name, tasks = get_side_name_and_tasks(view, service, split_side_id(endpoint_id)[1], targets)
+    if not tasks:
+        return None
+    return OverlayService(id=endpoint_id, names=(name,), targets={task.id: 1 for task in tasks})
+
+
+def _build_member(
+    member_id: str,
+    names: tuple[str, ...],
+    attachments: Iterable[TaskNetwork],
+    network_id: str,
+    node: Node | None,
+) -> Member | None:
+    addresses = tuple(
+        address.partition("/")[0]
+        for attachment in attachments
+        if attachment.network_id == network_id
+        for address in attachment.addresses
+    )
+    if not addresses or node is None:
+        return None
+    return Member(
+        id=member_id,
+        names=names,
+        addresses=addresses,
+        node_id=node.id,
+        node_address=node.data_path_address,
+    )
+
+
+def _aliases(view: View, service: Service, network: Network) -> Iterable[str]:
+    hidden_alias = find_hidden_alias(view, service, network)
+    return (
+        alias
+        for config in get_network_attachments(service.spec)
+        if config.Target == network.id
+        for alias in config.Aliases
+        if alias != hidden_alias
+    )
+
+
+def _ingress_ports(service: Service) -> Iterable[PortConfig]:
+    return (
+        port
+        for port in service.endpoint.Ports
+        if port.PublishMode != PublishMode.HOST and port.PublishedPort
+    )

@@ -1,0 +1,126 @@
+"""Decide when each node gets its changed assignments: at once, or under load in larger messages.
+
+A message and the reports that answer it cost far more than a task in them. So while many nodes wait
+and changes keep arriving, nodes are served at a limited rate, and their changes accumulate.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from math import inf
+from typing import Final
+
+from manager.state.objects.task import Task
+from skep.api.types.tasks import TaskState
+
+URGENT_NODES_PER_S: Final = 300
+BULK_NODES_PER_S: Final = 100
+BURST_NODE_COUNT: Final = 300
+"""The rates apply after this many nodes."""
+
+# A lane is under load when more nodes than this wait.
+_HIGH_LOAD_NODE_COUNT = 32
+# Changes have ended after a pause that grows with the lane: a large deploy has longer pauses.
+_MIN_PAUSE_S = 0.2
+_PAUSE_PER_NODE_S = 0.0004
+# While reports wait this long, more assignments would only lengthen their queue.
+_MAX_REPORT_WAIT_S = 0.5
+_CONGESTED_NODES_PER_S = 10
+_PACED_TURN_S = 0.02
+# The limits of a lane in one turn, which is a few milliseconds of work.
+_MAX_NODES_PER_TURN = 8
+_MAX_CHANGES_PER_TURN = 100
+_MAX_URGENT_SLOT = 100
+
+
+def is_urgent(old: Task | None, task: Task) -> bool:
+    """Return False for the bulk of a large service's creation or removal, and else True."""
+    if 0 < task.slot <= _MAX_URGENT_SLOT:
+        return True
+    if old is task or task.desired_state is TaskState.REMOVE:
+        return False
+    is_first_message = old is None or old.status.State < TaskState.ASSIGNED
+    return not is_first_message or task.desired_state is TaskState.READY
+
+
+class NodeQueue:
+    """The nodes that wait for changes, in a lane for urgent changes and a lane for the bulk."""
+
+    def __init__(self) -> None:
+        self._urgent = _Lane()
+        self._bulk = _Lane()
+
+    @property
+    def has_large_deploy(self) -> bool:
+        """Whether many nodes wait for the bulk of a service's creation or removal."""
+        return self._bulk.is_loaded
+
+    def add(self, node_id: str, *, is_urgent: bool = False) -> None:
+        """Record that a node has a change. An urgent change takes the node's others along."""
+        lane = self._urgent if is_urgent or node_id in self._urgent.waiting else self._bulk
+        count = self._bulk.waiting.pop(node_id, 0) if is_urgent else 0
+        lane.add(node_id, count + 1)
+
+    def remove(self, node_id: str) -> None:
+        """Forget a node whose stream has ended."""
+        self._urgent.waiting.pop(node_id, None)
+        self._bulk.waiting.pop(node_id, None)
+
+    def take(self, now_s: float, report_wait_s: float = 0.0) -> tuple[list[str], float]:
+        """Return the nodes to serve now, and the seconds until the next call, or `inf`.
+
+        report_wait_s: how long the nodes' status reports wait for the manager.
+        """
+        urgent, bulk = self._urgent, self._bulk
+        is_congested = bulk.is_loaded and report_wait_s > _MAX_REPORT_WAIT_S
+        urgent_ids, urgent_delay_s = urgent.take(
+            now_s, URGENT_NODES_PER_S, is_paced=urgent.is_filling(now_s)
+        )
+        bulk_ids, bulk_delay_s = bulk.take(
+            now_s,
+            _CONGESTED_NODES_PER_S if is_congested else BULK_NODES_PER_S,
+            is_paced=bulk.is_filling(now_s) or is_congested,
+        )
+        return urgent_ids + bulk_ids, min(urgent_delay_s, bulk_delay_s)
+
+
+class _Lane:
+    """Waiting nodes, oldest first, each with its number of changes; and a token bucket."""
+
+    def __init__(self) -> None:
+        self.waiting: OrderedDict[str, int] = OrderedDict()
+        self._has_new_changes = False
+        self._changed_s = self._refilled_s = -inf
+        self._tokens: float = BURST_NODE_COUNT
+
+    @property
+    def is_loaded(self) -> bool:
+        return len(self.waiting) > _HIGH_LOAD_NODE_COUNT
+
+    def add(self, node_id: str, change_count: int) -> None:
+        self.waiting[node_id] = self.waiting.get(node_id, 0) + change_count
+        self._has_new_changes = True
+
+    def is_filling(self, now_s: float) -> bool:
+        """Return whether many nodes wait, and changes keep arriving."""
+        if self._has_new_changes:
+            self._has_new_changes, self._changed_s = False, now_s
+        pause_s = max(_MIN_PAUSE_S, len(self.waiting) * _PAUSE_PER_NODE_S)
+        return self.is_loaded and now_s < self._changed_s + pause_s
+
+    def take(self, now_s: float, nodes_per_s: int, *, is_paced: bool) -> tuple[list[str], float]:
+        """Return the nodes of one turn, and the seconds until the next turn."""
+        refill = (now_s - self._refilled_s) * nodes_per_s
+        self._tokens, self._refilled_s = min(self._tokens + refill, BURST_NODE_COUNT), now_s
+        node_ids: list[str] = []
+        change_count = 0
+        while self.waiting:
+            if is_paced and self._tokens < 1:
+                return node_ids, _PACED_TURN_S
+            if len(node_ids) == _MAX_NODES_PER_TURN or change_count >= _MAX_CHANGES_PER_TURN:
+                return node_ids, 0.0
+            node_id, count = self.waiting.popitem(last=False)
+            node_ids.append(node_id)
+            change_count += count
+            self._tokens = max(self._tokens - 1, 0)
+        return node_ids, inf

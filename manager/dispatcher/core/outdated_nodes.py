@@ -1,0 +1,68 @@
+"""Decide what the cluster owes to an *outdated* node: one that serves, but receives no updates.
+
+Without its daemon or its session, a node keeps sending connections to the tasks that it last knew.
+So these tasks stop late (manager/dispatcher/overlays.py), and keep their addresses after they end
+(manager/allocator/core/allocation.py).
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from manager.orchestrator.core.immediate import is_immediate
+from manager.orchestrator.core.view import is_refused_by_scheduler, may_get_traffic
+from manager.state.core.query import View
+from manager.state.core.tables import TASKS
+from manager.state.objects.node import Node
+from manager.state.objects.task import Task
+from skep.api.types.nodes import NodeState
+from skep.api.types.tasks import TaskState
+
+LINGER_S: Final = 60.0
+"""For so long after a node has become outdated, replaced tasks keep running for it."""
+
+
+def is_outdated(node: Node | None) -> bool:
+    """Return whether a node has lost its session, but may still serve."""
+    return (
+        node is not None
+        and node.status.State != NodeState.READY
+        and bool(node.data_path_address)
+        and may_get_traffic(node)
+    )
+
+
+def may_route_to(view: View, node: Node, task: Task) -> bool:
+    """Return whether an outdated node may send connections to a task."""
+    if task.meta.created_ns > node.meta.updated_ns:
+        return False  # the node was absent already
+    network_ids = {network.network_id for network in task.networks if network.addresses}
+    own_tasks = view.tasks.by(node=node.id)
+    attachments = [*node.networks, *node.gateway_networks]
+    attachments += [n for t in own_tasks if t.status.State <= TaskState.RUNNING for n in t.networks]
+    return any(attachment.network_id in network_ids for attachment in attachments)
+
+
+def may_linger(view: View, task: Task, now_ns: int) -> bool:
+    """Return whether a task that should stop can keep running: no task or deadline waits for it."""
+    service, node = view.services.get(task.service_id), view.nodes.get(task.node_id)
+    if service is None or service.is_removed or is_immediate(service) or node is None:
+        return False
+    if task.one_off or service.job is not None or task.desired_state <= TaskState.RUNNING:
+        return False
+    drain = node.drain
+    if drain is not None and not drain.ended_ns and 0 < drain.deadline_ns <= now_ns:
+        return False
+    memo = view.get_memo(TASKS, service.id)  # each of the service's stopping tasks asks
+    if "allows_lingering" not in memo:
+        memo["allows_lingering"] = _allows_lingering(view.tasks.by(service=service.id))
+    return bool(memo["allows_lingering"])
+
+
+def _allows_lingering(tasks: list[Task]) -> bool:
+    """Return whether a service still wants tasks, and none of them waits for another's stop."""
+    wanted = [other for other in tasks if other.desired_state <= TaskState.RUNNING]
+    return bool(wanted) and not any(
+        other.desired_state < TaskState.RUNNING or is_refused_by_scheduler(other)
+        for other in wanted
+    )

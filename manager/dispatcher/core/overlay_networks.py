@@ -1,0 +1,231 @@
+"""Keep the feeds of all overlay networks current, and know which nodes read them.
+
+A network has two feeds. Every node on it reads the feed of its tasks and services. The other feed
+has the *node members*: the nodes' ingress sandboxes and HTTP gateways. They only ever talk to
+tasks, so a node needs the node members of other nodes only once it has a task on the network.
+The exception is its few probe partners (probe_partners.py).
+
+A rollout's canary weight is sent to nodes here, as target weights. During a rollout, any change
+reads the whole service with its canary and stable sides, because all weights may change together.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from itertools import chain, islice
+
+from manager.allocator.core.network_keys import is_encrypted
+from manager.dispatcher.core.network_members import (
+    build_network_member,
+    build_overlay_service,
+    has_early_targets,
+    is_member,
+    is_starting,
+    is_target_of,
+)
+from manager.dispatcher.core.overlay_feed import CurrentValues, Feed
+from manager.dispatcher.core.overlays import DirtySet
+from manager.dispatcher.core.probe_partners import PartnerRing
+from manager.orchestrator.core.view import is_up
+from manager.rollouts.core.changes import active_rollout
+from manager.rollouts.core.traffic import side_ids, split_side_id
+from manager.state.core.cluster_network import network_to_api
+from manager.state.core.node_local import NODE_LOCAL_NETWORKS
+from manager.state.core.query import View
+from manager.state.objects.network import Network
+from manager.state.objects.task import Task
+from skep.api.node_networks import is_node_local
+
+_TASKS_PER_STEP = 100
+
+
+class NetworkFeeds:
+    """The feeds of one version of a network."""
+
+    def __init__(self, network: Network) -> None:
+        self.network = network
+        self.is_encrypted = is_encrypted(network)
+        self.tasks = Feed(network.id, network_to_api(network))
+        self.nodes = Feed(network.id)
+        self.partners = PartnerRing()
+
+    def list_ids(self) -> DirtySet:
+        """Return the ids of all objects in the feeds."""
+        return DirtySet(
+            set(self.tasks.members), set(self.tasks.services), node_members=set(self.nodes.members)
+        )
+
+
+class OverlayNetworks:
+    """The feeds by network id, and the nodes' subscriptions."""
+
+    def __init__(self) -> None:
+        self.feeds: dict[str, NetworkFeeds] = {}
+        # Maps node ids to their networks, and each to whether the node reads its node members.
+        self._subscriptions: dict[str, dict[str, bool]] = {}
+        self._task_readers: defaultdict[str, set[str]] = defaultdict(set)
+        self._node_readers: defaultdict[str, set[str]] = defaultdict(set)
+
+    def get_subscriptions(self, node_id: str) -> Mapping[str, bool]:
+        """Return the ids of a node's networks, each with whether it reads all node members."""
+        return self._subscriptions.get(node_id, {})
+
+    def subscribe(self, node_id: str, view: View) -> None:
+        """Subscribe a node to its own networks and those of its tasks, and to no others.
+
+        It keeps the node members after its last task, so that a restart does not resend them.
+        """
+        before = self.get_subscriptions(node_id)
+        self.unsubscribe(node_id)
+        node = view.nodes.get(node_id)
+        attachments = [*node.networks, *node.gateway_networks] if node is not None else []
+        networks = {own.network_id: before.get(own.network_id, False) for own in attachments}
+        networks |= {
+            attachment.network_id: True
+            for task in view.tasks.by(node=node_id)
+            for attachment in task.networks
+            if attachment.network_id not in NODE_LOCAL_NETWORKS and is_member(task)
+        }
+        self._subscriptions[node_id] = networks
+        for network_id, reads_node_members in networks.items():
+            self._task_readers[network_id].add(node_id)
+            if reads_node_members:
+                self._node_readers[network_id].add(node_id)
+
+    def unsubscribe(self, node_id: str) -> None:
+        """End a node's subscriptions."""
+        for network_id in self._subscriptions.pop(node_id, {}):
+            for readers in (self._task_readers, self._node_readers):
+                readers[network_id].discard(node_id)
+                if not readers[network_id]:
+                    del readers[network_id]
+
+    def refresh(self, view: View, network_id: str, dirty: DirtySet) -> Iterator[Collection[str]]:
+        """Update a network's feeds in small steps; each yields the nodes that it gave news.
+
+        Readers see no change until a feed's last step.
+        """
+        network, old = view.networks.get(network_id), self.feeds.get(network_id)
+        if network is None:
+            self.feeds.pop(network_id, None)
+            yield self._task_readers.get(network_id, ())
+            return
+        if old is not None and old.network.meta.version_index == network.meta.version_index:
+            feeds = old
+        else:
+            feeds = NetworkFeeds(network)
+            dirty.add(DirtySet() if old is None else old.list_ids())
+        if is_node_local(network.spec):
+            dirty = DirtySet()  # its empty feed only tells a node to keep its instance
+        tasks, nodes = CurrentValues(), CurrentValues()
+        with_new_partners: set[str] = set()
+        for _ in chain(
+            _read_services(view, network, feeds.tasks, dirty, tasks),
+            _read_members(view, network, dirty.members, tasks),
+            _read_members(view, network, dirty.node_members, nodes),
+            _read_partners(view, feeds, nodes, with_new_partners),
+        ):
+            yield ()
+        have_tasks_changed, have_nodes_changed = (
+            feeds.tasks.commit(tasks),
+            feeds.nodes.commit(nodes),
+        )
+        self.feeds[network_id] = feeds
+        if have_tasks_changed or feeds is not old:
+            yield self._task_readers.get(network_id, ())
+        elif have_nodes_changed:
+            yield self._node_readers.get(network_id, ())
+        if with_new_partners:
+            yield with_new_partners
+
+
+def _read_members(
+    view: View, network: Network, ids: set[str], current: CurrentValues
+) -> Iterator[None]:
+    for member_id in ids:
+        current.members[member_id] = build_network_member(view, network.id, member_id)
+        yield
+
+
+def _read_partners(
+    view: View, feeds: NetworkFeeds, nodes: CurrentValues, affected: set[str]
+) -> Iterator[None]:
+    """Update the ring of probe partners, and add the nodes that it affects to `affected`."""
+    for member_id, member in nodes.members.items() if feeds.network.spec.Ingress else ():
+        is_partner = member is not None and member.node_address and is_up(view.nodes.get(member_id))
+        affected |= feeds.partners.put(member_id, member if is_partner else None)
+        yield
+
+
+def _read_services(
+    view: View, network: Network, feed: Feed, dirty: DirtySet, current: CurrentValues
+) -> Iterator[None]:
+    """Read the dirty services whole, and only the dirty targets of the others.
+
+    New targets become dirty members: the view may have tasks whose events are yet to come.
+    """
+    whole_ids = dirty.services | {id_ for id_ in dirty.targets if id_ not in feed.services}
+    for service_id in {*dirty.services, *dirty.targets}:
+        whole_ids |= _list_rollout_ids_to_resend(feed, view, service_id)
+    for service_id in dirty.targets.keys() - whole_ids:
+        weights = {}
+        for task_id in dirty.targets[service_id]:
+            task = view.tasks.get(task_id)
+            is_target = task is not None and is_target_of(view, task, service_id, network.id)
+            weights[task_id] = int(is_target)
+            yield
+        has_other_targets = not weights.keys() >= feed.targets[service_id].keys()
+        has_targets = has_other_targets or any(weights.values())
+        if has_early_targets(view.services.get(service_id), network) and not _keeps_target(
+            view, network, service_id, feed.targets[service_id]
+        ):
+            whole_ids.add(service_id)  # starting tasks may begin or cease to stand in
+        elif not has_targets and not feed.services[service_id].addresses:
+            whole_ids.add(service_id)  # it may have to be removed
+        else:
+            current.targets[service_id] = weights
+            dirty.members.update(id_ for id_ in weights if id_ not in feed.members)
+    targets: dict[str, list[Task]] = {}  # a service shares them with its sides
+    for endpoint_id in whole_ids:
+        service_id, _ = split_side_id(endpoint_id)
+        if service_id not in targets:
+            targets[service_id] = []
+            yield from _read_targets(view, network, service_id, targets[service_id])
+        service = build_overlay_service(view, network, endpoint_id, targets[service_id])
+        current.services[endpoint_id] = service
+        if service is not None:
+            dirty.members.update(id_ for id_ in service.targets if id_ not in feed.members)
+        yield
+
+
+def _keeps_target(view: View, network: Network, service_id: str, sent_ids: Iterable[str]) -> bool:
+    """Return whether the feed's targets are healthy ones, of which at least one still is."""
+    tasks = [*filter(None, map(view.tasks.get, islice(sent_ids, _TASKS_PER_STEP)))]
+    return not any(map(is_starting, tasks)) and any(
+        is_target_of(view, task, service_id, network.id) for task in tasks
+    )
+
+
+def _read_targets(
+    view: View, network: Network, service_id: str, targets: list[Task]
+) -> Iterator[None]:
+    """Append a service's targets on a network to `targets`, by id."""
+    task_ids = sorted(view.tasks.list_ids(service=service_id))
+    for start in range(0, len(task_ids), _TASKS_PER_STEP):
+        tasks = map(view.tasks.require, task_ids[start : start + _TASKS_PER_STEP])
+        targets += (task for task in tasks if is_target_of(view, task, service_id, network.id))
+        yield
+
+
+def _list_rollout_ids_to_resend(feed: Feed, view: View, service_id: str) -> set[str]:
+    """Return the ids of a service and of its canary and stable sides, to resend their weights.
+
+    The set is empty unless a rollout is active, or the feed still has the state of an earlier one.
+    """
+    ids = side_ids(service_id)
+    route = feed.services[service_id].http if service_id in feed.services else None
+    has_sides = any(side_id in feed.services for side_id in ids) or (route and route.split)
+    if active_rollout(view, service_id) is None and not has_sides:
+        return set()
+    return {service_id, *ids}

@@ -1,0 +1,112 @@
+"""Decide whether the tasks of a node without a session are still within reach of other nodes.
+
+The evidence is the leader's probe of the node's machine, and the reports of its *peers*: the ready
+nodes that share a network with its tasks, and so probe their tunnels to it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from manager.dispatcher.core.network_members import is_target
+from manager.state.core.node_status import is_live
+from manager.state.core.query import View
+from manager.state.objects.node import Node
+from skep.api.engineless import has_engine
+from skep.api.types.node_health import BrokenPath
+from skep.api.types.nodes import NodeState
+from skep.api.wire_version import supported_version
+
+WITHDRAWAL_DELAY_S: Final = 3.5
+"""How long a node must be out of reach before the leader withdraws its tasks from traffic."""
+
+# A withdrawal lasts until the daemon is back, since a machine that answers again may have rebooted.
+# So a machine that has outlived its daemon also gets the time to outlast a fault of the network.
+_PATIENT_WITHDRAWAL_DELAY_S: Final = 30.0
+# In a large cluster, not every peer probes every node. This many reports suffice for a silent one.
+_CONCLUSIVE_REPORTS: Final = 3
+_FIRST_PROBING_VERSION: Final = 3
+
+
+class Absence:
+    """The evidence about one node since its session was lost.
+
+    is_reachable:  the last result; None before the first.
+    """
+
+    def __init__(self, since_s: float) -> None:
+        self.is_reachable: bool | None = None
+        self._has_host_answered = False
+        self._doubted_since_s = since_s
+
+    def record(self, now_s: float, *, is_host_up: bool, is_reachable: bool) -> None:
+        """Record the result of a probe."""
+        self._has_host_answered |= is_host_up
+        self.is_reachable = is_reachable
+        # Peers report late, so their silence does not restart the delay for a silent machine.
+        if is_reachable and self._has_host_answered:
+            self._doubted_since_s = now_s
+
+    def is_withdrawal_due(self, now_s: float, *, has_older_nodes: bool) -> bool:
+        """Return whether the node has been out of reach for long enough."""
+        is_patient = self._has_host_answered and not has_older_nodes
+        delay_s = _PATIENT_WITHDRAWAL_DELAY_S if is_patient else WITHDRAWAL_DELAY_S
+        return self.is_reachable is False and now_s - self._doubted_since_s >= delay_s
+
+
+def has_nodes_without_probes(view: View) -> bool:
+    """Return whether a node of an older release depends on the leader to find dead peers."""
+    return any(
+        is_live(node)
+        and node.description.Engine.EngineVersion
+        and has_engine(node.description)
+        and not _probes_paths(node)
+        for node in view.nodes.scan()
+    )
+
+
+def is_within_reach(
+    view: View,
+    node_id: str,
+    paths_to: Mapping[str, BrokenPath],
+    *,
+    is_host_up: bool,
+    has_older_nodes: bool,
+) -> bool:
+    """Return whether any node may still reach a node's tasks.
+
+    paths_to:  the broken paths to the node, by the reporting node.
+    """
+    reporters = {id_ for id_, path in paths_to.items() if path.fault.is_closed}
+    if not is_host_up and (has_older_nodes or len(reporters) >= _CONCLUSIVE_REPORTS):
+        return False
+    if is_host_up and not reporters:
+        return True
+    return any(peer.id not in reporters for peer in _iter_peers(view, node_id))
+
+
+def _iter_peers(view: View, node_id: str) -> Iterator[Node]:
+    network_ids = {
+        network.network_id
+        for task in filter(is_target, view.tasks.by(node=node_id))
+        for network in task.networks
+        if network.addresses
+    }
+    for network_id in network_ids:
+        for node in map(view.nodes.require, view.nodes.list_ids(network=network_id)):
+            if node.id != node_id and _may_report(node):
+                yield node
+    for network_id in network_ids:
+        for task in map(view.tasks.require, view.tasks.list_ids(network=network_id)):
+            other = view.nodes.get(task.node_id) if task.node_id != node_id else None
+            if other is not None and is_target(task) and _may_report(other):
+                yield other
+
+
+def _may_report(node: Node) -> bool:
+    return node.status.State == NodeState.READY and has_engine(node.description)
+
+
+def _probes_paths(node: Node) -> bool:
+    return supported_version(node.description) >= _FIRST_PROBING_VERSION

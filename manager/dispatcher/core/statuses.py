@@ -1,0 +1,85 @@
+"""Task status reports from agents: reject invalid ones, skip duplicates, and update the task."""
+
+from __future__ import annotations
+
+from functools import lru_cache
+
+from msgspec.structs import replace
+
+from manager.secrets.reload.core.progress import record_progress
+from manager.state.core.task_state import apply_status
+from manager.state.objects.task import Task
+from skep.api.errors import Forbidden, InvalidArgument
+from skep.api.types.claims import KEEPS_UNNAMED_LABEL
+from skep.api.types.tasks import TaskState, TaskStatus
+from skep.api.unnamed_volumes import MAX_UNNAMED_VOLUMES, is_unnamed_volume
+from skep.process.times import from_api_time, to_api_time
+
+_AGENT_STATES = frozenset(
+    {
+        TaskState.ACCEPTED,
+        TaskState.PREPARING,
+        TaskState.READY,
+        TaskState.STARTING,
+        TaskState.RUNNING,
+        TaskState.COMPLETE,
+        TaskState.SHUTDOWN,
+        TaskState.FAILED,
+        TaskState.REJECTED,
+    }
+)
+"""States that agents report; only managers set the others."""
+
+# Tasks that were assigned together have the same timestamp.
+_parse_stored_time = lru_cache(maxsize=1024)(from_api_time)
+
+
+class NotSeen(InvalidArgument):
+    """The status has a state that agents must not report."""
+
+    def __init__(self, task_id: str, state: TaskState) -> None:
+        super().__init__(f"task {task_id}: a node does not report the state {state.value!r}")
+
+
+class ForeignTask(Forbidden):
+    """A node may only report its own tasks."""
+
+    def __init__(self, task_id: str, node_id: str) -> None:
+        super().__init__(f"task {task_id} is not assigned to node {node_id}")
+
+
+def check_report(task_id: str, status: TaskStatus) -> None:
+    """Reject a state that only managers may set. Errors: NotSeen."""
+    if status.State not in _AGENT_STATES:
+        raise NotSeen(task_id, status.State)
+
+
+def apply_report(task: Task, node_id: str, status: TaskStatus, now_ns: int) -> Task:
+    """Return the task with its reported status; the same object if nothing changes.
+
+    An observed state only moves forward: late and repeated reports change nothing. The node's
+    timestamp is clamped between the previous report's timestamp and `now_ns`.
+    Errors:  ForeignTask.
+    """
+    if task.node_id != node_id or task.status.State < TaskState.ASSIGNED:
+        raise ForeignTask(task.id, node_id)
+    old_status = task.status
+    if status.State < old_status.State:
+        return task
+    if status.State > TaskState.RUNNING and status.State is old_status.State:
+        return task
+    timestamp_ns = min(from_api_time(status.Timestamp) or now_ns, now_ns)
+    timestamp_ns = max(timestamp_ns, _parse_stored_time(old_status.Timestamp))
+    reload = None if task.reload is None else status.Reload
+    status = replace(status, Timestamp=to_api_time(timestamp_ns), Reload=reload)
+    if status.UnnamedVolumes is not None:
+        status = replace(status, UnnamedVolumes=_select_unnamed(task, status.UnnamedVolumes))
+    return record_progress(apply_status(task, status, now_ns), now_ns)
+
+
+def _select_unnamed(task: Task, volumes: list[str]) -> list[str] | None:
+    """Return the reported volumes that are the slot's own: a node must not claim any others."""
+    if KEEPS_UNNAMED_LABEL not in task.service_labels:
+        return None
+    own = [name for name in volumes if is_unnamed_volume(task.service_name, task.slot, name)]
+    return own[: 2 * MAX_UNNAMED_VOLUMES] or None

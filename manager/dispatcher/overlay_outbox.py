@@ -1,0 +1,128 @@
+"""One node's stream of overlay updates, and the rounds of updates that are not confirmed yet."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from manager.dispatcher.core.overlay_assignments import OverlayAssignments
+from manager.dispatcher.core.overlay_networks import OverlayNetworks
+from manager.state.core.query import View
+from skep.api.types.overlay import OverlayUpdate
+from skep.process.feed import Feed
+from skep.process.notifier import Notifier
+
+_MAX_UNCONFIRMED: Final = 16
+_NO_TASKS: Final[frozenset[str]] = frozenset()
+
+
+class OpenRounds:
+    """Counts the reasons why each round is not confirmed yet."""
+
+    def __init__(self) -> None:
+        self._holds: Counter[int] = Counter()
+        self._closed = Notifier()
+
+    def hold(self, number: int) -> None:
+        """Keep a round open until `release`."""
+        self._holds[number] += 1
+
+    def release(self, number: int) -> None:
+        """Undo one `hold`."""
+        self._holds[number] -= 1
+        if not self._holds[number]:
+            del self._holds[number]
+            self._closed.notify()
+
+    def is_closed(self, number: int) -> bool:
+        """Return whether a round and all earlier rounds are confirmed."""
+        return all(other > number for other in self._holds)
+
+    async def wait_closed(self, number: int) -> None:
+        """Wait until `is_closed`."""
+        await self._closed.wait_for(lambda: self.is_closed(number))
+
+
+@dataclass(frozen=True, slots=True)
+class OutboxEnv:
+    """The state that all streams share. `on_closed` may be called repeatedly for a stream."""
+
+    get_view: Callable[[], View]
+    networks: OverlayNetworks
+    rounds: OpenRounds
+    on_closed: Callable[[Outbox], None]
+
+
+class Outbox(Feed[OverlayUpdate]):
+    """The state of one stream. It holds each of its rounds until the node has confirmed it."""
+
+    __slots__ = (
+        "_assignments",
+        "_env",
+        "_sequence",
+        "_unconfirmed",
+        "_unsent_round",
+        "draining",
+        "node_id",
+    )
+
+    def __init__(self, node_id: str, assignments: OverlayAssignments, env: OutboxEnv) -> None:
+        super().__init__()
+        self.node_id = node_id
+        self.draining = _NO_TASKS
+        self._assignments = assignments
+        self._env = env
+        self._sequence = 0
+        self._unsent_round: int | None = None
+        # The sequence number of each unconfirmed update, and the earliest round in it.
+        self._unconfirmed: list[tuple[int, int]] = []
+
+    def add_round(self, round_number: int) -> None:
+        """Let the stream send the news of a round."""
+        if self._unsent_round is None and not self.is_closed:
+            self._unsent_round = round_number
+            self._env.rounds.hold(round_number)
+            self.wake()
+
+    def collect(self) -> Iterator[OverlayUpdate]:
+        """Yield the node's next update, unless it lacks nothing."""
+        env, round_number = self._env, self._unsent_round
+        if round_number is None:
+            return
+        changes = self._assignments.compute_updates(env.networks)
+        keys = self._assignments.take_changed_keys(env.get_view())  # never None the first time
+        self._unsent_round = None
+        if not changes and keys is None:
+            env.rounds.release(round_number)
+            return
+        self._sequence += 1
+        if len(self._unconfirmed) == _MAX_UNCONFIRMED:
+            env.rounds.release(round_number)
+            _, round_number = self._unconfirmed.pop()  # that round now waits for this update
+        self._unconfirmed.append((self._sequence, round_number))
+        yield OverlayUpdate(
+            networks=tuple(changes),
+            keys=keys,
+            is_complete=self._sequence == 1,
+            sequence=self._sequence,
+        )
+
+    def confirm(self, sequence: int) -> None:
+        """Record that the node has applied all updates up to `sequence`."""
+        while self._unconfirmed and self._unconfirmed[0][0] <= sequence:
+            self._env.rounds.release(self._unconfirmed.pop(0)[1])
+
+    def close(self, reason: Exception) -> None:
+        """End the stream with an error, and release its rounds."""
+        super().close(reason)
+        self.release()
+
+    def release(self) -> None:
+        """Release the stream's rounds, and report its end."""
+        self.confirm(self._sequence)
+        if self._unsent_round is not None:
+            self._env.rounds.release(self._unsent_round)
+            self._unsent_round = None
+        self._env.on_closed(self)

@@ -1,0 +1,27 @@
+"""The route behind `skep gateway status`."""
+
+from __future__ import annotations
+
+import asyncio
+
+from fastapi import APIRouter
+
+from manager.gateway.core.status import build_gateway_status
+from manager.routing.envs import Cluster, Manager
+from skep.api.http.bodies import JsonResponse
+from skep.api.http.openapi import describe
+from skep.api.types.gateway_status import GatewayStatus
+
+router = APIRouter()
+
+
+@router.get("/cluster/gateway", openapi_extra=describe(GatewayStatus))
+async def get_gateway(env: Cluster, manager: Manager) -> JsonResponse:
+    """Return the gateway's HTTP routes, certificates and problems.
+
+    The status that each node reports is available only on the leader.
+    """
+    monitor = env.rollout_monitor()
+    node_reports = None if monitor is None else dict(monitor.reports.latest)
+    view, now_ns = env.store.view(), manager.clock.now_ns()
+    return JsonResponse(await asyncio.to_thread(build_gateway_status, view, node_reports, now_ns))

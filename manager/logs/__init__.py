@@ -1,0 +1,1 @@
+"""The logs of services and tasks, read from their nodes."""

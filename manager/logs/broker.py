@@ -1,0 +1,214 @@
+"""The log broker: connects clients that read task logs with the nodes that hold them.
+
+A subscription is one `docker service logs` request; the protocol calls its id `reading_id`. Each
+merges its nodes' output by time in a bounded buffer, so a slow reader applies backpressure only to
+its own subscription. A stalled reader is dropped. Subscriptions reach the nodes through
+`NodeBroker`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from types import MappingProxyType
+
+import structlog
+from msgspec.structs import replace
+
+from manager.logs.core.merge import Source
+from manager.logs.core.selection import LogSelector
+from manager.logs.subscription import LogChunk, ReaderStalled, Subscription
+from manager.loops.controller import NEVER, run_controller
+from manager.raft.outcomes import NotLeader
+from manager.state.core.apply import StoreEvent
+from manager.state.core.command import Action
+from manager.state.core.query import View
+from manager.state.core.tables import TASKS
+from manager.state.core.watch import WatchFilter
+from manager.state.objects.task import Task
+from manager.state.replicated_store import ReplicatedStore
+from manager.tunnel.broker import NodeBroker
+from manager.tunnel.core.orders import SubscriptionMessage
+from skep.api.errors import NotFound
+from skep.api.frames import Stream, pack_frame
+from skep.api.ids import new_object_id
+from skep.api.types.logs import LogOptions, LogPosition
+from skep.process.clock import Clock
+
+log = structlog.get_logger(__name__)
+
+
+class NobodyReads(NotFound):
+    """The subscription has ended."""
+
+    def __init__(self) -> None:
+        super().__init__("the reader of these logs is gone")
+
+
+@dataclass(frozen=True, slots=True)
+class PublishedLogs:
+    """Log frames that a node publishes, with the position in the task's log.
+
+    problem: the reason why a task's log cannot be read.
+    watermark_ns: later messages have no older line; 0 if the node does not say.
+    """
+
+    reading_id: str
+    session_id: str
+    data: bytes = b""
+    problem: str = ""
+    task_id: str = ""
+    position: LogPosition | None = None
+    watermark_ns: int = 0
+
+
+class LogBroker:
+    """The log subscriptions of one term of leadership."""
+
+    def __init__(self, store: ReplicatedStore, clock: Clock, nodes: NodeBroker) -> None:
+        self._store = store
+        self._clock = clock
+        self._nodes = nodes
+        self._subscriptions: dict[str, Subscription] = {}
+        nodes.add_observer(self)
+
+    async def run(self) -> None:
+        """Extend subscriptions to new tasks, until cancelled."""
+        await run_controller(self, self._store, self._clock, WatchFilter(TASKS))
+
+    def resync(self, view: View) -> None:
+        """Add any missing tasks to the subscriptions in follow mode."""
+        for subscription in self._subscriptions.values():
+            if subscription.options.follow:
+                self._subscribe(subscription, subscription.selector.tasks(view))
+
+    def on_event(self, event: StoreEvent) -> None:
+        """Add a newly assigned task to subscriptions in follow mode; drop a deleted task."""
+        for subscription in self._subscriptions.values():
+            if not subscription.options.follow or not subscription.selector.matches(event.object):
+                continue
+            if event.action is Action.REMOVE:
+                subscription.drop_task(event.object)
+            else:
+                self._subscribe(subscription, [event.object])
+
+    async def reconcile(self) -> float:
+        """Do nothing: messages are sent immediately."""
+        return NEVER
+
+    def close(self) -> None:
+        """End all subscriptions: this manager has lost leadership."""
+        for subscription in self._subscriptions.values():
+            subscription.is_leadership_lost = True
+            subscription.close()
+
+    async def read(
+        self,
+        selector: LogSelector,
+        options: LogOptions,
+        positions: Mapping[str, LogPosition] = MappingProxyType({}),
+    ) -> AsyncGenerator[LogChunk, None]:
+        """Yield the selected logs until they end, or in follow mode until the reader disconnects.
+
+        positions: the log position from which to resume, by task id.
+        Errors:  NotLeader when leadership is lost.
+        """
+        subscription = Subscription(new_object_id(), selector, options, dict(positions))
+        self._subscriptions[subscription.id] = subscription
+        try:
+            self._subscribe(subscription, selector.tasks(self._store.view()))
+            while (chunk := await subscription.read()) is not None:
+                yield chunk
+            if subscription.is_leadership_lost:
+                raise NotLeader
+            if error := subscription.describe_error():
+                yield LogChunk(pack_frame(Stream.SYSTEM, error.encode()))
+        finally:
+            subscription.close()
+            del self._subscriptions[subscription.id]
+            for node_id in subscription.tasks_by_node:
+                self._nodes.send(
+                    node_id, SubscriptionMessage(subscription.id, options, is_close=True)
+                )
+
+    def on_node_connected(self, node_id: str) -> None:
+        """Resume the subscriptions in follow mode on a node that has reconnected."""
+        for subscription in self._subscriptions.values():
+            task_ids = subscription.tasks_by_node.get(node_id)
+            if task_ids and subscription.options.follow:
+                self._send_subscription(subscription, node_id, sorted(task_ids))
+
+    def on_node_lost(self, node_id: str) -> None:
+        """Stop waiting for the output of a node that has disconnected."""
+        for subscription in self._subscriptions.values():
+            subscription.on_node_lost(node_id)
+
+    async def publish(self, node_id: str, messages: AsyncIterator[PublishedLogs]) -> None:
+        """Receive a node's output for one subscription message. Errors: NobodyReads."""
+        stream: tuple[Subscription, Source] | None = None
+        problem = f"node {node_id} stopped sending"
+        try:
+            async for message in messages:
+                subscription = self._require_subscription(node_id, message)
+                stream = stream or (subscription, subscription.claim_source(node_id))
+                await self._publish_message(*stream, message)
+            problem = ""
+        finally:
+            if stream is not None:
+                stream[0].finish(stream[1], problem)
+
+    def _require_subscription(self, node_id: str, message: PublishedLogs) -> Subscription:
+        subscription = self._subscriptions.get(message.reading_id)
+        if (
+            subscription is None
+            or node_id not in subscription.tasks_by_node
+            or subscription.is_closed
+            or not self._nodes.is_current_session(node_id, message.session_id)
+        ):
+            raise NobodyReads
+        return subscription
+
+    async def _publish_message(
+        self, subscription: Subscription, source: Source, message: PublishedLogs
+    ) -> None:
+        if message.problem:
+            subscription.add_problem(message.problem)
+        try:
+            is_wanted = await subscription.wait_for_room(source)
+        except ReaderStalled as error:
+            log.warning("logs.reader_dropped", reading_id=subscription.id)
+            raise NobodyReads from error
+        if not is_wanted:
+            raise NobodyReads
+        subscription.write(
+            source, message.task_id, message.data, message.position, message.watermark_ns
+        )
+
+    def _subscribe(self, subscription: Subscription, tasks: Iterable[Task]) -> None:
+        """Subscribe to the tasks that are new to the subscription, with one message per node."""
+        new_tasks: dict[str, list[str]] = {}
+        for task in tasks:
+            subscribed = subscription.tasks_by_node.setdefault(task.node_id, set())
+            if task.id not in subscribed:
+                subscribed.add(task.id)
+                new_tasks.setdefault(task.node_id, []).append(task.id)
+        for node_id, task_ids in new_tasks.items():
+            if self._nodes.is_listening(node_id):
+                self._send_subscription(subscription, node_id, task_ids)
+            else:
+                subscription.on_node_unavailable(node_id)
+
+    def _send_subscription(
+        self, subscription: Subscription, node_id: str, task_ids: Sequence[str]
+    ) -> None:
+        # An old node sends a message's tasks in any order, so each task needs a stream of its own.
+        is_old = self._nodes.is_old_release(node_id)
+        options = replace(subscription.options, timestamps=True)
+        for group in [(id_,) for id_ in task_ids] if is_old else [tuple(task_ids)]:
+            positions = {
+                id_: subscription.positions[id_] for id_ in group if id_ in subscription.positions
+            }
+            subscription.expect_source(node_id, is_old=is_old)
+            self._nodes.send(
+                node_id, SubscriptionMessage(subscription.id, options, group, positions=positions)
+            )

@@ -1,0 +1,41 @@
+"""Select the tasks whose logs `docker service logs` streams."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from msgspec import Struct
+
+from manager.state.core.query import View
+from manager.state.objects.task import Task
+from skep.api.types.tasks import TaskState
+
+
+class LogSelector(Struct, frozen=True):
+    """The ids of the services and tasks whose logs are requested."""
+
+    service_ids: frozenset[str] = frozenset()
+    task_ids: frozenset[str] = frozenset()
+
+    def matches(self, task: Task) -> bool:
+        """Return whether a task is selected and has been assigned to a node."""
+        is_selected = task.service_id in self.service_ids or task.id in self.task_ids
+        has_log = bool(task.node_id) and task.one_off is None
+        return is_selected and has_log and task.status.State >= TaskState.ASSIGNED
+
+    def tasks(self, view: View) -> Iterable[Task]:
+        """Yield the selected tasks, including tasks that have ended but are still stored."""
+        for service_id in sorted(self.service_ids):
+            yield from filter(self.matches, view.tasks.by(service=service_id))
+        for task_id in sorted(self.task_ids):
+            task = view.tasks.get(task_id)
+            if task is not None and self.matches(task):
+                yield task
+
+
+def describe_incomplete_log(reasons: Iterable[str]) -> str:
+    """Return the message at the end of an incomplete log."""
+    return (
+        "Error grabbing logs: warning: incomplete log stream. some logs could not be retrieved "
+        f"for the following reasons: {', '.join(reasons)}\n"
+    )

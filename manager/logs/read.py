@@ -1,0 +1,81 @@
+"""`docker service logs`: read the logs of a service's tasks, or of one task."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncIterator
+
+from manager.logs.core.selection import LogSelector
+from manager.routing.env import ClusterEnv
+from manager.services.refs import resolve_service
+from manager.tasks.refs import resolve_task
+from skep.api.errors import InvalidArgument
+from skep.api.types.logs import LogOptions
+from skep.api.types.tasks import TaskSpec
+from skep.process.times import from_api_time
+
+_UNIX_TIMESTAMP = re.compile(r"([0-9]{1,10})(?:\.([0-9]{1,9}))?")
+_LINE_COUNT = re.compile(r"[0-9]{1,18}")
+_NS_PER_S = 1_000_000_000
+
+
+class NoStreamSelected(InvalidArgument):
+    """The request selects neither standard output nor standard error."""
+
+    def __init__(self) -> None:
+        super().__init__("Bad parameters: you must choose at least one stream")
+
+
+class LogStream:
+    """A stream of log output. With `has_terminal` it is raw text, otherwise multiplexed."""
+
+    def __init__(self, chunks: AsyncIterator[bytes], *, has_terminal: bool) -> None:
+        self.chunks = chunks
+        self.has_terminal = has_terminal
+
+
+def read_service_logs(env: ClusterEnv, ref: str, options: LogOptions) -> LogStream:
+    """Return the logs of all tasks of a service. Errors: NoSuchService, NoStreamSelected."""
+    _check_options(options)
+    service = resolve_service(env.store.view().services, ref)
+    selector = LogSelector(service_ids=frozenset({service.id}))
+    return _open_stream(env, selector, options, service.spec.TaskTemplate)
+
+
+def read_task_logs(env: ClusterEnv, ref: str, options: LogOptions) -> LogStream:
+    """Return the log of one task. Errors: NoSuchTask, AmbiguousRef, NoStreamSelected."""
+    _check_options(options)
+    task = resolve_task(env.store.view().tasks, ref)
+    return _open_stream(env, LogSelector(task_ids=frozenset({task.id})), options, task.spec)
+
+
+def parse_since_ns(text: str) -> int:
+    """Parse `since` (a Unix timestamp or RFC 3339) into nanoseconds; "" gives 0.
+
+    Errors:  InvalidArgument.
+    """
+    if match := _UNIX_TIMESTAMP.fullmatch(text):
+        seconds, fraction = match.groups()
+        return int(seconds) * _NS_PER_S + int((fraction or "").ljust(9, "0"))
+    since_ns = from_api_time(text)
+    if text and not since_ns:
+        raise InvalidArgument(f'failed to parse value as time or duration: "{text}"')
+    return since_ns
+
+
+def parse_tail(text: str) -> int | None:
+    """Parse `tail`. Return None, meaning all lines, if it is not a number."""
+    return int(text) if _LINE_COUNT.fullmatch(text) else None
+
+
+def _check_options(options: LogOptions) -> None:
+    if not (options.stdout or options.stderr):
+        raise NoStreamSelected
+
+
+def _open_stream(
+    env: ClusterEnv, selector: LogSelector, options: LogOptions, spec: TaskSpec
+) -> LogStream:
+    container = spec.ContainerSpec
+    has_terminal = container is not None and container.TTY
+    return LogStream(env.logs.read(selector, options), has_terminal=has_terminal)

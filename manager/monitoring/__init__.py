@@ -1,0 +1,1 @@
+"""Status, summaries, statistics, events and metrics of all features."""

@@ -1,0 +1,40 @@
+"""The route behind `skep events`."""
+
+from __future__ import annotations
+
+from fastapi import APIRouter, Request
+
+from manager.monitoring.events.core.filters import EventFilter
+from manager.monitoring.events.core.query import StreamQuery
+from manager.monitoring.events.stream import ClusterEventStream, find_start
+from manager.routing.arguments import Query
+from manager.routing.envs import Events
+from skep.api.http.bodies import StreamResponse
+from skep.api.http.openapi import describe
+from skep.api.http.principals import get_principal, get_rights
+from skep.api.types.cluster_events import ClusterEvent
+
+router = APIRouter()
+
+_MEDIA_TYPE = "application/x-ndjson"
+_PARAMETERS = {
+    "cursor": (str, "Resume after the event or bookmark with this cursor."),
+    "since": (str, "Start at this Unix time; 0 for the whole history. The default is now."),
+    "follow": (bool, "Wait for new events after the history. The default is true."),
+    "filters": (str, "JSON, as in Docker's API: type, action, service, stack, node, label."),
+}
+
+
+@router.get(
+    "/cluster/event-stream",
+    openapi_extra=describe(ClusterEvent, media_type=_MEDIA_TYPE, query=_PARAMETERS),
+)
+async def get_event_stream(request: Request, env: Events, arguments: Query) -> StreamResponse:
+    """Stream the events of objects, tasks and all nodes' containers, with cursors and gaps."""
+    query = StreamQuery(
+        start=find_start(env, arguments.text("cursor"), arguments.timestamp_ns("since")),
+        event_filter=EventFilter(arguments.filters(), get_rights(request.scope)),
+        follow=arguments.boolean("follow", default=True),
+        principal=get_principal(request.scope),
+    )
+    return StreamResponse(ClusterEventStream(env, query).iter_lines(), _MEDIA_TYPE)

@@ -1,0 +1,125 @@
+"""Prometheus gauges of services, certificates and secrets, served with the manager's metrics."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+
+from manager.gateway.core.status import get_served_certificates
+from manager.monitoring.health_metrics import (
+    build_ca_gauges,
+    build_down_node_gauge,
+    build_quorum_gauges,
+)
+from manager.orchestrator.core.updater import is_updating
+from manager.orchestrator.core.view import is_up
+from manager.reporting.metrics import Gauge
+from manager.rollouts.analysis.core.monitor import RolloutMonitor
+from manager.rollouts.metrics import build_rollout_gauges
+from manager.routing.manager_env import ManagerEnv
+from manager.secrets.metrics import build_secret_gauges
+from manager.services.render import compute_service_status
+from manager.state.core.query import View
+from manager.state.core.task_summaries import TaskSummaries
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
+from skep.api.types.tasks import TaskState
+
+_FAILED_STATES = (TaskState.FAILED, TaskState.REJECTED)
+_LABELS = ("service",)
+_SERVICE_GAUGES = {
+    "skep_service_tasks_wanted": "Desired tasks of a service.",
+    "skep_service_tasks_running": "Tasks that run, on nodes that are not down.",
+    "skep_service_tasks_failed": "Failed tasks in the history.",
+    "skep_service_restarts": "Restarts since the service was last changed.",
+    "skep_service_tasks_missing": "Desired tasks that neither run nor start in an update.",
+    "skep_service_tasks_waiting_since_timestamp_seconds": (
+        "Since when the oldest task that has not started is due; 0 without such a task."
+    ),
+}
+
+
+async def render_metrics(env: ManagerEnv, view: View, monitor: RolloutMonitor | None) -> bytes:
+    """Return all metrics as text. Counts tasks in a thread, since there may be many."""
+    gauges = await asyncio.to_thread(_build_store_gauges, view, env.clock.now_ns())
+    gauges += await asyncio.to_thread(env.read_disk_gauges)
+    gauges += build_quorum_gauges(env.members.list_local())
+    return env.metrics.render([*gauges, *build_rollout_gauges(view, monitor)])
+
+
+def _build_store_gauges(view: View, now_ns: int) -> list[Gauge]:
+    return [
+        *build_service_gauges(view),
+        *build_certificate_gauges(view),
+        *build_secret_gauges(view, now_ns),
+        *build_ca_gauges(view, now_ns),
+        build_down_node_gauge(view),
+    ]
+
+
+def build_certificate_gauges(view: View) -> list[Gauge]:
+    """Return the end and the start of the gateway's certificate for each host name."""
+    ends, starts = [], []
+    for host, served in get_served_certificates(view).items():
+        ends.append(((host, served.location), served.bundle.not_after_ns / 1e9))
+        starts.append(((host, served.location), served.bundle.not_before_ns / 1e9))
+    return [
+        Gauge(
+            f"skep_gateway_certificate_{name}_timestamp_seconds",
+            f"{event} of a host name's certificate, in seconds since the epoch.",
+            values,
+            ("host", "source"),
+        )
+        for name, event, values in (("end", "Expiry", ends), ("start", "Start", starts))
+    ]
+
+
+def build_service_gauges(view: View) -> list[Gauge]:
+    """Return each service's counts of desired, running, failed and restarted tasks."""
+    summaries = TaskSummaries(view)
+    rows = [
+        ((service.spec.Name,), summaries.compute("gauges", service, _count_tasks))
+        for service in view.services
+        if not service.is_removed
+    ]
+    return [
+        Gauge(name, text, [(labels, float(counts[column])) for labels, counts in rows], _LABELS)
+        for column, (name, text) in enumerate(_SERVICE_GAUGES.items())
+    ]
+
+
+def _count_tasks(view: View, service: Service) -> tuple[float, ...]:
+    """Return a service's values, in the order of `_SERVICE_GAUGES`."""
+    tasks = view.tasks.by(service=service.id)
+    status = compute_service_status(service, tasks, view.nodes)
+    failed_count = sum(task.status.State in _FAILED_STATES for task in tasks)
+    due_ns = [max(task.meta.created_ns, task.start_ns) for task in tasks if _is_waiting(view, task)]
+    present_count = status.RunningTasks + (len(due_ns) if is_updating(service) else 0)
+    return (
+        status.DesiredTasks,
+        status.RunningTasks,
+        failed_count,
+        _count_restarts(tasks),
+        max(status.DesiredTasks - present_count, 0) if service.job is None else 0,
+        min(due_ns, default=0) / 1e9,
+    )
+
+
+def _is_waiting(view: View, task: Task) -> bool:
+    """Return whether a task has yet to start, unless its node is down."""
+    return (
+        task.status.State < TaskState.RUNNING
+        and task.desired_state <= TaskState.COMPLETE
+        and (not task.node_id or is_up(view.nodes.get(task.node_id)))
+    )
+
+
+def _count_restarts(tasks: Iterable[Task]) -> int:
+    """Sum the restart counts of all replica slots, for tasks of the newest spec version only."""
+    attempts: dict[int | str, int] = {}
+    newest_version = max((task.spec_version for task in tasks), default=0)
+    for task in tasks:
+        if task.spec_version == newest_version:
+            slot = task.slot or task.node_id
+            attempts[slot] = max(attempts.get(slot, 0), task.attempt)
+    return sum(attempts.values())

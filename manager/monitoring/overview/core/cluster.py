@@ -1,0 +1,117 @@
+"""Findings about the cluster itself: quorum, nodes, drains, versions and the root CA."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from typing import Final
+
+from msgspec import Struct
+
+from manager.orchestrator.core.view import is_up
+from manager.orchestrator.drain.core.status import describe_drain
+from manager.reporting.finding import FindingSubject, join_names
+from manager.state.core.node_status import is_disconnected, is_paused, is_unreachable
+from manager.state.core.query import View
+from manager.state.objects.node import IssuanceState
+from skep.api.types.nodes import NodeAvailability
+from skep.api.types.overview import Finding
+from skep.api.types.overview import FindingLevel as Level
+from skep.pki.certificates import describe_weak_key, load_certificate
+from skep.pki.errors import BadCertificate
+
+_STILL_SERVING = "its containers still get traffic, so check its daemon and its link to the leader"
+_CLUSTER: Final = FindingSubject("cluster")
+
+
+class Voter(Struct, frozen=True):
+    """A manager that counts towards the quorum."""
+
+    name: str
+    is_reachable: bool
+    address: str = ""
+
+
+def check_quorum(
+    voters: Sequence[Voter], cut_off_message: str = "", *, has_leader: bool
+) -> Iterator[Finding]:
+    """Report a missing leader, and managers that do not respond."""
+    missing = [voter.name for voter in voters if not voter.is_reachable]
+    reachable, quorum = len(voters) - len(missing), len(voters) // 2 + 1
+    counts = f"{reachable} of {len(voters)} managers respond, and a quorum is {quorum}"
+    counts += f"; unreachable: {join_names(missing)}" if missing else ""
+    if addresses := [voter.address for voter in voters if voter.address and not voter.is_reachable]:
+        counts += f"; start their daemons, or open TCP to {join_names(addresses)}"
+    command = "skep cluster status"
+    if cut_off_message:
+        yield _CLUSTER.report(Level.ERROR, "leader-unreachable", cut_off_message, command)
+    elif not has_leader or reachable < quorum:
+        yield _CLUSTER.report(Level.ERROR, "no-leader", f"no leader: {counts}", command)
+    elif missing and reachable == quorum:
+        message = f"one more failure loses the quorum: {counts}"
+        yield _CLUSTER.report(Level.ERROR, "quorum-at-risk", message, command)
+    elif missing:
+        yield _CLUSTER.report(Level.WARNING, "manager-unreachable", counts, command)
+
+
+def check_nodes(view: View) -> Iterator[Finding]:
+    """Report nodes that are down or take no tasks, and drains in progress."""
+    for node in view.nodes.scan():
+        if node.drain is None and is_up(node) and not is_paused(node) and not is_disconnected(node):
+            continue
+        subject = FindingSubject("node", node.display_name)
+        is_unique = view.nodes.count(name=subject.name) == 1
+        ref = shlex.quote(subject.name) if is_unique else node.id
+        if not is_up(node):
+            is_drained = node.spec.Availability == NodeAvailability.DRAIN
+            message = "drained and down" if is_drained else "down"
+            message += f": {node.status.Message}" if node.status.Message else ""
+            message += f"; {_STILL_SERVING}" if node.is_serving else ""
+            level = Level.WARNING if is_drained else Level.ERROR
+            yield subject.report(level, "node-down", message, f"docker node ps {ref}")
+        elif is_disconnected(node):
+            level = Level.ERROR if is_unreachable(node) else Level.WARNING
+            message = node.status.Message
+            yield subject.report(level, "node-disconnected", message, f"docker node ps {ref}")
+        elif node.drain is not None and node.drain.state.is_active:
+            drain = describe_drain(view, node)
+            message = drain.Message if drain.Tasks else "draining"  # a view may omit the tasks
+            yield subject.report(Level.PROGRESS, "draining", message, f"skep node drain {ref}")
+        elif is_paused(node):
+            message = node.status.Message
+            yield subject.report(Level.WARNING, "node-paused", message, f"docker node ps {ref}")
+
+
+def check_versions(view: View) -> Iterator[Finding]:
+    """Report nodes that run different versions."""
+    names: dict[str, list[str]] = {}
+    for node in view.nodes.scan():
+        if is_up(node) and (version := node.description.Engine.EngineVersion):
+            names.setdefault(version, []).append(node.display_name)
+    if len(names) > 1:
+        groups = "; ".join(f"{key} on {join_names(names[key])}" for key in sorted(names))
+        message = f"nodes run different versions: {groups}"
+        yield _CLUSTER.report(Level.WARNING, "mixed-versions", message, "docker node ls")
+
+
+def check_root_key(view: View) -> Iterator[Finding]:
+    """Report a root CA whose key is too short; during a rotation, the new root counts."""
+    for cluster in view.clusters:
+        root = cluster.root.rotation or cluster.root
+        with suppress(BadCertificate):
+            if weakness := describe_weak_key(load_certificate(root.certificate.encode())):
+                message = f"the root CA has {weakness}, which is too short to be safe: replace it"
+                command = "docker swarm ca --rotate"
+                yield _CLUSTER.report(Level.WARNING, "weak-root", message, command)
+
+
+def check_root_rotation(view: View) -> Iterator[Finding]:
+    """Report a rotation of the root CA, and the nodes that it waits for."""
+    if any(cluster.root.rotation is not None for cluster in view.clusters):
+        nodes = view.nodes.scan()
+        waiting = [n.display_name for n in nodes if n.certificate.state is IssuanceState.RENEW]
+        message = "the root CA is being rotated"
+        message += f"; waits for {join_names(waiting)}" if waiting else ""
+        command = "docker node ls --format '{{.Hostname}} {{.TLSStatus}}'"
+        yield _CLUSTER.report(Level.PROGRESS, "root-rotation", message, command)

@@ -1,0 +1,101 @@
+"""Findings about updates, rollouts and stack deploys."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from manager.orchestrator.core.stranded_update import STRANDED_REASON
+from manager.orchestrator.core.update_reasons import get_blocked_reason, get_wait_reason
+from manager.orchestrator.core.updater import PAUSED_STATES, ROLLBACK_COMPLETED_MESSAGE
+from manager.reporting.finding import FindingSubject, is_recent, suggest_task_list
+from manager.rollouts.core.changes import describe, is_latest_update
+from manager.rollouts.core.reasons import is_halted, is_paused_manually
+from manager.state.core.query import View
+from manager.state.objects.rollout import Rollout, RolloutState
+from manager.state.objects.service import Service
+from manager.state.objects.stack import StackRevision
+from skep.api.types.overview import Finding
+from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.services import UpdateState, UpdateStatus
+from skep.api.types.stacks import DeployState
+from skep.process.times import from_api_time
+
+
+def check_update(view: View, service: Service, now_ns: int) -> Iterator[Finding]:
+    """Report a service's rollout or update, if it is in progress or has failed."""
+    name, status = service.spec.Name, service.update_status
+    subject, rollout = FindingSubject("service", name), view.rollouts.get(service.id)
+    if rollout is not None and is_latest_update(service, rollout):
+        if not rollout.is_finished:
+            yield _report_rollout(subject, rollout)
+        elif rollout.state is RolloutState.ABORTED and is_recent(rollout.since_ns, now_ns):
+            command = f"skep rollout status {name}"
+            yield subject.report(Level.WARNING, "rollout-aborted", describe(rollout), command)
+    elif status is not None and service.job is None:
+        yield from _check_update_status(service, status, now_ns)
+
+
+def _check_update_status(service: Service, status: UpdateStatus, now_ns: int) -> Iterator[Finding]:
+    subject = FindingSubject("service", service.spec.Name)
+    list_tasks = suggest_task_list(service.spec)
+    if blocked := get_blocked_reason(status):
+        message = f"the update is blocked: {blocked}"
+        command = f"docker service update --update-order stop-first {subject.name}"
+        command = list_tasks if blocked == STRANDED_REASON else command
+        yield subject.report(Level.ERROR, "update-blocked", message, command)
+    elif get_wait_reason(status):
+        yield subject.report(Level.WARNING, "update-waiting", status.Message, list_tasks)
+    elif status.State == UpdateState.UPDATING:
+        yield subject.report(Level.PROGRESS, "updating", status.Message, list_tasks)
+    elif status.State == UpdateState.ROLLBACK_STARTED:
+        yield subject.report(Level.PROGRESS, "rolling-back", status.Message, list_tasks)
+    elif status.State in PAUSED_STATES and not status.CompletedAt:
+        yield subject.report(Level.ERROR, "update-paused", status.Message, list_tasks)
+    elif (
+        status.State == UpdateState.ROLLBACK_COMPLETED
+        and status.Message != ROLLBACK_COMPLETED_MESSAGE
+        and is_recent(from_api_time(status.CompletedAt or ""), now_ns)
+    ):
+        message = f"the last update was rolled back: {status.Message}"
+        command = f"skep service history {subject.name}"
+        yield subject.report(Level.WARNING, "update-rolled-back", message, command)
+
+
+def _report_rollout(subject: FindingSubject, rollout: Rollout) -> Finding:
+    message, name = f"rollout at {describe(rollout)}", subject.name
+    if is_halted(rollout):
+        return subject.report(Level.ERROR, "rollout-halted", message, f"skep rollout status {name}")
+    if rollout.state is RolloutState.PAUSED:
+        command = f"skep rollout {'resume' if is_paused_manually(rollout) else 'promote'} {name}"
+        return subject.report(Level.WAITING, "rollout-paused", message, command)
+    command = f"skep rollout status --watch {name}"
+    return subject.report(Level.PROGRESS, "rolling-out", message, command)
+
+
+def check_stacks(view: View, now_ns: int) -> Iterator[Finding]:
+    """Report each stack whose last deploy is in progress or has failed."""
+    revisions = sorted(view.stack_revisions.scan(), key=lambda revision: revision.number)
+    for revision in {revision.stack: revision for revision in revisions}.values():
+        if (finding := _report_deploy(revision, now_ns)) is not None:
+            yield finding
+
+
+def _report_deploy(revision: StackRevision, now_ns: int) -> Finding | None:
+    match revision.state:
+        case DeployState.DEPLOYING:
+            level, reason, text = Level.PROGRESS, "deploying", "is being deployed"
+        case DeployState.ROLLING_BACK:
+            level, reason, text = Level.PROGRESS, "rolling-back", "is being rolled back"
+        case DeployState.PAUSED:
+            level, reason, text = Level.WAITING, "deploy-paused", "is paused"
+        case DeployState.ROLLBACK_FAILED:
+            level, reason, text = Level.ERROR, "rollback-failed", "failed, and so did its rollback"
+        case DeployState.ROLLED_BACK if is_recent(revision.progress_ns, now_ns):
+            level, reason, text = Level.WARNING, "deploy-rolled-back", "was rolled back"
+        case _:
+            return None
+    message = f"revision {revision.number} {text}"
+    message += f" (phase {revision.step.phase})" if revision.step else ""
+    message += f": {revision.reason}" if revision.reason else ""
+    command = f"skep stack status {'--watch ' if level is Level.PROGRESS else ''}{revision.stack}"
+    return FindingSubject("stack", revision.stack).report(level, reason, message, command)

@@ -1,0 +1,97 @@
+"""Findings about networks that run out of addresses, or that hide the nodes' own networks."""
+
+from __future__ import annotations
+
+import shlex
+from collections import Counter
+from collections.abc import Iterator
+from typing import Final
+
+from manager.allocator.core.addresses import describe_remedy, list_ipv4_capacities
+from manager.allocator.core.allocation import holds_addresses
+from manager.allocator.core.host_networks import find_hidden_networks
+from manager.orchestrator.core.view import is_up
+from manager.reporting.finding import FindingSubject, join_names
+from manager.state.core.query import View
+from manager.state.objects.network import Network
+from skep.api.subnet_choice import contains
+from skep.api.types.overview import Finding
+from skep.api.types.overview import FindingLevel as Level
+from skep.api.wire_version import supported_version
+
+_WARNING_SHARE: Final = 0.8
+
+
+def check_addresses(view: View) -> Iterator[Finding]:
+    """Report networks whose IPv4 addresses are all, or nearly all, in use."""
+    counts = _count_nodes_and_services(view)
+    for network in view.networks.scan():
+        capacities = list_ipv4_capacities(network)
+        # This includes ended tasks, but needs no visit of each task.
+        upper_bound = counts[network.id] + view.tasks.count(network=network.id)
+        if not capacities or upper_bound < _WARNING_SHARE * capacities[0]:
+            continue
+        if network.spec.Ingress and len(capacities) > 1:
+            yield from _check_old_nodes(view, network)
+        capacity = sum(capacities)
+        if upper_bound < _WARNING_SHARE * capacity:
+            continue
+        used = counts[network.id] + sum(map(holds_addresses, view.tasks.by(network=network.id)))
+        message = f"{used} of {capacity} addresses are in use: {describe_remedy(network)}"
+        subject = FindingSubject("network", network.spec.Name)
+        command = f"docker network inspect {shlex.quote(network.spec.Name)}"
+        if used >= capacity:
+            yield subject.report(Level.ERROR, "network-full", message, command)
+        elif used >= _WARNING_SHARE * capacity:
+            yield subject.report(Level.WARNING, "network-nearly-full", message, command)
+
+
+def check_subnets(view: View) -> Iterator[Finding]:
+    """Report overlay networks that overlap a network of a node."""
+    pools = [pool for cluster in view.clusters for pool in cluster.address_pools]
+    for hidden in find_hidden_networks(view.networks.scan(), view.nodes.scan(), pools):
+        spec = hidden.network.spec
+        is_pool_taken = all(contains(hidden.host_network, pool) for pool in pools)
+        how = (
+            f"with a --subnet outside {hidden.host_network}"
+            if is_pool_taken
+            else "without --subnet"
+        )
+        page = '"Subnets" in docs/cluster-setup.md'
+        yield FindingSubject("network", spec.Name).report(
+            Level.WARNING,
+            "subnet-overlaps",
+            f"{hidden.describe()}: remove the network, and create it again {how} ({page})",
+            f"docker network inspect {shlex.quote(spec.Name)}",
+        )
+
+
+def _count_nodes_and_services(view: View) -> Counter[str]:
+    """Count the addresses of nodes, their gateways and services, by network id."""
+    counts = Counter(
+        attachment.network_id
+        for node in view.nodes.scan()
+        for attachment in (*node.networks, *node.gateway_networks)
+    )
+    for service in view.services.scan():
+        if not service.is_removed:
+            counts.update({vip.NetworkID for vip in service.endpoint.VirtualIPs})
+    return counts
+
+
+def _check_old_nodes(view: View, ingress: Network) -> Iterator[Finding]:
+    """Report nodes of releases that have no routes between the subnets of one network."""
+    names = [
+        node.display_name
+        for node in view.nodes.scan()
+        if is_up(node)
+        and node.description.Engine.EngineVersion
+        and supported_version(node.description) == 1
+    ]
+    if names:
+        message = (
+            "its first subnet is filling up, and older nodes cannot use published ports across "
+            f"subnets: upgrade {join_names(names)}"
+        )
+        subject = FindingSubject("network", ingress.spec.Name)
+        yield subject.report(Level.WARNING, "node-too-old", message, "docker node ls")

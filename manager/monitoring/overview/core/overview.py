@@ -1,0 +1,185 @@
+"""Collect the findings of all checks, and sort and limit them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
+from typing import Final
+
+from msgspec import Struct
+
+from manager.access.core.findings import check_access, check_audit_log
+from manager.access.core.sockets import check_socket
+from manager.access.core.state import get_access_policy
+from manager.access.oidc.core.findings import check_providers
+from manager.gateway.core.status import ORDER_IN_PROGRESS, build_gateway_status
+from manager.health.core.paths import check_paths
+from manager.health.core.problems import check_node_problems
+from manager.identity.core.status import check_signing_keys
+from manager.inventory.core.findings import check_left_data, list_cluster_risks
+from manager.monitoring.overview.core.cluster import (
+    Voter,
+    check_nodes,
+    check_quorum,
+    check_root_key,
+    check_root_rotation,
+    check_versions,
+)
+from manager.monitoring.overview.core.deploys import check_stacks, check_update
+from manager.monitoring.overview.core.manager_links import ManagerLink, check_manager_links
+from manager.monitoring.overview.core.networks import check_addresses, check_subnets
+from manager.monitoring.overview.core.tasks import SlotCounts, check_credentials, check_tasks
+from manager.overload.core.findings import check_evictions, check_overload
+from manager.reporting.finding import FindingSubject
+from manager.secrets.expiry.core.findings import check_expiries
+from manager.secrets.generate.core.findings import check_renewals
+from manager.secrets.vault.core.status import check_synced_secrets, check_unstable_secrets
+from manager.state.core.query import View
+from manager.state.core.task_summaries import TaskSummaries
+from manager.state.objects.service import Service
+from manager.trust.core.findings import check_trust
+from skep.api.types.autoscale import AutoscalerStatus
+from skep.api.types.gateway import GatewayReport
+from skep.api.types.node_health import HealthReport
+from skep.api.types.overview import Finding, Overview
+from skep.api.types.overview import FindingLevel as Level
+
+MAX_FINDINGS: Final = 100
+"""The limit of each list: the problems, and the changes."""
+_LEVELS: Final = tuple(Level)
+_KINDS: Final = ("cluster", "node", "network", "stack", "service", "secret", "config", "gateway")
+_CLUSTER: Final = FindingSubject("cluster")
+
+_Check = Callable[[], Iterable[Finding]]
+
+
+class Observations(Struct, frozen=True, kw_only=True):
+    """The facts that are not in the store. `gateway_reports` is None except on the leader.
+
+    sees_whole_cluster:  the user is not limited to scopes, so free text may name any object.
+    failed_checks:       why facts could not be gathered, by their subject.
+    """
+
+    has_leader: bool
+    leader_id: str = ""
+    cut_off_message: str = ""
+    voters: Sequence[Voter]
+    overload_lags_s: Mapping[str, float] = {}
+    manager_links: Sequence[ManagerLink] = ()
+    autoscalers: Sequence[AutoscalerStatus] = ()
+    gateway_reports: Mapping[str, GatewayReport] | None = None
+    health_reports: Mapping[str, HealthReport] = {}
+    registry_mirrors: Sequence[str] = ()
+    provider_failures: Mapping[str, str] = {}
+    audit_problems: Sequence[str] = ()
+    slot_counts: Mapping[str, SlotCounts] = {}
+    sees_whole_cluster: bool = False
+    failed_checks: Mapping[str, str] = {}
+
+
+def build_overview(view: View, observed: Observations, now_ns: int) -> Overview:
+    """Return the cluster's problems and changes."""
+    findings = sorted(
+        _iter_findings(view, observed, now_ns),
+        key=lambda f: (_LEVELS.index(f.Level), _KINDS.index(f.Kind), f.Name),
+    )
+    counts = {level: sum(finding.Level is level for finding in findings) for level in Level}
+    problem_count = counts[Level.ERROR] + counts[Level.WARNING]
+    return Overview(
+        IsStale=not observed.has_leader,
+        Nodes=len(view.nodes),
+        Services=sum(not service.is_removed for service in view.services.scan()),
+        Counts=counts,
+        Problems=findings[:problem_count][:MAX_FINDINGS],
+        Changes=findings[problem_count:][:MAX_FINDINGS],
+        Hazards=list_cluster_risks(view)[:MAX_FINDINGS],
+    )
+
+
+def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[Finding]:
+    """Run all checks. A check that fails is a finding, and hides no others."""
+    failures = dict(observed.failed_checks)
+    for subject, check in _iter_checks(view, observed, now_ns):
+        try:
+            yield from check()
+        except Exception as error:
+            failures.setdefault(subject, f"{type(error).__name__}: {error}")
+    for subject, reason in failures.items():
+        message = f"the check of {subject} failed"
+        message += f": {reason}" if observed.sees_whole_cluster else ""
+        yield _CLUSTER.report(Level.WARNING, "check-failed", message, "journalctl -u skep")
+    if observed.has_leader and observed.gateway_reports is None:
+        message = "the leader is slow or runs an older version: some checks were skipped"
+        yield _CLUSTER.report(Level.WARNING, "incomplete", message, "skep cluster status")
+
+
+def _iter_checks(view: View, observed: Observations, now_ns: int) -> Iterator[tuple[str, _Check]]:
+    reports, shows_text = observed.health_reports, observed.sees_whole_cluster
+    quorum = partial(check_quorum, observed.voters, observed.cut_off_message)
+    yield "the quorum", partial(quorum, has_leader=observed.has_leader)
+    yield "overload", partial(check_overload, observed.overload_lags_s)
+    yield "the managers' links", partial(check_manager_links, view, observed.manager_links)
+    yield "lost nodes", partial(check_evictions, view)
+    yield "versions", partial(check_versions, view)
+    yield "the root CA", partial(check_root_key, view)
+    yield "the root CA", partial(check_root_rotation, view)
+    yield "signing keys", partial(check_signing_keys, view)
+    yield "the access policy", partial(check_access, view)
+    yield "the audit log", partial(check_audit_log, observed.audit_problems)
+    yield "providers", partial(check_providers, observed.provider_failures)
+    yield "scopes", partial(_check_scopes, view)
+    yield "nodes", partial(check_nodes, view)
+    problems = partial(check_node_problems, view, reports, observed.leader_id)
+    yield "nodes' problems", partial(problems, shows_text=shows_text)
+    yield "the paths between nodes", partial(check_paths, view, reports)
+    yield "networks", partial(check_addresses, view)
+    yield "subnets", partial(check_subnets, view)
+    yield "stacks", partial(check_stacks, view, now_ns)
+    yield "signed images", partial(check_trust, view, observed.registry_mirrors, now_ns)
+    summaries = TaskSummaries(view)
+    for service in view.services.scan():
+        if not service.is_removed:
+            known = observed.slot_counts.get(service.id)
+            yield "a service", partial(_check_service, view, summaries, service, known, now_ns)
+    yield "volumes", partial(check_left_data, view)
+    yield "expiries", partial(check_expiries, view, now_ns)
+    yield "synced secrets", partial(check_synced_secrets, view)
+    yield "synced secrets", partial(check_unstable_secrets, view, now_ns)
+    yield "renewals", partial(check_renewals, view, now_ns)
+    yield "autoscaling", partial(_check_autoscalers, observed.autoscalers)
+    yield "the gateway", partial(_check_gateway, view, observed.gateway_reports or {}, now_ns)
+
+
+def _check_scopes(view: View) -> Iterator[Finding]:
+    if (policy := get_access_policy(view)) is not None:
+        from manager.access.admission.core import violations  # noqa: PLC0415 - off in most clusters
+
+        yield from violations.check_scopes(view, policy)
+
+
+def _check_service(
+    view: View, summaries: TaskSummaries, service: Service, known: SlotCounts | None, now_ns: int
+) -> Iterator[Finding]:
+    yield from check_tasks(view, summaries, service, now_ns, known)
+    if known is None or known.has_running_errors:
+        yield from summaries.compute("credentials", service, check_credentials)
+    yield from check_socket(view, service)
+    yield from check_update(view, service, now_ns)
+
+
+def _check_autoscalers(autoscalers: Sequence[AutoscalerStatus]) -> Iterator[Finding]:
+    for autoscaler in autoscalers:
+        if autoscaler.Problem:
+            message = f"cannot scale: {autoscaler.Problem}"
+            command = f"skep autoscale status {autoscaler.Service}"
+            subject = FindingSubject("service", autoscaler.Service)
+            yield subject.report(Level.ERROR, "cannot-scale", message, command)
+
+
+def _check_gateway(
+    view: View, reports: Mapping[str, GatewayReport], now_ns: int
+) -> Iterator[Finding]:
+    for problem in build_gateway_status(view, reports, now_ns).Problems:
+        is_ordering = problem.endswith(f"yet: {ORDER_IN_PROGRESS}")
+        level, reason = (Level.PROGRESS, "ordering") if is_ordering else (Level.ERROR, "gateway")
+        yield FindingSubject("gateway").report(level, reason, problem, "skep gateway status")

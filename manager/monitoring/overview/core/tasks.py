@@ -1,0 +1,258 @@
+"""Findings about a service's tasks: why replicas are missing, and why a job fails."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator
+from typing import Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from manager.monitoring.overview.core.crash_loops import check_crash_loop, list_looping_tasks
+from manager.orchestrator.claims.core.placement import WAITS_FOR_DATA
+from manager.orchestrator.claims.core.serving import describe_serving, find_serving_task
+from manager.orchestrator.core.completion import has_completed
+from manager.orchestrator.core.crash_loops import EARLY_EXIT_NS, is_in_slow_loop
+from manager.orchestrator.core.dependencies import describe_unmet_dependencies
+from manager.orchestrator.core.replicated import get_replicas
+from manager.orchestrator.core.restart import is_finished
+from manager.orchestrator.core.slots import group_slot_histories, is_global, list_eligible_node_ids
+from manager.orchestrator.core.updater import is_updating
+from manager.orchestrator.core.view import is_refused_by_scheduler, is_up
+from manager.orchestrator.drain.core.lifecycle import is_healthy
+from manager.reporting.finding import FindingSubject, suggest_task_list
+from manager.stacks.core.ended import is_ended_server
+from manager.state.core.node_status import is_disconnected
+from manager.state.core.query import View
+from manager.state.core.tables import slot_key
+from manager.state.core.task_summaries import TaskSummaries
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
+from skep.api.compose_labels import MAY_EXIT
+from skep.api.types.overview import Finding
+from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.tasks import CREDENTIALS_EXPIRED, UNHEALTHY, WAITS_FOR_REGISTRY, TaskState
+
+SLOW_START_NS: Final = 5 * 60 * 10**9
+"""A task that has not started after this time is a problem, even without an error."""
+_SLOW_START: Final = "not started after five minutes"
+_DELAYED_START_NS: Final = 12 * 10**9
+"""A task that no node works on after this time gets a warning. A pull may take longer."""
+_LEVELS: Final = tuple(Level)
+_CRASH_LOOP_EXITS: Final = 2
+# Tasks report errors only as text.
+_IMAGE_ERROR: Final = re.compile(r"image|pull|manifest|registry|/v2/", re.IGNORECASE)
+_FAILED_STATES: Final = (TaskState.FAILED, TaskState.REJECTED, TaskState.COMPLETE)
+
+
+class _Cause(Struct, frozen=True):
+    """The reason why a slot has no running task; `log_task_id` names a log that may say more."""
+
+    reason: str
+    message: str
+    level: Level = Level.ERROR
+    log_task_id: str = ""
+
+
+_SERVER_ENDED: Final = _Cause(
+    "exited",
+    "it has exited with 0, although other services need it; `restart: always` would restart it",
+)
+
+
+class SlotCounts(Struct, frozen=True):
+    """Known facts about a replicated service's slots, which spare a visit of its steady tasks."""
+
+    steady_count: int
+    other_slots: Collection[int]
+    has_running_errors: bool
+
+
+def is_steady(task: Task, *, is_node_up: bool) -> bool:
+    """Return whether a task fills its slot, whatever the time."""
+    is_crashing = task.consecutive_early_exits >= _CRASH_LOOP_EXITS or is_in_slow_loop(task)
+    return is_node_up and task.status.State is TaskState.RUNNING and not is_crashing
+
+
+def check_tasks(
+    view: View, summaries: TaskSummaries, service: Service, now_ns: int, known: SlotCounts | None
+) -> Iterator[Finding]:
+    """Report missing tasks or a failing job, with the worst cause, and slow crash loops."""
+    if known is not None and known.steady_count >= get_replicas(service.spec):
+        return
+    is_complete = summaries.get("is_complete", service)
+    missing = [] if is_complete else [*_check_slots(view, summaries, service, now_ns, known)]
+    yield from missing
+    if all(finding.Reason != "crash-loop" for finding in missing):
+        tasks = (
+            summaries.compute("looping", service, list_looping_tasks)
+            if known is None
+            else _list_slot_tasks(view, service, known.other_slots)
+        )
+        yield from check_crash_loop(view, service, tasks, now_ns)
+
+
+def _check_slots(
+    view: View, summaries: TaskSummaries, service: Service, now_ns: int, known: SlotCounts | None
+) -> Iterator[Finding]:
+    node_ids = set(list_eligible_node_ids(view, service)) if is_global(service) else None
+    unsteady = None if known is None else _list_slot_tasks(view, service, known.other_slots)
+    slots = group_slot_histories(view, service, node_ids, unsteady).values()
+    unfilled = [
+        tasks
+        for tasks in slots
+        if not any(_is_fine(view, t, now_ns) for t in tasks)
+        and not _has_done_its_work(view, service, max(tasks, key=lambda task: task.meta.created_ns))
+    ]
+    running = len(slots) - len(unfilled) + (0 if known is None else known.steady_count)
+    wanted = len(slots)
+    if service.job is None:
+        wanted = get_replicas(service.spec) if node_ids is None else len(node_ids)
+    if running >= wanted:
+        # A global service also depends on the nodes' labels, and one that ends on its dependents.
+        if node_ids is None and MAY_EXIT not in service.spec.Labels:
+            summaries.put("is_complete", service, value=True)
+        return
+    running += sum(find_serving_task(view, tasks) is not None for tasks in unfilled)
+    causes = [_explain_slot(view, service, tasks, now_ns) for tasks in unfilled]
+    starting = _Cause("starting", "starting", Level.PROGRESS)
+    cause = min(causes, key=lambda cause: _LEVELS.index(cause.level), default=starting)
+    # Checked once, and not for each slot, because this visits all tasks of the dependencies.
+    dependencies = describe_unmet_dependencies(view, service)
+    if cause.level is Level.PROGRESS:
+        if dependencies:
+            cause = _Cause("dependency", f"waits for {dependencies}", Level.PROGRESS)
+        elif service.job is None and not running and _is_long_outage(unfilled, now_ns):
+            cause = replace(cause, reason="start-delayed", level=Level.WARNING)
+        elif service.job is not None or is_updating(service):
+            return
+    elif cause.reason == "slow-start" and dependencies:
+        cause = replace(cause, message=f"{_SLOW_START}: waits for {dependencies}")
+    name, command = service.spec.Name, _suggest_command(service, cause)
+    counts = f"{running} of {wanted} tasks run: " if service.job is None else ""
+    message = counts + cause.message
+    yield FindingSubject("service", name).report(cause.level, cause.reason, message, command)
+
+
+def _is_long_outage(slots: list[list[Task]], now_ns: int) -> bool:
+    """Return whether a slot has run before, and its new task has been starting for a while."""
+    return any(
+        any(task.running_ns for task in tasks)
+        and now_ns - max(task.meta.created_ns for task in tasks) >= _DELAYED_START_NS
+        for tasks in slots
+    )
+
+
+def _suggest_command(service: Service, cause: _Cause) -> str:
+    if cause.log_task_id:
+        return f"docker service logs --tail 20 {cause.log_task_id}"
+    if cause is _SERVER_ENDED:
+        return f"docker service update --force {service.spec.Name}"
+    return "skep claim ls" if cause.reason == "volume" else suggest_task_list(service.spec)
+
+
+def _list_slot_tasks(view: View, service: Service, slots: Collection[int]) -> list[Task]:
+    ids = (id_ for slot in slots for id_ in view.tasks.list_ids(slot=slot_key(service.id, slot)))
+    return list(map(view.tasks.require, sorted(ids)))
+
+
+def check_credentials(view: View, service: Service) -> list[Finding]:
+    """Report running tasks whose node cannot renew their credentials, or that await a successor."""
+    tasks = view.tasks.by(service=service.id)
+    healthy = {t.id: t for t in tasks if is_healthy(t) and t.desired_state <= TaskState.COMPLETE}
+    by_task = {
+        task.ending_task_id: f"its replacement cannot start: {task.status.Err}"
+        for task in sorted(tasks, key=lambda task: task.meta.created_ns)
+        if task.status.Err and task.ending_task_id in healthy
+    }
+    by_task |= {task.id: task.status.Err for task in healthy.values() if task.status.Err}
+    errors = [*by_task.values()]
+    if expired := [error for error in errors if CREDENTIALS_EXPIRED in error]:
+        level, message = Level.ERROR, f"{len(expired)} of its tasks lack credentials: {expired[0]}"
+    elif errors:
+        level = Level.WARNING
+        message = f"the credentials of {len(errors)} of its tasks are at risk: {errors[0]}"
+    else:
+        return []
+    name = service.spec.Name
+    command = suggest_task_list(service.spec)
+    return [FindingSubject("service", name).report(level, "credentials", message, command)]
+
+
+def _is_fine(view: View, task: Task, now_ns: int) -> bool:
+    """Return whether a task runs, other than between two crashes, or has completed its job."""
+    if task.status.State is not TaskState.RUNNING:
+        return task.job_iteration is not None and task.status.State is TaskState.COMPLETE
+    is_crashing = task.consecutive_early_exits >= _CRASH_LOOP_EXITS
+    if is_crashing and now_ns - task.running_ns < EARLY_EXIT_NS:
+        return False
+    return is_up(view.nodes.get(task.node_id))
+
+
+def _has_done_its_work(view: View, service: Service, task: Task) -> bool:
+    return has_completed(task) and not is_ended_server(view, service, task)
+
+
+def _explain_slot(view: View, service: Service, tasks: list[Task], now_ns: int) -> _Cause:
+    """Return why a slot has no task on a node that is up, and whether its old task still serves."""
+    cause = _find_cause(view, service, tasks, now_ns)
+    if (serving := find_serving_task(view, tasks)) is None:
+        return cause
+    name = view.nodes.require(serving.node_id).display_name
+    message = f"{name} is down, {describe_serving(serving)}"
+    if cause.reason in ("volume", "node-down"):
+        return _Cause("node-down", message, Level.WARNING)
+    return replace(cause, message=f"{message}; its replacement: {cause.message}")
+
+
+def _find_cause(view: View, service: Service, tasks: list[Task], now_ns: int) -> _Cause:
+    newest = max(tasks, key=lambda task: (task.meta.created_ns, task.attempt))
+    if is_refused_by_scheduler(newest):
+        is_bound = newest.status.Err.startswith(WAITS_FOR_DATA)
+        return _Cause("volume" if is_bound else "no-node", newest.status.Err)
+    if is_ended_server(view, service, newest):
+        return _SERVER_ENDED
+    if is_finished(newest, now_ns):
+        prefix = "not restarted" if service.job is None else "the job failed"
+        cause = _describe_failure(newest, prefix, "exited")
+        return cause if service.job is None else replace(cause, reason="job-failed")
+    ended = max(
+        (task for task in tasks if task.ended_ns), key=lambda task: task.ended_ns, default=None
+    )
+    is_restart = newest.attempt > 0 or ended is newest
+    if ended is not None and is_restart and ended.status.State in _FAILED_STATES:
+        if newest.consecutive_early_exits >= _CRASH_LOOP_EXITS:
+            return _describe_failure(ended, "crash loop", "crash-loop")
+        return _describe_failure(ended, "restarting", "exited")
+    return _describe_start(view, newest, now_ns)
+
+
+def _describe_start(view: View, newest: Task, now_ns: int) -> _Cause:
+    if newest.node_id and not is_up(view.nodes.get(newest.node_id)):
+        return _Cause("node-down", "a task's node is down")
+    if (node := view.nodes.get(newest.node_id)) is not None and is_disconnected(node):
+        return _Cause("node-disconnected", "a task's node has lost its connection to the leader")
+    if WAITS_FOR_REGISTRY in newest.status.Err:
+        return _Cause("image", f"a task {newest.status.Err}")
+    state = newest.status.Err or f"a task is {newest.status.State.value}"
+    waited_ns = now_ns - max(newest.meta.created_ns, newest.start_ns)
+    if waited_ns >= SLOW_START_NS:
+        return _Cause("slow-start", f"{_SLOW_START}: {state}")
+    is_due = TaskState.READY < newest.desired_state <= TaskState.COMPLETE
+    if is_due and waited_ns >= _DELAYED_START_NS and newest.status.State <= TaskState.ASSIGNED:
+        if node is not None and newest.status.State is TaskState.ASSIGNED:
+            state = f"{node.display_name} has not accepted a task: check its daemon"
+        return _Cause("start-delayed", state, Level.WARNING)
+    return _Cause("starting", state, Level.PROGRESS)
+
+
+def _describe_failure(task: Task, prefix: str, reason: str) -> _Cause:
+    error = task.status.Err or "the container exited with 0"
+    container = task.status.ContainerStatus
+    if UNHEALTHY in error:
+        return _Cause("unhealthy", f"{prefix}: {error}", log_task_id=task.id)
+    if task.status.State is TaskState.REJECTED or container is None or not container.ContainerID:
+        reason = "image" if _IMAGE_ERROR.search(error) else "rejected"
+        return _Cause(reason, f"a task cannot start: {error}")
+    return _Cause(reason, f"{prefix}: {error}", log_task_id=task.id)

@@ -1,0 +1,99 @@
+"""Gather the facts for the cluster's overview."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+
+import structlog
+from msgspec.structs import replace
+
+from manager.access.core.state import get_access_policy
+from manager.autoscale.status import list_autoscalers
+from manager.monitoring.overview.core.cluster import Voter
+from manager.monitoring.overview.core.manager_links import ManagerLink
+from manager.monitoring.overview.core.overview import Observations, build_overview
+from manager.monitoring.summaries.index_cache import TaskIndexCache
+from manager.relay.cut_off import explain_cut_off
+from manager.routing.env import ClusterEnv
+from manager.routing.manager_env import ManagerEnv
+from manager.swarm.status import get_cluster_status
+from manager.trust.admission import list_mirrors
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.types.overview import Overview
+
+log = structlog.get_logger(__name__)
+
+
+async def inspect_cluster(
+    env: ClusterEnv,
+    manager: ManagerEnv,
+    *,
+    is_stale: bool,
+    audit_problems: Sequence[str],
+    indexes: TaskIndexCache,
+) -> Overview:
+    """Return the cluster's problems and changes. `is_stale`: no leader has confirmed the state."""
+    failures: dict[str, str] = {}
+
+    async def explain_missing_leader() -> str:
+        with _record_failure("the other managers", failures):
+            return await explain_cut_off(manager)
+        return ""
+
+    if is_stale:  # both wait for the silent managers, and the user has already waited for a leader
+        status, cut_off = await asyncio.gather(
+            get_cluster_status(manager), explain_missing_leader()
+        )
+    else:
+        status = await get_cluster_status(manager)
+        cut_off = "" if status.HasQuorum else await explain_missing_leader()
+    monitor, health = env.rollout_monitor(), env.health()
+    policy = get_access_policy(env.store.view())
+    providers = [] if policy is None else policy.Providers
+    observed = Observations(
+        has_leader=status.HasQuorum and not is_stale,
+        leader_id=next((m.NodeID for m in status.Members if m.IsLeader), ""),
+        cut_off_message=cut_off,
+        voters=[
+            Voter(m.Hostname or m.NodeID, m.IsReachable, m.Address)
+            for m in status.Members
+            if m.IsVoter
+        ],
+        overload_lags_s={
+            m.Hostname or m.NodeID: m.LagSeconds for m in status.Members if m.IsOverloaded
+        },
+        manager_links=[
+            ManagerLink(
+                m.Hostname or m.NodeID, m.RoundTripSeconds, m.IsLinkSaturated, m.DeposedSecondsAgo
+            )
+            for m in status.Members
+        ],
+        gateway_reports=None if monitor is None else dict(monitor.reports.latest),
+        health_reports={} if health is None else dict(health.latest),
+        audit_problems=audit_problems if env.rights is UNRESTRICTED else (),
+        provider_failures={p.Name: env.id_tokens.get_failure(p) for p in providers},
+        sees_whole_cluster=env.rights is UNRESTRICTED
+        or env.rights.get_stacks("inspect", "cluster") is UNRESTRICTED,
+        failed_checks=failures,
+    )
+    with _record_failure("autoscaling", failures):
+        observed = replace(observed, autoscalers=list_autoscalers(env))
+    with _record_failure("registry mirrors", failures):
+        observed = replace(observed, registry_mirrors=await list_mirrors(env))
+    view, now_ns = env.store.view(), manager.clock.now_ns()
+    if await indexes.try_update(env.store):
+        async with indexes.open(env.store) as (view, index):
+            observed = replace(observed, slot_counts=index.count_slots(view.services.scan()))
+    return await asyncio.to_thread(build_overview, view, observed, now_ns)
+
+
+@contextmanager
+def _record_failure(subject: str, failures: dict[str, str]) -> Iterator[None]:
+    """Turn an error into a finding, so that it hides no others."""
+    try:
+        yield
+    except Exception as error:
+        log.exception("overview.check_failed", subject=subject)
+        failures[subject] = str(error) or type(error).__name__

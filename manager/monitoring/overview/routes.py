@@ -1,0 +1,31 @@
+"""The route behind `skep status`."""
+
+from __future__ import annotations
+
+from fastapi import APIRouter, Request
+
+from manager.monitoring.overview.inspect import inspect_cluster
+from manager.monitoring.summaries.task_index import Indexes
+from manager.routing.envs import Cluster, Manager
+from manager.server.leader_proxy import IS_STALE_KEY
+from skep.api.audit.recorder import AuditRecorder
+from skep.api.http.bodies import JsonResponse
+from skep.api.http.openapi import describe
+from skep.api.types.overview import Overview
+
+router = APIRouter()
+
+
+@router.get("/cluster/overview", openapi_extra=describe(Overview))
+async def get_overview(
+    request: Request, env: Cluster, manager: Manager, indexes: Indexes
+) -> JsonResponse:
+    """List what is wrong in the cluster, and what is changing. Works without a leader."""
+    is_stale = request.scope["state"].get(IS_STALE_KEY, False)
+    recorder: AuditRecorder | None = getattr(request.app.state, "audit", None)
+    problems = [] if recorder is None else recorder.list_problems()
+    return JsonResponse(
+        await inspect_cluster(
+            env, manager, is_stale=is_stale, audit_problems=problems, indexes=indexes
+        )
+    )

@@ -1,0 +1,52 @@
+"""Health, readiness and metrics of this manager."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from fastapi import APIRouter, Request
+from starlette.responses import Response
+
+from manager.monitoring.metrics import render_metrics
+from manager.monitoring.readiness import check_ready
+from manager.monitoring.stats.metrics import render_usage_metrics
+from manager.monitoring.stats.routes import find_stats
+from manager.reporting.metrics import MEDIA_TYPE
+from manager.routing.envs import Cluster, Manager, restrict
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import PermissionDenied
+from skep.api.http.bodies import JsonResponse
+from skep.api.http.openapi import describe
+
+router = APIRouter()
+
+HEALTH_PORT_KEY: Final = "is_on_health_port"
+"""Set in a scope's state if the request arrived on the health port."""
+
+
+@router.get("/health/live", openapi_extra=describe(dict[str, str]))
+async def live() -> JsonResponse:
+    """Liveness probe: always succeeds."""
+    return JsonResponse({"status": "live"})
+
+
+@router.get("/health/ready", openapi_extra=describe(dict[str, str]))
+async def ready(env: Manager) -> JsonResponse:
+    """Readiness probe: 503 while this manager is locked or has no leader."""
+    await check_ready(env)
+    return JsonResponse({"status": "ready"})
+
+
+@router.get("/metrics", openapi_extra=describe(str, media_type="text/plain"))
+async def metrics(request: Request, env: Manager, cluster: Cluster) -> Response:
+    """Return the metrics in Prometheus' format. The leader adds the cluster's resource usage."""
+    # The health port has no login, so it shows everything. Other listeners filter.
+    if HEALTH_PORT_KEY not in request.scope["state"]:
+        cluster = restrict(cluster, request)
+    rights = cluster.rights
+    if rights is not UNRESTRICTED and not rights.allows_anywhere("inspect", "system"):
+        raise PermissionDenied(f"{rights.user or 'the client'} lacks the right 'inspect system'")
+    body = await render_metrics(env, cluster.store.view(), cluster.rollout_monitor())
+    if (stats := await find_stats(cluster, env)) is not None:
+        body += await render_usage_metrics(stats)
+    return Response(body, media_type=MEDIA_TYPE)

@@ -1,0 +1,113 @@
+"""Write statistics in Prometheus' text format.
+
+prometheus_client escapes the labels again for every sample, in one call. For 20,000 tasks, that
+would block the event loop for most of a second.
+"""
+
+from __future__ import annotations
+
+from manager.monitoring.stats.core.series import Totals
+from skep.api.types.cluster_stats import NodeStats, ResourceAmount, ServiceStats, TaskStats
+
+_ESCAPES = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"})
+# The help texts by the end of a metric's name. Names that end in `_total` are counters.
+_HELP = {
+    "cpu_seconds_total": "CPU time that the {} has used.",
+    "cpu_cores": "CPU cores that the {} is using.",
+    "memory_working_set_bytes": "Memory that the {} is using, without reclaimable caches.",
+    "network_receive_bytes_total": "Bytes that the {} has received.",
+    "network_transmit_bytes_total": "Bytes that the {} has sent.",
+    "network_receive_bytes_per_second": "Rate at which the {} is receiving.",
+    "network_transmit_bytes_per_second": "Rate at which the {} is sending.",
+    "cpu_capacity_cores": "CPU cores of the {}.",
+    "memory_capacity_bytes": "Memory of the {}.",
+    "cpu_reservation_cores": "CPU cores that the running tasks of the {} reserve.",
+    "memory_reservation_bytes": "Memory that the running tasks of the {} reserve.",
+    "cpu_limit_cores": "CPU limit of the {}.",
+    "memory_limit_bytes": "Memory limit of the {}.",
+    "stats_available": "1 if the leader has current samples of the whole {}.",
+}
+
+
+class Exposition:
+    """Collects samples, and groups them by metric as the format requires."""
+
+    def __init__(self) -> None:
+        self._lines: dict[tuple[str, str], bytearray] = {}
+
+    def add_node(self, node: NodeStats, totals: Totals | None) -> None:
+        """Add a node's metrics."""
+        values = {
+            "stats_available": int(not node.Reason),
+            **_list_counters(node, totals),
+            **_list_amounts("capacity", node.Capacity),
+            **_list_amounts("reservation", node.Reservation),
+        }
+        self._add("node", values, node=node.Name, node_id=node.ID)
+
+    def add_service(self, service: ServiceStats) -> None:
+        """Add a service's metrics. They are gauges, since a sum of counters falls as tasks end."""
+        values = {
+            "stats_available": int(not service.Reason),
+            **_list_amounts("reservation", service.Reservation),
+            **_list_amounts("limit", service.Limit),
+        }
+        if (usage := service.Usage) is not None:
+            values["cpu_cores"] = usage.NanoCPUs / 1e9
+            values["memory_working_set_bytes"] = usage.MemoryBytes
+            values["network_receive_bytes_per_second"] = usage.ReceiveBytesPerSecond
+            values["network_transmit_bytes_per_second"] = usage.TransmitBytesPerSecond
+        self._add("service", values, service=service.Name, stack=service.Stack)
+
+    def add_task(self, task: TaskStats, totals: Totals | None) -> None:
+        """Add a task's metrics."""
+        self._add(
+            "task",
+            {**_list_counters(task, totals), **_list_amounts("limit", task.Limit)},
+            service=task.Service,
+            stack=task.Stack,
+            slot=str(task.Slot or ""),
+            node=task.Node,
+            task_id=task.ID,
+        )
+
+    def render(self) -> bytes:
+        """Return all samples."""
+        return b"".join(self._lines.values())
+
+    def _add(self, kind: str, values: dict[str, float], **labels: str) -> None:
+        label_text = ",".join(
+            [f'{name}="{text.translate(_ESCAPES)}"' for name, text in labels.items() if text]
+        )
+        for suffix, value in values.items():
+            lines = self._lines.get((kind, suffix))
+            if lines is None:
+                lines = self._lines[kind, suffix] = bytearray(_format_header(kind, suffix))
+            lines += f"skep_{kind}_{suffix}{{{label_text}}} {value}\n".encode()
+
+
+def _format_header(kind: str, suffix: str) -> bytes:
+    name = f"skep_{kind}_{suffix}"
+    metric_type = "counter" if suffix.endswith("_total") else "gauge"
+    return f"# HELP {name} {_HELP[suffix].format(kind)}\n# TYPE {name} {metric_type}\n".encode()
+
+
+def _list_counters(item: NodeStats | TaskStats, totals: Totals | None) -> dict[str, float]:
+    if item.Usage is None or totals is None:
+        return {}
+    return {
+        "cpu_seconds_total": round(totals.cpu_s, 4),
+        "memory_working_set_bytes": item.Usage.MemoryBytes,
+        "network_receive_bytes_total": round(totals.receive_bytes),
+        "network_transmit_bytes_total": round(totals.transmit_bytes),
+    }
+
+
+def _list_amounts(name: str, amount: ResourceAmount) -> dict[str, float]:
+    """Return the values of a reservation, limit or capacity that are set."""
+    values: dict[str, float] = {}
+    if amount.NanoCPUs:
+        values[f"cpu_{name}_cores"] = amount.NanoCPUs / 1e9
+    if amount.MemoryBytes:
+        values[f"memory_{name}_bytes"] = amount.MemoryBytes
+    return values

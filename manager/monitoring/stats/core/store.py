@@ -1,0 +1,131 @@
+"""The leader's store of samples: checks the nodes' reports, and answers queries."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from enum import Enum, auto
+from math import inf
+from typing import Final
+from zlib import crc32
+
+from manager.monitoring.stats.core.series import RETENTION_S, SeriesTable, TimedSample
+from manager.state.core.query import View
+from skep.api.types.usage import UsageReport, UsageSample
+
+STEP_S: Final = 30
+TASK_STEP_S: Final = 300
+
+MAX_SAMPLES_PER_S: Final = 10_000
+"""The rate of samples that the leader asks for; each costs it some microseconds."""
+_BUSY_PERIOD_FACTOR = 4
+
+# A sample is current for three periods of heartbeats or of samples, and at least this long.
+_MIN_MAX_AGE_S = 15.0
+_MAX_AGE_PERIODS = 3
+_MIN_WINDOW_S = 0.001
+_MAX_WINDOW_S = 24 * 3600.0
+_MAX_VALUE = 1e15
+
+
+class ReportProblem(Enum):
+    """Why a node's last heartbeat had no usable report."""
+
+    UNSUPPORTED = auto()
+    MALFORMED = auto()
+
+
+class StatsStore:
+    """The samples of one leadership term. All times are on the leader's monotonic clock.
+
+    started_s:     when the term began.
+    get_period_s:  returns the heartbeat period.
+
+    `sample_period_s` is the mean time between a node's samples, if heartbeats are more frequent.
+    """
+
+    def __init__(self, started_s: float, get_period_s: Callable[[], float] = float) -> None:
+        self.started_s = started_s
+        self.nodes = SeriesTable(STEP_S)
+        self.services = SeriesTable(STEP_S)
+        self.tasks = SeriesTable(TASK_STEP_S)
+        self.problems: dict[str, ReportProblem] = {}
+        self.sample_period_s = 0.0
+        self._get_period_s = get_period_s
+        self._busy_at_s = -inf
+
+    @property
+    def max_age_s(self) -> float:
+        """How long a sample counts as current."""
+        return max(
+            _MAX_AGE_PERIODS * max(self._get_period_s(), self.sample_period_s), _MIN_MAX_AGE_S
+        )
+
+    @property
+    def extra_wait_s(self) -> float:
+        """How much longer than by default a first sample may take, due to longer periods."""
+        return self.max_age_s - _MIN_MAX_AGE_S
+
+    def compute_node_period_s(self, node_id: str) -> float:
+        """Return a node's time between samples. It varies, so that nodes do not report together."""
+        return self.sample_period_s * (0.75 + crc32(node_id.encode()) / 2**33)
+
+    def slow_down(self, now_s: float) -> None:
+        """Ask for fewer samples, because the leader has more important work."""
+        self._busy_at_s = now_s
+
+    def update_period(self, task_count: int, now_s: float) -> None:
+        """Adapt `sample_period_s` to the size of the cluster."""
+        period_s = task_count / MAX_SAMPLES_PER_S
+        # The period returns gradually, or the latest samples would suddenly count as too old.
+        busy_period_s = _BUSY_PERIOD_FACTOR * period_s - (now_s - self._busy_at_s)
+        self.sample_period_s = max(period_s, busy_period_s)
+
+    def record(self, view: View, node_id: str, report: UsageReport | None, now_s: float) -> None:
+        """Store the report in a node's heartbeat; None means that the heartbeat had none.
+
+        A malformed report is ignored as a whole. Samples of tasks that are not assigned to the node
+        are skipped: the node may not know yet that a task was removed.
+        """
+        tasks = view.tasks
+        self.update_period(len(tasks), now_s)
+        if report is None or not _is_valid_report(report):
+            problem = ReportProblem.UNSUPPORTED if report is None else ReportProblem.MALFORMED
+            self.problems[node_id] = problem
+            return
+        self.problems.pop(node_id, None)
+        time_s = now_s - report.age_s
+        if report.node is not None:
+            self.nodes.add(node_id, report.node, time_s)
+        for task_id, sample in report.tasks.items():
+            task = tasks.get(task_id)
+            if task is not None and task.node_id == node_id:
+                # The stored task's id is the key, so that the report's copy can be freed.
+                self.tasks.add(task.id, sample, time_s)
+
+    def get_node(self, node_id: str, now_s: float) -> TimedSample | None:
+        """Return a node's current sample, if it has one."""
+        return self.nodes.get_latest(node_id, now_s - self.max_age_s)
+
+    def get_task(self, task_id: str, now_s: float) -> TimedSample | None:
+        """Return a task's current sample, if it has one."""
+        return self.tasks.get_latest(task_id, now_s - self.max_age_s)
+
+
+def _is_valid_report(report: UsageReport) -> bool:
+    return (
+        0 <= report.age_s <= RETENTION_S
+        and (report.node is None or _is_valid_sample(report.node))
+        and all(map(_is_valid_sample, report.tasks.values()))
+    )
+
+
+def _is_valid_sample(sample: UsageSample) -> bool:
+    """Return whether all values are in range; NaN fails every comparison."""
+    usage = sample.usage
+    return (
+        _MIN_WINDOW_S <= sample.window_s <= _MAX_WINDOW_S
+        and 0 <= usage.cpu_cores <= _MAX_VALUE
+        and 0 <= usage.memory_bytes <= _MAX_VALUE
+        and 0 <= usage.receive_bytes_per_s <= _MAX_VALUE
+        and 0 <= usage.transmit_bytes_per_s <= _MAX_VALUE
+    )

@@ -1,0 +1,125 @@
+"""List the statistics of nodes, services and tasks."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterable, Iterator
+from operator import itemgetter
+
+from msgspec.structs import replace
+
+from manager.monitoring.stats.core.query import StatsQuery
+from manager.monitoring.stats.core.render import (
+    StatsView,
+    render_history,
+    render_node,
+    render_service,
+    render_task,
+)
+from manager.monitoring.stats.core.series import SeriesTable
+from manager.monitoring.stats.core.sums import sample_running_tasks
+from manager.monitoring.stats.scan import sum_tasks
+from manager.services.refs import resolve_service
+from manager.state.core.query import View
+from manager.state.core.tables import ID_BUCKET_CHARACTERS, NODES
+from manager.state.core.task_state import is_terminal
+from manager.state.object_filters import NameFilters
+from manager.state.objects.owners import get_owner
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
+from manager.state.refs import resolve
+from skep.api.filters import Filters
+from skep.api.types.cluster_stats import NodeStats, ServiceStats, StatsPage, StatsT, TaskStats
+from skep.process.batches import iter_batches
+from skep.process.time_slice import TimeSlice
+
+_HISTORY_BATCH_SIZE = 10
+
+
+async def scan_nodes(view: StatsView, query: StatsQuery) -> AsyncIterator[NodeStats]:
+    """Yield the statistics of the nodes that match. Errors: InvalidFilter."""
+    names = NameFilters(query.filters)
+    async for nodes in iter_batches(view.cluster.nodes):
+        time_slice = TimeSlice()
+        for node in nodes:
+            if names.matches(node.id, node.description.Hostname, node.spec.Labels):
+                yield render_node(view, node, await sum_tasks(view, time_slice, node=node.id))
+
+
+async def scan_services(view: StatsView, query: StatsQuery) -> AsyncIterator[ServiceStats]:
+    """Yield the statistics of the services that match.
+
+    Errors:  InvalidFilter, NoSuchService, AmbiguousRef.
+    """
+    names = NameFilters(query.filters, ("service", "stack"))
+    async for services in iter_batches(_select_services(view.cluster, query.filters)):
+        time_slice = TimeSlice()
+        for service in services:
+            if names.matches(service.id, service.spec.Name, service.spec.Labels):
+                yield render_service(service, await sum_tasks(view, time_slice, service=service.id))
+
+
+async def scan_tasks(view: StatsView, query: StatsQuery) -> AsyncIterator[TaskStats]:
+    """Yield the statistics of the running tasks that match, and of ended ones in the history.
+
+    Errors:  InvalidFilter, NoSuchService, NoSuchNode, AmbiguousRef.
+    """
+    names = NameFilters(query.filters, ("node", "service", "stack"))
+    since_s = view.now_s - query.history_s
+    async for batch in iter_batches(_select_tasks(view.cluster, query.filters)):
+        tasks = [task for task in batch if names.matches(task.id, task.name, task.service_labels)]
+        for task, sample in sample_running_tasks(view.stats, tasks, view.now_s):
+            yield render_task(view, task, sample)
+        for task in tasks if query.history_s else ():
+            if is_terminal(task.status.State) and view.stats.tasks.get_latest(task.id, since_s):
+                yield render_task(view, task, None)
+
+
+async def build_page(
+    view: StatsView, query: StatsQuery, items: AsyncIterator[StatsT], table: SeriesTable
+) -> StatsPage[StatsT]:
+    """Sort the items, and return the requested page, with its history from `table`."""
+    keyed = [(query.get_sort_key(item), item) async for item in items]
+    keyed.sort(key=itemgetter(0))
+    page = query.select_page([item for _, item in keyed])
+    if query.history_s:
+        page = [
+            replace(item, History=render_history(view, table, item.ID, query.history_s))
+            async for batch in iter_batches(page, _HISTORY_BATCH_SIZE)
+            for item in batch
+        ]
+    collected_since = view.to_api_time(view.stats.started_s)
+    return StatsPage(Items=page, Total=len(keyed), CollectedSince=collected_since)
+
+
+def _select_services(cluster: View, filters: Filters) -> Iterator[Service]:
+    """Yield the services that the filters `service` and `stack` allow."""
+    named = [resolve_service(cluster.services, ref) for ref in filters.get("service", ())]
+    services: Iterable[Service] = {service.id: service for service in named}.values()
+    stacks = filters.get("stack", ())
+    for service in services or cluster.services:
+        is_in_stacks = not stacks or get_owner(service) in stacks
+        if is_in_stacks and not service.is_removed:
+            yield service
+
+
+def _select_tasks(cluster: View, filters: Filters) -> Iterator[Task]:
+    """Yield the tasks that the filters `node`, `service` and `stack` allow; `id` narrows them."""
+    node_ids = {resolve(NODES, cluster.nodes, ref).id for ref in filters.get("node", ())}
+    services = _select_services(cluster, filters)
+    prefixes = filters.get("id", ())
+    if prefixes and all(len(prefix) > ID_BUCKET_CHARACTERS for prefix in prefixes):
+        allowed = {service.id for service in services}
+        tasks = {task.id: task for p in set(prefixes) for task in cluster.tasks.find_by_prefix(p)}
+        for task in tasks.values():
+            if task.service_id in allowed and (not node_ids or task.node_id in node_ids):
+                yield task
+        return
+    if not node_ids:
+        for service in services:
+            yield from cluster.tasks.by(service=service.id)
+        return
+    service_ids = {service.id for service in services}
+    for node_id in node_ids:
+        yield from (
+            task for task in cluster.tasks.by(node=node_id) if task.service_id in service_ids
+        )

@@ -1,0 +1,75 @@
+"""Record the usage of services, and forget the samples of removed objects."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from manager.monitoring.stats.core.series import RETENTION_S, SeriesTable
+from manager.monitoring.stats.core.store import StatsStore
+from manager.monitoring.stats.core.sums import UsageSum
+from manager.state.core.query import Rows
+from manager.state.replicated_store import ReplicatedStore
+from skep.api.types.usage import Usage, UsageSample
+from skep.process.batches import iter_batches
+from skep.process.clock import Clock
+
+_SUM_INTERVAL_S = 5.0
+_SUMS_PER_PRUNE = 12
+_TASKS_PER_BATCH = 500
+
+
+class StatsLoop:
+    """Maintains the store of one term. Tasks report at different times, so sums are periodic."""
+
+    def __init__(self, store: ReplicatedStore, clock: Clock, stats: StatsStore) -> None:
+        self._store = store
+        self._clock = clock
+        self._stats = stats
+
+    @property
+    def _interval_s(self) -> float:
+        return max(_SUM_INTERVAL_S, self._stats.sample_period_s)
+
+    async def run(self) -> None:
+        """Record and prune until cancelled; a large cluster does so as rarely as it samples."""
+        self._stats.update_period(len(self._store.view().tasks), self._clock.now_s())
+        while True:
+            for _ in range(_SUMS_PER_PRUNE):
+                await self._clock.sleep(self._interval_s)
+                await self.record_services()
+            await self.prune()
+
+    async def record_services(self) -> None:
+        """Add the sum of each service's tasks to its history."""
+        now_s = self._clock.now_s()
+        async for services in iter_batches(self._store.view().services):
+            for service in services:
+                if (usage := await self._sum_service(service.id, now_s)) is not None:
+                    self._stats.services.add(
+                        service.id, UsageSample(usage, self._interval_s), now_s
+                    )
+
+    async def _sum_service(self, service_id: str, now_s: float) -> Usage | None:
+        """Return the usage of a service's tasks; None if tasks run, but none has a sample."""
+        total = UsageSum(self._stats, now_s)
+        task_ids = self._store.view().tasks.list_ids(service=service_id)
+        async for batch in iter_batches(task_ids, _TASKS_PER_BATCH):
+            total.add(filter(None, map(self._store.view().tasks.get, batch)))
+        return total.usage
+
+    async def prune(self) -> None:
+        """Forget removed objects, and objects without a sample in the last hour."""
+        stats = self._stats
+        await self._prune_table(stats.nodes, self._store.view().nodes)
+        await self._prune_table(stats.services, self._store.view().services)
+        await self._prune_table(stats.tasks, self._store.view().tasks)
+        for node_id in list(stats.problems):
+            if node_id not in self._store.view().nodes:
+                del stats.problems[node_id]
+
+    async def _prune_table(self, table: SeriesTable, existing: Rows[Any]) -> None:
+        oldest_s = self._clock.now_s() - RETENTION_S
+        async for object_ids in iter_batches(table.list_ids()):
+            for object_id in object_ids:
+                if object_id not in existing or table.get_latest(object_id, oldest_s) is None:
+                    table.remove(object_id)

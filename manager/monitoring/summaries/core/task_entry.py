@@ -1,0 +1,90 @@
+"""The facts by which summaries order, select and count a task."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec import Struct
+
+from manager.monitoring.overview.core.tasks import is_steady
+from manager.monitoring.stats.core.sums import get_resources
+from manager.monitoring.summaries.core.query import get_image_name, join_searchable
+from manager.orchestrator.core.view import is_temporarily_down, is_up
+from manager.secrets.reload.core.progress import get_reload_error
+from manager.services.render import counts_as_desired, counts_as_running
+from manager.state.objects.node import Node
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
+from skep.api.types.cluster_stats import ResourceAmount
+from skep.api.types.tasks import TaskState
+
+_FAILED_STATES: Final = frozenset({TaskState.FAILED, TaskState.REJECTED, TaskState.ORPHANED})
+_NO_RESOURCES: Final = ResourceAmount()
+
+
+class TaskEntry(Struct, frozen=True, gc=False, kw_only=True, order=True):
+    """A task in the index. Entries sort by slot, and within a slot the newest first.
+
+    slot_node_id:  stands for the slot in a global service.
+    is_desired:    counts towards the desired tasks of a global service.
+    """
+
+    slot: int
+    slot_node_id: str
+    negated_created_ns: int
+    id: str
+    service_id: str
+    changed_ns: int
+    searchable: str
+    is_current: bool
+    has_problem: bool
+    is_running: bool
+    is_desired: bool
+    is_steady: bool
+    has_running_error: bool
+    reservation: ResourceAmount
+
+
+def build_entry(task: Task, service: Service, node: Node | None) -> TaskEntry:
+    """Return a task's entry. Keep `get_node_inputs` and `get_service_inputs` in step with it."""
+    state, is_node_up = task.status.State, is_up(node)
+    is_wanted, has_ended = task.desired_state <= TaskState.COMPLETE, state > TaskState.RUNNING
+    is_latest_run = service.job is None or task.job_iteration == service.job.iteration
+    should_run = is_wanted and not has_ended
+    has_completed = service.job is not None and state is TaskState.COMPLETE
+    error = task.status.Err or (get_reload_error(task) if should_run else "")
+    node_name = "" if node is None else node.display_name
+    return TaskEntry(
+        slot=task.slot,
+        slot_node_id="" if task.slot else task.node_id,
+        negated_created_ns=-task.meta.created_ns,
+        id=task.id,
+        service_id=service.id,
+        changed_ns=task.ended_ns or task.meta.updated_ns,
+        searchable=join_searchable(task.slot_name, get_image_name(task.spec), node_name, error),
+        is_current=(is_latest_run and (is_wanted or has_completed))
+        or (state is TaskState.RUNNING and is_node_up),
+        has_problem=bool(error)
+        or state in _FAILED_STATES
+        or (should_run and is_temporarily_down(node)),
+        is_running=is_latest_run and counts_as_running(task, node),
+        is_desired=is_node_up and counts_as_desired(task),
+        is_steady=task.desired_state < TaskState.REMOVE and is_steady(task, is_node_up=is_node_up),
+        has_running_error=bool(error) and (state is TaskState.RUNNING or bool(task.ending_task_id)),
+        reservation=get_resources(task)[0] if should_run and is_node_up else _NO_RESOURCES,
+    )
+
+
+def get_node_inputs(node: Node | None) -> object:
+    """Return the facts about a node on which the entries of its tasks depend."""
+    return node and (node.display_name, is_up(node), is_temporarily_down(node))
+
+
+def get_service_inputs(service: Service | None) -> object:
+    """Return the facts about a service on which the entries of its tasks depend."""
+    return service and (service.job and service.job.iteration,)
+
+
+def get_recency_key(entry: TaskEntry) -> tuple[int, str]:
+    """Return a sort key that puts the latest change first."""
+    return -entry.changed_ns, entry.id

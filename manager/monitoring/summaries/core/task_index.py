@@ -1,0 +1,172 @@
+"""Keep each service's tasks sorted and counted, so that a request costs what has changed.
+
+The store's memos do not suffice here: one changed task discards those of its whole service.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, insort
+from collections.abc import Callable, Iterable
+from typing import Final
+
+from manager.monitoring.overview.core.tasks import SlotCounts
+from manager.monitoring.summaries.core.task_entry import (
+    TaskEntry,
+    build_entry,
+    get_node_inputs,
+    get_recency_key,
+    get_service_inputs,
+)
+from manager.state.core.query import View
+from manager.state.core.state import empty_state
+from manager.state.core.tables import NODES, SERVICES, TASKS, T, Table
+from manager.state.objects.service import Service
+from skep.api.types.summaries import TaskSelection
+
+
+class IndexedTasks:
+    """The tasks of one service. `problems` has the latest first; the other lists are by slot."""
+
+    def __init__(self) -> None:
+        self.all: list[TaskEntry] = []
+        self.current: list[TaskEntry] = []
+        self.problems: list[TaskEntry] = []
+        self.running_count = self.desired_count = 0
+        self.reserved_nano_cpus = self.reserved_memory_bytes = 0
+        self._running_error_count = 0
+        # For each slot, the number of its tasks, and of the steady tasks among them.
+        self._slots: dict[int, tuple[int, int]] = {}
+        self._unsteady_slots: set[int] = set()
+
+    def select(self, selection: TaskSelection) -> list[TaskEntry]:
+        """Return one of the lists."""
+        if selection is TaskSelection.ALL:
+            return self.all
+        return self.current if selection is TaskSelection.CURRENT else self.problems
+
+    def count_slots(self) -> SlotCounts:
+        """Return the overview's facts about a replicated service."""
+        others = tuple(self._unsteady_slots)
+        return SlotCounts(len(self._slots) - len(others), others, self._running_error_count > 0)
+
+    def add(self, entry: TaskEntry) -> None:
+        """Add a task."""
+        insort(self.all, entry)
+        if entry.is_current:
+            insort(self.current, entry)
+        if entry.has_problem:
+            insort(self.problems, entry, key=get_recency_key)
+        self._count(entry, 1)
+
+    def remove(self, entry: TaskEntry) -> None:
+        """Remove a task that was added."""
+        del self.all[bisect_left(self.all, entry)]
+        if entry.is_current:
+            del self.current[bisect_left(self.current, entry)]
+        if entry.has_problem:
+            position = bisect_left(self.problems, get_recency_key(entry), key=get_recency_key)
+            del self.problems[position]
+        self._count(entry, -1)
+
+    def _count(self, entry: TaskEntry, sign: int) -> None:
+        self.running_count += sign * entry.is_running
+        self.desired_count += sign * entry.is_desired
+        self.reserved_nano_cpus += sign * entry.reservation.NanoCPUs
+        self.reserved_memory_bytes += sign * entry.reservation.MemoryBytes
+        self._running_error_count += sign * entry.has_running_error
+        total, steady = self._slots.pop(entry.slot, (0, 0))
+        total, steady = total + sign, steady + sign * entry.is_steady
+        if total:
+            self._slots[entry.slot] = total, steady
+        if total and not steady:
+            self._unsteady_slots.add(entry.slot)
+        else:
+            self._unsteady_slots.discard(entry.slot)
+
+
+_NO_TASKS: Final = IndexedTasks()
+
+
+class TaskIndex:
+    """The tasks of all scopes, by service. It matches a view once `update_some` returns False."""
+
+    def __init__(self) -> None:
+        self._view = View(empty_state())
+        self._entries: dict[str, TaskEntry] = {}
+        self._services: dict[str, IndexedTasks] = {}
+        self._outdated_ids: set[str] = set()
+
+    def get(self, service_id: str) -> IndexedTasks:
+        """Return a service's tasks."""
+        return self._services.get(service_id, _NO_TASKS)
+
+    def regroup(self, task_ids: Iterable[str]) -> TaskIndex:
+        """Return a read-only index of a few tasks."""
+        part = TaskIndex()
+        for entry in filter(None, map(self._entries.get, task_ids)):
+            part._add(entry)
+        return part
+
+    def count_tasks(self, services: Iterable[Service]) -> tuple[int, int]:
+        """Return the running and the desired tasks. A job desires only the tasks that run."""
+        running = desired = 0
+        for service in services:
+            tasks, replicated = self.get(service.id), service.spec.Mode.Replicated
+            running += tasks.running_count
+            if replicated is not None:
+                desired += replicated.Replicas or 0
+            else:
+                desired += tasks.desired_count if service.job is None else tasks.running_count
+        return running, desired
+
+    def sum_tasks(self, services: Iterable[Service]) -> tuple[int, int]:
+        """Count without surplus tasks, which would hide another service's missing tasks."""
+        counts = [self.count_tasks([service]) for service in services]
+        return sum(map(min, counts)), sum(desired for _, desired in counts)
+
+    def count_slots(self, services: Iterable[Service]) -> dict[str, SlotCounts]:
+        """Return the overview's facts about the replicated services, by id."""
+        return {s.id: self.get(s.id).count_slots() for s in services if s.spec.Mode.Replicated}
+
+    def move_to(self, view: View) -> None:
+        """Mark the entries that differ in another state, even if the last update is unfinished."""
+        earlier, self._view = self._view, view.unfiltered
+        self._outdated_ids.update(view.list_changed_ids(TASKS, earlier))
+        if len(earlier.tasks):  # otherwise all tasks are marked already
+            self._mark_dependents(earlier, NODES, get_node_inputs)
+            self._mark_dependents(earlier, SERVICES, get_service_inputs)
+
+    def update_some(self, count: int) -> bool:
+        """Update up to `count` marked entries, and return whether any remain."""
+        for _ in range(min(count, len(self._outdated_ids))):
+            self._update(self._outdated_ids.pop())
+        if not self._outdated_ids:
+            self._outdated_ids.clear()  # a set keeps its size, and `pop` would search all of it
+        return bool(self._outdated_ids)
+
+    def _mark_dependents(
+        self, earlier: View, table: Table[T], get_inputs: Callable[[T | None], object]
+    ) -> None:
+        view = self._view
+        old, new = earlier.rows(table), view.rows(table)
+        for id_ in view.list_changed_ids(table, earlier):
+            if get_inputs(old.get(id_)) != get_inputs(new.get(id_)):
+                self._outdated_ids.update(view.tasks.list_ids(**{table.kind: id_}))
+
+    def _update(self, task_id: str) -> None:
+        if (old := self._entries.pop(task_id, None)) is not None:
+            tasks = self._services[old.service_id]
+            tasks.remove(old)
+            if not tasks.all:
+                del self._services[old.service_id]
+        view = self._view
+        task = view.tasks.get(task_id)
+        if task is None or task.one_off or (service := view.services.get(task.service_id)) is None:
+            return
+        self._add(build_entry(task, service, view.nodes.get(task.node_id)))
+
+    def _add(self, entry: TaskEntry) -> None:
+        self._entries[entry.id] = entry
+        if entry.service_id not in self._services:
+            self._services[entry.service_id] = IndexedTasks()
+        self._services[entry.service_id].add(entry)

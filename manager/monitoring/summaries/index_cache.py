@@ -1,0 +1,76 @@
+"""Share one index of tasks among requests, and free it when the requests stop."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Iterable
+from contextlib import asynccontextmanager
+from itertools import count
+from math import inf
+from typing import Final
+
+from manager.monitoring.summaries.core.task_index import TaskIndex
+from manager.state.core.query import View
+from manager.state.interface import Store
+from skep.process.time_slice import TimeSlice
+
+_IDLE_S: Final = 120.0
+_TASKS_PER_STEP: Final = 100
+_STEPS_PER_REPORT: Final = 30
+_FREQUENT_S: Final = 6.0
+# Fewer tasks are quickly counted. For more, reports alone do not justify the index's memory.
+_WORTHWHILE_TASKS: Final = range(1_000, 150_000)
+
+
+class TaskIndexCache:
+    """A manager's `TaskIndex`. Only requests update it, so it adds no work without them."""
+
+    def __init__(self, idle_s: float = _IDLE_S) -> None:
+        self.is_built = False
+        self._idle_s = idle_s
+        self._index: TaskIndex | None = None
+        self._last_report_s = -inf
+        self._lock = asyncio.Lock()
+        self._expiry: asyncio.TimerHandle | None = None
+
+    @asynccontextmanager
+    async def open(self, store: Store) -> AsyncIterator[tuple[View, TaskIndex]]:
+        """Yield the store's view and the index, which matches it until the block ends.
+
+        The index holds all scopes: read only the services that the view lists.
+        """
+        async with self._lock:
+            view = store.view()
+            yield view, await self._update(view, count())
+
+    async def try_update(self, store: Store) -> bool:
+        """Return whether `open` is cheap now, for a report that also works without the index.
+
+        A single report does not pay for the index. Frequent reports each build a part of it.
+        """
+        now_s, previous_s = asyncio.get_running_loop().time(), self._last_report_s
+        self._last_report_s = now_s
+        is_frequent = now_s - previous_s < _FREQUENT_S
+        is_worthwhile = is_frequent and len(store.view().unfiltered.tasks) in _WORTHWHILE_TASKS
+        if (self._index is not None or is_worthwhile) and not self._lock.locked():
+            async with self._lock:
+                await self._update(store.view(), range(_STEPS_PER_REPORT))
+        return self.is_built
+
+    async def _update(self, view: View, steps: Iterable[int]) -> TaskIndex:
+        if self._expiry is not None:
+            self._expiry.cancel()
+        self._expiry = asyncio.get_running_loop().call_later(self._idle_s, self._free)
+        index = self._index = self._index or TaskIndex()
+        time_slice = TimeSlice()
+        index.move_to(view)
+        for _ in steps:
+            if not index.update_some(_TASKS_PER_STEP):
+                self.is_built = self._index is index
+                return index
+            await time_slice.yield_if_over()
+        self.is_built = False
+        return index
+
+    def _free(self) -> None:
+        self._index, self.is_built = None, False

@@ -1,0 +1,163 @@
+"""Routes under /cluster/summary."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import Any, TypeVar
+
+from fastapi import APIRouter, Request
+
+from manager.monitoring.summaries.cluster import summarize_cluster
+from manager.monitoring.summaries.core.query import DEFAULT_LIMIT, MAX_LIMIT, SummaryQuery
+from manager.monitoring.summaries.nodes import summarize_nodes
+from manager.monitoring.summaries.secrets import summarize_secrets
+from manager.monitoring.summaries.services import summarize_services, summarize_stacks
+from manager.monitoring.summaries.task_index import Indexes
+from manager.monitoring.summaries.tasks import TaskCriteria, summarize_tasks
+from manager.routing.arguments import Query
+from manager.routing.env import ClusterEnv
+from manager.routing.envs import Cluster, Manager
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import InvalidArgument
+from skep.api.http.bodies import JsonResponse
+from skep.api.http.openapi import describe
+from skep.api.http.principals import get_access_request
+from skep.api.http.query import Arguments
+from skep.api.types.summaries import (
+    ClusterSummary,
+    NodeSelection,
+    NodeSummary,
+    SecretSummary,
+    ServiceSummary,
+    StackSummary,
+    SummaryPage,
+    TaskSelection,
+    TaskSummary,
+)
+
+router = APIRouter()
+
+_SelectionT = TypeVar("_SelectionT", bound=StrEnum)
+_STACK = (str, "Only this stack.")
+
+
+def _describe_list(page: Any, searched: str, **filters: tuple[Any, str]) -> dict[str, Any]:
+    query = {
+        "search": (str, f"Only rows with this text in their {searched}, in any case."),
+        "ref": (str, "Only the object with this name or id. Needs the right to inspect it."),
+        "offset": (int, "How many rows to skip."),
+        "limit": (int, f"The page size: {DEFAULT_LIMIT} by default, at most {MAX_LIMIT}."),
+    }
+    return describe(page, query=query | filters)
+
+
+@router.get("/cluster/summary", openapi_extra=describe(ClusterSummary))
+async def get_cluster_summary(env: Cluster, manager: Manager, cache: Indexes) -> JsonResponse:
+    """Show the totals of nodes, tasks and resources. Works without a leader."""
+    if env.rights is UNRESTRICTED:
+        secrets = env.store.view().secrets.scan()
+    else:
+        from manager.monitoring.summaries import rights  # noqa: PLC0415 - off in most clusters
+
+        secrets = rights.list_allowed_secrets(env)
+    return JsonResponse(await summarize_cluster(env, cache, secrets, manager.clock.now_s()))
+
+
+@router.get(
+    "/cluster/summary/stacks", openapi_extra=_describe_list(SummaryPage[StackSummary], "name")
+)
+async def list_stack_summaries(
+    request: Request, env: Cluster, cache: Indexes, query: Query
+) -> JsonResponse:
+    """List a page of stacks by name."""
+    _authorize(request, env, "StackInspect", query.text("ref"))
+    return JsonResponse(await summarize_stacks(env, cache, _parse(query)))
+
+
+@router.get(
+    "/cluster/summary/services",
+    openapi_extra=_describe_list(SummaryPage[ServiceSummary], "name or image", stack=_STACK),
+)
+async def list_service_summaries(
+    request: Request, env: Cluster, cache: Indexes, query: Query
+) -> JsonResponse:
+    """List a page of services by name."""
+    _authorize(request, env, "ServiceInspect", query.text("ref"))
+    return JsonResponse(await summarize_services(env, cache, _parse(query), query.text("stack")))
+
+
+@router.get(
+    "/cluster/summary/tasks",
+    openapi_extra=_describe_list(
+        SummaryPage[TaskSummary],
+        "name, image, node or error",
+        service=(str, "Only this service."),
+        stack=_STACK,
+        node=(str, "Only this node."),
+        secret=(str, "Only tasks with any version of this secret. Needs the right to inspect it."),
+        state=(TaskSelection, "The tasks to list; all by default."),
+    ),
+)
+async def list_task_summaries(
+    request: Request, env: Cluster, cache: Indexes, query: Query
+) -> JsonResponse:
+    """List a page of tasks by name, or of their problems, newest first."""
+    criteria = TaskCriteria(
+        service=query.text("service"),
+        stack=query.text("stack"),
+        node=query.text("node"),
+        secret=query.text("secret"),
+        state=_parse_state(query, TaskSelection),
+    )
+    _authorize(request, env, "TaskInspect", query.text("ref"))
+    _authorize(request, env, "SecretUsage", criteria.secret)
+    return JsonResponse(await summarize_tasks(env, cache, _parse(query), criteria))
+
+
+@router.get(
+    "/cluster/summary/nodes",
+    openapi_extra=_describe_list(
+        SummaryPage[NodeSummary],
+        "name or address",
+        state=(NodeSelection, "The nodes to list; all by default."),
+    ),
+)
+async def list_node_summaries(request: Request, env: Cluster, query: Query) -> JsonResponse:
+    """List a page of nodes by name, managers first."""
+    _authorize(request, env, "NodeInspect", query.text("ref"))
+    state = _parse_state(query, NodeSelection)
+    return JsonResponse(await summarize_nodes(env, _parse(query), state))
+
+
+@router.get(
+    "/cluster/summary/secrets", openapi_extra=_describe_list(SummaryPage[SecretSummary], "name")
+)
+async def list_secret_summaries(request: Request, env: Cluster, query: Query) -> JsonResponse:
+    """List a page of secrets by name, each in its current version."""
+    _authorize(request, env, "SecretInspect", query.text("ref"))
+    return JsonResponse(await summarize_secrets(env, _parse(query)))
+
+
+def _authorize(request: Request, env: ClusterEnv, operation_name: str, ref: str) -> None:
+    checked = get_access_request(request.scope)
+    if ref and checked is not None and checked.rights is not UNRESTRICTED:
+        from manager.monitoring.summaries import rights  # noqa: PLC0415 - off in most clusters
+
+        rights.authorize_as(env, checked, operation_name, ref)
+
+
+def _parse(query: Arguments) -> SummaryQuery:
+    return SummaryQuery(
+        search=query.text("search").casefold(),
+        ref=query.text("ref"),
+        offset=query.integer("offset"),
+        limit=query.integer("limit", DEFAULT_LIMIT),
+    )
+
+
+def _parse_state(query: Arguments, kind: type[_SelectionT]) -> _SelectionT:
+    text = query.text("state") or "all"
+    try:
+        return kind(text)
+    except ValueError:
+        raise InvalidArgument(f"invalid state {text[:64]!r}: use {', '.join(kind)}") from None

@@ -1,0 +1,83 @@
+"""List the summaries of secrets."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+from functools import partial
+from typing import Final
+
+from manager.monitoring.summaries.core.query import SummaryQuery
+from manager.monitoring.summaries.steps import render_page, select_by_name
+from manager.routing.env import ClusterEnv
+from manager.secrets.core.history import get_current_since_ns, get_number, list_versions
+from manager.secrets.core.names import get_original_name, is_older_version
+from manager.secrets.core.references import secret_and_config_ids
+from manager.secrets.core.references_in_labels import SWARM_REFERRER
+from manager.secrets.core.usage import (
+    LabelUses,
+    collect_label_uses,
+    list_services_using,
+    list_sides,
+)
+from manager.secrets.drivers.core.admission import is_plugin_secret
+from manager.secrets.expiry.core.expiry import get_expiry
+from manager.secrets.generate.core.settings import is_generated
+from manager.state.core.query import View
+from manager.state.core.tables import SECRETS
+from manager.state.objects.owners import get_owner
+from manager.state.objects.secret import Secret
+from manager.state.refs import resolve
+from skep.api.types.summaries import SecretSummary, SummaryPage
+from skep.process.times import to_api_time
+from skep.vault.core.sources import is_leased, is_synced
+
+_SOURCES: Final = (
+    ("lease", is_leased),
+    ("vault", is_synced),
+    ("generated", is_generated),
+    ("driver", is_plugin_secret),
+)
+
+
+async def summarize_secrets(env: ClusterEnv, query: SummaryQuery) -> SummaryPage[SecretSummary]:
+    """Return a page of current versions. Errors: NoSuchSecret, AmbiguousRef."""
+
+    def matches(secret: Secret) -> bool:
+        is_listed = not (secret.is_internal or is_older_version(secret))
+        return is_listed and query.matches(secret.spec.Name)
+
+    view = env.store.view()
+    candidates: Iterable[Secret] = view.secrets
+    if query.ref:
+        name = get_original_name(resolve(SECRETS, view.secrets, query.ref))
+        candidates = [resolve(SECRETS, view.secrets, name)]
+    secrets = await select_by_name(candidates, matches, lambda secret: secret.spec.Name)
+    render = partial(_render, view, await asyncio.to_thread(collect_label_uses, view))
+    return await render_page(query.select_page(secrets), len(secrets), render)
+
+
+def _render(view: View, label_uses: LabelUses, secret: Secret) -> SecretSummary:
+    expiry = get_expiry(secret)
+    return SecretSummary(
+        ID=secret.id,
+        Name=secret.spec.Name,
+        Stack=get_owner(secret),
+        Version=get_number(view.secrets, secret),
+        Source=next((name for name, matches in _SOURCES if matches(secret.spec)), ""),
+        Services=_count_services(view, label_uses, secret),
+        CreatedAt=to_api_time(get_current_since_ns(secret)),
+        ExpiresAt="" if expiry is None else to_api_time(expiry.end_ns),
+    )
+
+
+def _count_services(view: View, label_uses: LabelUses, secret: Secret) -> int:
+    ids = {version.id for version in list_versions(view.secrets, secret.spec.Name)}
+    names = {
+        service.spec.Name
+        for service in list_services_using(view, ids)
+        for spec in list_sides(view, service).values()
+        if not ids.isdisjoint(secret_and_config_ids(spec.TaskTemplate))
+    }
+    names.update(referrer for id_ in ids for referrer, _ in label_uses.get(id_, ()))
+    return len(names - {SWARM_REFERRER})

@@ -1,0 +1,99 @@
+"""List the summaries of services and stacks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import partial
+
+from manager.monitoring.summaries.core.query import SummaryQuery, get_image, get_image_name
+from manager.monitoring.summaries.core.task_index import TaskIndex
+from manager.monitoring.summaries.index_cache import TaskIndexCache
+from manager.monitoring.summaries.steps import iter_steps, render_page, select_by_name
+from manager.rollouts.core.changes import is_latest_update
+from manager.rollouts.core.reasons import is_halted
+from manager.routing.env import ClusterEnv
+from manager.services.list import get_mode_name
+from manager.services.refs import resolve_service
+from manager.stacks.core.history import find_latest
+from manager.stacks.core.members import list_services
+from manager.stacks.status import require_revisions, to_history_entry
+from manager.state.core.query import View
+from manager.state.core.revisions import revisions_of
+from manager.state.objects.owners import get_owner
+from manager.state.objects.service import Service
+from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.summaries import ServiceSummary, StackSummary, SummaryPage
+from skep.process.times import to_api_time
+
+
+async def summarize_services(
+    env: ClusterEnv, cache: TaskIndexCache, query: SummaryQuery, stack: str = ""
+) -> SummaryPage[ServiceSummary]:
+    """Return a page of services. Errors: NoSuchService, AmbiguousRef."""
+
+    def matches(service: Service) -> bool:
+        spec = service.spec
+        is_found = query.matches(spec.Name, get_image_name(spec.TaskTemplate))
+        return is_found and not service.is_removed
+
+    async with cache.open(env.store) as (view, index):
+        candidates = find_services(view, query.ref, stack)
+        services = await select_by_name(candidates, matches, lambda service: service.spec.Name)
+        render = partial(_render_service, view, index)
+        return await render_page(query.select_page(services), len(services), render)
+
+
+async def summarize_stacks(
+    env: ClusterEnv, cache: TaskIndexCache, query: SummaryQuery
+) -> SummaryPage[StackSummary]:
+    """Return a page of the stacks that have services. Errors: NoSuchStack."""
+    async with cache.open(env.store) as (view, index):
+        names: set[str] = set()
+        if query.ref:
+            require_revisions(view, query.ref)
+            names.add(query.ref)
+        else:
+            async for step in iter_steps(view.services.by(label=NAMESPACE_LABEL)):
+                names.update(s.spec.Labels[NAMESPACE_LABEL] for s in step if not s.is_removed)
+        stacks = await select_by_name(sorted(names), query.matches, str)
+        render = partial(_render_stack, view, index)
+        return await render_page(query.select_page(stacks), len(stacks), render)
+
+
+def find_services(view: View, ref: str, stack: str) -> Iterable[Service]:
+    """Return the services that match a reference and a stack, each of which may be empty."""
+    if ref:
+        service = resolve_service(view.services, ref)
+        return [service] if stack in ("", service.spec.Labels.get(NAMESPACE_LABEL)) else []
+    return view.services.by(label=f"{NAMESPACE_LABEL}={stack}") if stack else view.services
+
+
+def _render_service(view: View, index: TaskIndex, service: Service) -> ServiceSummary:
+    running, desired = index.count_tasks([service])
+    revisions, rollout = revisions_of(view, service.id), view.rollouts.get(service.id)
+    return ServiceSummary(
+        ID=service.id,
+        Name=service.spec.Name,
+        Stack=get_owner(service),
+        Image=get_image(service.spec.TaskTemplate),
+        Mode=get_mode_name(service.spec.Mode),
+        RunningTasks=running,
+        DesiredTasks=desired,
+        Revision=revisions[-1].number if revisions else 1,
+        UpdateState="" if service.update_status is None else service.update_status.State,
+        RolloutState=rollout.state if rollout and is_latest_update(service, rollout) else "",
+        IsHalted=rollout is not None and is_halted(rollout),
+        UpdatedAt=to_api_time(service.meta.updated_ns),
+    )
+
+
+def _render_stack(view: View, index: TaskIndex, stack: str) -> StackSummary:
+    services, revision = list_services(view, stack), find_latest(view, stack)
+    running, desired = index.sum_tasks(services)
+    return StackSummary(
+        Name=stack,
+        Services=len(services),
+        RunningTasks=running,
+        DesiredTasks=desired,
+        Revision=None if revision is None else to_history_entry(revision),
+    )

@@ -1,0 +1,136 @@
+"""List the summaries of tasks."""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import cache, partial, reduce
+from itertools import chain, islice
+
+from msgspec import Struct
+
+from manager.monitoring.summaries.core.query import SummaryQuery, get_image
+from manager.monitoring.summaries.core.task_entry import TaskEntry, get_recency_key
+from manager.monitoring.summaries.index_cache import TaskIndexCache
+from manager.monitoring.summaries.services import find_services
+from manager.monitoring.summaries.steps import iter_steps, render_page, select_by_name
+from manager.orchestrator.core.dirty import SideClassifier
+from manager.rollouts.core.changes import active_rollout, stable_service
+from manager.routing.env import ClusterEnv
+from manager.secrets.core.references import secret_and_config_ids
+from manager.secrets.queries import resolve_versions
+from manager.secrets.reload.core.progress import list_notified_ids
+from manager.secrets.secrets import SECRET
+from manager.state.core.query import View
+from manager.state.core.tables import NODES
+from manager.state.objects.owners import get_owner
+from manager.state.objects.task import Task
+from manager.state.refs import resolve
+from manager.tasks.refs import resolve_task
+from manager.tasks.render import get_displayed_status
+from skep.api.types.summaries import SummaryPage, TaskSelection, TaskSummary
+from skep.process.times import ZERO_TIME, to_api_time
+
+# Sorting up to this many tasks again is faster than finding them among all.
+_MAX_REGROUPED_TASKS = 1000
+
+
+class TaskCriteria(Struct, frozen=True, kw_only=True):
+    """The filters of a list of tasks. The caller checks the right to inspect `secret`."""
+
+    service: str = ""
+    stack: str = ""
+    node: str = ""
+    secret: str = ""
+    state: TaskSelection = TaskSelection.ALL
+
+
+async def summarize_tasks(
+    env: ClusterEnv, indexes: TaskIndexCache, query: SummaryQuery, criteria: TaskCriteria
+) -> SummaryPage[TaskSummary]:
+    """Return a page of the tasks of services. Errors: a NotFound subclass, AmbiguousRef."""
+    async with indexes.open(env.store) as (view, whole):
+        versions = _number_versions(view, criteria.secret)
+        ids = _find_ids(view, query.ref, criteria.node, versions)
+        index = whole if ids is None or len(ids) > _MAX_REGROUPED_TASKS else whole.regroup(ids)
+        services = await select_by_name(
+            find_services(view, criteria.service, criteria.stack),
+            lambda service: bool(index.get(service.id).select(criteria.state)),
+            lambda service: service.spec.Name,
+        )
+        groups = [index.get(service.id).select(criteria.state) for service in services]
+        is_by_recency = criteria.state is TaskSelection.PROBLEMS
+        entries = heapq.merge(*groups, key=get_recency_key) if is_by_recency else chain(*groups)
+        if ids is None and not query.search:
+            total = sum(map(len, groups))
+            matches = await _filter(islice(entries, min(query.offset + query.limit, total)))
+        else:
+            matches = await _filter(entries, query.search, ids)
+            total = len(matches)
+    tasks = [view.tasks.require(entry.id) for entry in query.select_page(matches)]
+    get_sides = cache(partial(_classify_sides, view))
+    return await render_page(tasks, total, partial(_render, view, get_sides, versions))
+
+
+def _number_versions(view: View, secret: str) -> dict[str, int]:
+    versions = resolve_versions(view.unfiltered, SECRET, secret) if secret else []
+    return {version.id: version.records[-1].number for version in versions}
+
+
+def _find_ids(view: View, ref: str, node: str, versions: Mapping[str, int]) -> set[str] | None:
+    """Return the ids that these filters allow, in any scope; None if no filter is set."""
+    tasks, id_sets = view.unfiltered.tasks, []
+    if ref:
+        id_sets.append({resolve_task(view.tasks, ref).id})
+    if node:
+        id_sets.append(set(tasks.list_ids(node=resolve(NODES, view.nodes, node).id)))
+    if versions:
+        id_sets.append(set(chain.from_iterable(tasks.list_ids(content=id_) for id_ in versions)))
+    return reduce(set.intersection, id_sets) if id_sets else None
+
+
+async def _filter(
+    entries: Iterable[TaskEntry], search: str = "", ids: set[str] | None = None
+) -> Sequence[TaskEntry]:
+    matches: list[TaskEntry] = []
+    async for step in iter_steps(entries):
+        allowed = step if ids is None else [entry for entry in step if entry.id in ids]
+        matches += [entry for entry in allowed if search in entry.searchable] if search else allowed
+    return matches
+
+
+def _classify_sides(view: View, service_id: str) -> SideClassifier | None:
+    if (rollout := active_rollout(view, service_id)) is None:
+        return None
+    service = view.services.require(service_id)
+    return SideClassifier(service, stable_service(view, service, rollout).spec, view.nodes.get)
+
+
+def _render(
+    view: View,
+    get_sides: Callable[[str], SideClassifier | None],
+    versions: Mapping[str, int],
+    task: Task,
+) -> TaskSummary:
+    status, node = get_displayed_status(task, view), view.nodes.get(task.node_id)
+    sides = get_sides(task.service_id)
+    # During a reload, the spec already has the version that the task is yet to get.
+    content_ids = (*list_notified_ids(task), *secret_and_config_ids(task.spec)) if versions else ()
+    return TaskSummary(
+        ID=task.id,
+        Name=task.slot_name,
+        Service=task.service_name,
+        Stack=get_owner(view.services.get(task.service_id)),
+        Node=task.node_id if node is None else node.display_name,
+        NodeID=task.node_id,
+        Image=get_image(task.spec),
+        Side="" if sides is None else "canary" if sides.is_canary(task) else "stable",
+        State=status.State.value,
+        DesiredState=task.desired_state.value,
+        Message=status.Message,
+        Error=status.Err,
+        Since=to_api_time(task.meta.created_ns)
+        if status.Timestamp == ZERO_TIME
+        else status.Timestamp,
+        SecretVersion=next((versions[id_] for id_ in content_ids if id_ in versions), 0),
+    )

@@ -1,0 +1,1 @@
+"""Validation of network specs, free of I/O."""

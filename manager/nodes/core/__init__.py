@@ -1,0 +1,1 @@
+"""Validation of nodes' specs, and changes of roles, free of I/O."""

@@ -1,0 +1,1 @@
+"""The orchestrator: creates, replaces and removes the tasks of services."""

@@ -1,0 +1,69 @@
+"""Reject a stateful service whose slots could lose their data, or share it with a second writer."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from manager.autoscale.core.policy import PREFIX as AUTOSCALE_PREFIX
+from manager.orchestrator.claims.core.labels import LABEL, list_slot_volumes, parse_stateful_label
+from manager.rollouts.core.policy import Strategy, parse_rollout_policy
+from manager.state.core.mounts import list_mounts
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.claims import VOLUME_LABEL, VolumeUse, get_volume_label, get_volume_use
+from skep.api.types.services import ServiceSpec, UpdateOrder
+
+_TWO_WRITERS = "would run two tasks on one volume"
+
+
+def check_stateful_service(spec: ServiceSpec) -> None:
+    """Validate a service with the label `skep.stateful`. Errors: InvalidSpec."""
+    is_enabled = parse_stateful_label(spec.Labels)
+    if is_enabled is None:
+        raise InvalidSpec(f"label {LABEL}: write the value true or false")
+    if is_enabled and (reason := _find_update_fault(spec) or _find_volume_fault(spec)):
+        raise InvalidSpec(f"label {LABEL}: {reason}")
+
+
+def check_volume_labels(spec: ServiceSpec) -> None:
+    """Validate the label `skep.volume` of a service's mounts. Errors: InvalidSpec."""
+    for mount in list_mounts(spec.TaskTemplate):
+        if get_volume_label(mount) is not None and get_volume_use(mount) is None:
+            raise InvalidSpec(
+                f"label {VOLUME_LABEL} of the volume at {mount.Target}: write one of the values "
+                f"{', '.join(VolumeUse)}"
+            )
+
+
+def _find_update_fault(spec: ServiceSpec) -> str:
+    if spec.Mode.Replicated is None:
+        return "only a replicated service has slots that can be bound to nodes"
+    strategy = parse_rollout_policy(spec).strategy
+    if strategy is not Strategy.ROLLING:
+        return f"a {strategy} rollout {_TWO_WRITERS}; use rolling updates"
+    for noun, config in (("update", spec.UpdateConfig), ("rollback", spec.RollbackConfig)):
+        if config is not None and config.Order == UpdateOrder.START_FIRST:
+            return f"the {noun} order start-first {_TWO_WRITERS}; use stop-first"
+    return ""
+
+
+def _find_volume_fault(spec: ServiceSpec) -> str:
+    list_volumes = partial(list_slot_volumes, spec.TaskTemplate, spec.Name, spec.Labels)
+    volumes = list_volumes(slot=1, other="a")
+    if not volumes:
+        return "the service has no named, writable volume; mount one with type=volume,src=NAME"
+    if volumes != list_volumes(slot=1, other="b"):
+        return (
+            "a volume's name must not change when the task is replaced; use only the placeholders "
+            ".Service.Name, .Service.Labels and .Task.Slot"
+        )
+    if _may_have_several_slots(spec) and volumes == list_volumes(slot=2, other="a"):
+        return (
+            f"replicas on one node would share the volume {volumes[0]}; give each its own, "
+            f"with a name such as {volumes[0]}-{{{{.Task.Slot}}}}"
+        )
+    return ""
+
+
+def _may_have_several_slots(spec: ServiceSpec) -> bool:
+    replicas = spec.Mode.Replicated.Replicas if spec.Mode.Replicated is not None else None
+    return (replicas or 0) > 1 or any(key.startswith(AUTOSCALE_PREFIX) for key in spec.Labels)

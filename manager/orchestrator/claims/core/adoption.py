@@ -1,0 +1,76 @@
+"""Find the node that already has some data, so that it can become its home."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from manager.access.core.placement import may_use_volume
+from manager.inventory.core.locations import locate_volume
+from manager.orchestrator.claims.core.binding import has_container
+from manager.orchestrator.claims.core.homes import State, VolumeUser, get_task_user
+from manager.orchestrator.claims.core.mounts import DataKind, DataMount
+from manager.state.objects.task import Task
+from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.tasks import TaskState
+
+
+def list_mounting_tasks(state: State, user: VolumeUser, mount: DataMount) -> list[Task]:
+    """Return the tasks, also ended ones, whose containers have mounted some data."""
+    others = (
+        state.services.by(label=f"{NAMESPACE_LABEL}={user.stack}")
+        if mount.kind is DataKind.FOLDER
+        else state.services.by(mount=mount.source)
+    )
+    service_ids = {service.id for service in (*state.services.by(name=user.name), *others)}
+    return [
+        task
+        for service_id in sorted(service_ids)
+        for task in state.tasks.by(service=service_id)
+        if has_container(task)
+        and (other := get_task_user(state, task)) is not None
+        and may_use_volume(state, other.stack, mount.source, user.stack)
+        and any(theirs.source == mount.source for theirs in other.mounts)
+    ]
+
+
+def list_nodes_in_use(state: State, tasks: Iterable[Task]) -> list[str]:
+    """Return the nodes on which some of these tasks run and should."""
+    node_ids = {
+        task.node_id
+        for task in tasks
+        if task.status.State is TaskState.RUNNING and task.desired_state <= TaskState.COMPLETE
+    }
+    return sorted(node_id for node_id in node_ids if node_id in state.nodes)
+
+
+def list_nodes_with_copy(
+    state: State, user: VolumeUser, mount: DataMount, tasks: list[Task]
+) -> list[str]:
+    """Return the nodes that have some data on their own disks, the last used first."""
+    if mount.kind is DataKind.FOLDER:
+        ran = sorted((task for task in tasks if task.running_ns), key=lambda t: -t.running_ns)
+        return [*dict.fromkeys(task.node_id for task in ran if task.node_id in state.nodes)]
+    foreign_ids = {
+        volume.node_id
+        for volume in state.unfiltered.node_volumes.by(volume=mount.source)
+        if not may_use_volume(state, user.stack, mount.source, volume.owner)
+    }
+    copies = locate_volume(state, user.stack, mount.source, tasks)
+    return [copy.node_id for copy in copies if copy.is_local and copy.node_id not in foreign_ids]
+
+
+def is_given_up(state: State, stack: str, source: str, node_id: str) -> bool:
+    """Return whether a node's copy of a volume is older than a release of its claim."""
+    records = [
+        claim
+        for claim in state.claims.by(source_name=source)
+        if not claim.node_id and may_use_volume(state, stack, source, claim.owner)
+    ]
+    released_ns = max((claim.meta.updated_ns for claim in records), default=0)
+    copies = state.unfiltered.node_volumes.by(volume=source, node=node_id)
+    return bool(records) and all(copy.meta.created_ns <= released_ns for copy in copies)
+
+
+def name_nodes(state: State, node_ids: Iterable[str]) -> str:
+    """Return the names of nodes, for a message."""
+    return ", ".join(state.nodes.require(node_id).display_name for node_id in node_ids)

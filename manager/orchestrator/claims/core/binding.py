@@ -1,0 +1,255 @@
+"""The life of a claim. Each step runs in the transaction that changes a task with its data.
+
+               task assigned               container created
+    no claim ────────────────► reserved ─────────────────────► bound
+       ▲ ▲                        │                              │
+       │ └────────────────────────┘                              │
+       │     task ended without a container                      │
+       └─────────────────────────────────────────────────────────┘
+                            skep claim release
+
+A reserved claim has a node but no volumes. It holds the slot too, because a node that has gone
+silent may have started the task. A slot that ran before its service got the label is bound at once,
+and so are the volumes of an image, which only the node knows of.
+"""
+
+from __future__ import annotations
+
+from itertools import chain
+
+from msgspec.structs import replace
+
+from manager.dispatcher.core.network_members import is_member
+from manager.orchestrator.claims.core.choice import choose_home, count_tasks
+from manager.orchestrator.claims.core.dependency_homes import list_dependency_homes
+from manager.orchestrator.claims.core.homes import (
+    State,
+    VolumeUser,
+    find_mount_claims,
+    get_task_user,
+    iter_mounting,
+    list_followed_claims,
+    list_sharers,
+    list_task_claims,
+    list_unnamed_claims,
+    may_have_claims,
+    needs_home,
+)
+from manager.orchestrator.claims.core.labels import (
+    is_bound_task,
+    is_stateful_task,
+    list_slot_volumes,
+)
+from manager.orchestrator.claims.core.placement import find_home
+from manager.state.core.additions import FIELDS, KINDS
+from manager.state.core.query import View
+from manager.state.core.tables import CLAIMS, slot_key
+from manager.state.core.transaction import Transaction
+from manager.state.objects.claim import Claim, claim_id, source_claim_id
+from manager.state.objects.owners import get_owner
+from manager.state.objects.task import Task
+from skep.api.errors import SkepError
+from skep.api.types.claims import (
+    CLAIMED_VOLUMES_LABEL,
+    CLAIMS_LABEL,
+    KEEPS_UNNAMED_LABEL,
+    format_claim_names,
+)
+from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.tasks import TaskState
+from skep.api.unnamed_volumes import is_unnamed_volume
+
+# Earlier volumes stay in the claim, for rollbacks.
+_MAX_EARLIER_VOLUMES = 50
+
+
+def find_claim(state: View | Transaction, task: Task) -> Claim | None:
+    """Return the claim that binds a task; None if its slot has none, or it is not stateful."""
+    if not is_stateful_task(task):
+        return None
+    return state.claims.get(claim_id(task.service_name, task.slot))
+
+
+def has_container(task: Task) -> bool:
+    """Return whether a task's node has created its container, and therefore its volumes."""
+    return task.status.ContainerStatus is not None
+
+
+def adopt_slot(tx: Transaction, task: Task) -> None:
+    """Before a task is created: bind its slot to the node where it ran without the label."""
+    if not _uses_claims(tx, task) or find_claim(tx, task) is not None:
+        return
+    predecessors = _list_slot_tasks(tx, task)
+    if any(map(is_stateful_task, predecessors)):
+        return  # the claim was released, or its task never started
+    started = [other for other in predecessors if has_container(other)]
+    if started:
+        # During a rollout the slot has two running tasks. The older one has the data.
+        running = [other for other in started if other.status.State <= TaskState.RUNNING]
+        owner = running[0] if running else started[-1]
+        tx.claims.create(_with_volumes(_new_claim(tx, owner), owner))
+
+
+def reserve_node(tx: Transaction, task: Task) -> Task | None:
+    """Claim the node that a task is being assigned to, and return the task to store.
+
+    Returns None if the task's data has another home: the scheduler's decision is then outdated.
+    """
+    has_claims = may_have_claims(tx, task)
+    user = get_task_user(tx, task) if has_claims or NAMESPACE_LABEL in task.service_labels else None
+    # An older leader may have stored the label before all managers could read claims.
+    if user is None or tx.schema < KINDS[CLAIMS.kind]:
+        return task
+    labels = {}
+    if has_claims or is_stateful_task(task):
+        home_id = find_home(tx, user).node_id
+        if home_id not in ("", task.node_id):
+            return None
+        home_id = home_id or _choose_first_home(tx, user, task.node_id)
+        _reserve(tx, user, replace(task, node_id=home_id))
+        if home_id != task.node_id:
+            return None
+        labels = _build_claim_labels(tx, user)
+    if _keeps_unnamed(tx, user):
+        labels[KEEPS_UNNAMED_LABEL] = ""
+    return replace(task, service_labels={**task.service_labels, **labels}) if labels else task
+
+
+def record_status(tx: Transaction, old: Task, task: Task) -> None:
+    """After a status report: bind the task's volumes, or drop a reservation that was not used."""
+    if has_container(old):
+        return
+    if (claim := find_claim(tx, task)) is not None and claim.node_id == task.node_id:
+        _record_slot(tx, claim, task)
+    user = get_task_user(tx, task) if is_bound_task(task) else None
+    if user is None:
+        return
+    for claim in list_followed_claims(tx, user):
+        if claim.source and claim.reserved and claim.node_id == task.node_id:
+            _record_source(tx, claim, task)
+    # A task that was stopped may report late, after its claims were released or moved.
+    if task.desired_state <= TaskState.RUNNING:
+        for source in task.status.UnnamedVolumes or ():
+            if not tx.claims.count(source=source):
+                store_claim(tx, build_claim(tx, user, source, task.node_id, is_bound=True))
+
+
+def build_claim(
+    state: State, user: VolumeUser, source: str, node_id: str, *, is_bound: bool
+) -> Claim:
+    """Return a new claim for a volume or a folder."""
+    node = state.nodes.get(node_id)
+    return Claim(
+        id=source_claim_id(user.realm, source),
+        service_name=user.name,
+        slot=user.slot if is_unnamed_volume(user.name, user.slot, source) else 0,
+        node_id=node_id,
+        hostname=node_id if node is None else node.description.Hostname,
+        owner=user.stack,
+        source=source,
+        volumes=[source] if is_bound else [],
+        reserved=[] if is_bound else [source],
+    )
+
+
+def store_claim(tx: Transaction, claim: Claim) -> Claim:
+    """Store a new claim, in the place of the record of its last release if there is one."""
+    if (released := tx.claims.get(claim.id)) is None:
+        return tx.claims.create(claim)
+    return tx.claims.update(replace(claim, meta=released.meta))
+
+
+def _choose_first_home(tx: Transaction, user: VolumeUser, proposed_id: str) -> str:
+    group = list_sharers(tx, user)
+    gets_home = any(needs_home(tx, user, mount) for mount in group[0].mounts)
+    near_ids = list_dependency_homes(tx, group) if gets_home else []
+    has_choice = len(group) > 1 or near_ids or (gets_home and count_tasks(group) > 1)
+    return choose_home(tx, group, [*near_ids, proposed_id]) if has_choice else proposed_id
+
+
+def _reserve(tx: Transaction, user: VolumeUser, task: Task) -> None:
+    """Claim the task's node for its slot, and for its data that has no home yet."""
+    if is_stateful_task(task):
+        claim = find_claim(tx, task) or tx.claims.create(_new_claim(tx, task))
+        new = [name for name in _list_volumes(task) if name not in claim.sources]
+        if new and tx.schema >= FIELDS[Claim]["reserved"]:
+            tx.claims.update(replace(claim, reserved=new))
+    for mount in user.mounts:
+        has_claim = any(mount.source in c.sources for c in find_mount_claims(tx, user, mount))
+        # A reader may start before the writer, and must not create the volume elsewhere.
+        pairs = chain([(user, mount)], iter_mounting(tx, user, mount))
+        if not has_claim and any(needs_home(tx, *pair) for pair in pairs):
+            store_claim(tx, build_claim(tx, user, mount.source, task.node_id, is_bound=False))
+
+
+def _build_claim_labels(tx: Transaction, user: VolumeUser) -> dict[str, str]:
+    claims = list_followed_claims(tx, user)
+    if not claims:
+        return {}
+    volumes = dict.fromkeys(name for claim in claims for name in claim.volumes)
+    labels = {CLAIMED_VOLUMES_LABEL: ",".join(volumes)}
+    if [claim.id for claim in claims] != [claim_id(user.name, user.slot)]:
+        names = {source: claim.name for claim in reversed(claims) for source in claim.sources}
+        labels[CLAIMS_LABEL] = format_claim_names(names)
+    return labels
+
+
+def _keeps_unnamed(tx: Transaction, user: VolumeUser) -> bool:
+    return user.slot > 0 and (user.has_homes or bool(list_unnamed_claims(tx, user)))
+
+
+def _record_slot(tx: Transaction, claim: Claim, task: Task) -> None:
+    if has_container(task):
+        bound = _with_volumes(claim, task)
+        if bound != claim:
+            tx.claims.update(bound)
+    elif not claim.volumes and not any(map(is_member, _list_slot_tasks(tx, task))):
+        tx.claims.remove(claim.id)
+
+
+def _record_source(tx: Transaction, claim: Claim, task: Task) -> None:
+    if has_container(task):
+        user = get_task_user(tx, task)
+        if user is not None and any(mount.source == claim.source for mount in user.mounts):
+            tx.claims.update(replace(claim, volumes=[claim.source], reserved=[]))
+    elif not is_member(task):
+        others = filter(is_member, tx.tasks.by(node=task.node_id))
+        if not any(c.id == claim.id for other in others for c in list_task_claims(tx, other)):
+            tx.claims.remove(claim.id)
+
+
+def _uses_claims(tx: Transaction, task: Task) -> bool:
+    # An older leader may have stored the label before all managers could read claims.
+    return is_stateful_task(task) and tx.schema >= KINDS[CLAIMS.kind]
+
+
+def _list_slot_tasks(tx: Transaction, task: Task) -> list[Task]:
+    """Return the stored tasks of a task's slot, oldest first."""
+    tasks = tx.tasks.by(slot=slot_key(task.service_id, task.slot))
+    return sorted(tasks, key=lambda other: other.meta.created_ns)
+
+
+def _new_claim(tx: Transaction, task: Task) -> Claim:
+    node = tx.nodes.get(task.node_id)
+    return Claim(
+        id=claim_id(task.service_name, task.slot),
+        service_name=task.service_name,
+        slot=task.slot,
+        node_id=task.node_id,
+        hostname=task.node_id if node is None else node.description.Hostname,
+        owner=get_owner(tx.services.get(task.service_id)),
+    )
+
+
+def _with_volumes(claim: Claim, task: Task) -> Claim:
+    """Return a claim with the volumes of a task, followed by its earlier volumes."""
+    volumes = _list_volumes(task)
+    earlier = [name for name in claim.volumes if name not in volumes]
+    return replace(claim, volumes=[*volumes, *earlier[:_MAX_EARLIER_VOLUMES]], reserved=[])
+
+
+def _list_volumes(task: Task) -> list[str]:
+    try:
+        return list_slot_volumes(task.spec, task.service_name, task.service_labels, task.slot)
+    except SkepError:  # a spec from before the label may need other placeholders
+        return []

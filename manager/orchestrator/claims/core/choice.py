@@ -1,0 +1,107 @@
+"""Choose the first home of data that several tasks share: a node that suits all of them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from manager.access.core.nodes import list_scope_constraints
+from manager.access.core.placement import find_scope
+from manager.dispatcher.core.network_members import is_member
+from manager.orchestrator.claims.core.homes import State, VolumeUser
+from manager.orchestrator.core.new_task import new_task
+from manager.orchestrator.core.view import ServiceView
+from manager.scheduler.core.node_info import NodeInfo
+from manager.scheduler.core.pipeline import FilterPipeline
+from manager.scheduler.core.requirements import Requirements, build_requirements
+from manager.state.objects.node import Node
+from manager.state.objects.service import Service
+from skep.api.types.nodes import NodeState
+from skep.api.types.tasks import TaskState
+
+_MAX_TRIED_TASKS: Final = 1000
+
+
+class _Demand(Struct, frozen=True):
+    """The tasks of one sharer. A job has the count 0: it needs room, but does not keep it."""
+
+    requirements: Requirements
+    pipeline: FilterPipeline
+    count: int
+
+
+def count_tasks(group: Sequence[VolumeUser]) -> int:
+    """Return the number of tasks that a group of sharers puts on its home."""
+    return sum(max(_count_replicas(user), 1) for user in group)
+
+
+def list_suitable_nodes(state: State, group: Sequence[VolumeUser]) -> list[Node]:
+    """Return the nodes that take tasks, and meet the constraints of all sharers."""
+    infos = [NodeInfo(_assume_ready(node), 0) for node in state.nodes]
+    for demand in _list_demands(state, group):
+        infos = demand.pipeline.filter_static(infos)
+    return [info.node for info in infos]
+
+
+def iter_nodes_with_room(
+    state: State, group: Sequence[VolumeUser], nodes: Sequence[Node]
+) -> Iterator[Node]:
+    """Yield those of the suitable nodes that have the resources and ports for all sharers."""
+    demands, names = _list_demands(state, group), {user.name for user in group}
+    is_limited = any(demand.pipeline.has_dynamic_filters for demand in demands)
+    for node in nodes:
+        info = NodeInfo(node, 0)
+        for task in state.tasks.by(node=node.id) if is_limited else ():
+            is_staying = is_member(task) and task.desired_state <= TaskState.COMPLETE
+            if is_staying and task.service_name not in names:
+                info.add(task, build_requirements(task))
+        if not is_limited or all(_place(info, demand) for demand in demands):
+            yield node
+
+
+def choose_home(state: State, group: Sequence[VolumeUser], wanted_ids: Sequence[str]) -> str:
+    """Return the first wanted node that suits all sharers, else a better node if there is one.
+
+    wanted_ids:  the last is the scheduler's choice.
+    """
+    ranks = {node_id: wanted_ids.index(node_id) for node_id in wanted_ids}
+    nodes = sorted(
+        list_suitable_nodes(state, group),
+        key=lambda n: (ranks.get(n.id, len(wanted_ids)), state.tasks.count(node=n.id), n.id),
+    )
+    best = next(iter_nodes_with_room(state, group, nodes), nodes[0] if nodes else None)
+    return wanted_ids[-1] if best is None else best.id
+
+
+def _place(info: NodeInfo, demand: _Demand) -> bool:
+    for number in range(min(demand.count, _MAX_TRIED_TASKS)):
+        if not demand.pipeline.has_capacity(info):
+            return False
+        info.assign(f"{demand.requirements.service_id}.{number}", demand.requirements)
+    return demand.count > 0 or demand.pipeline.has_capacity(info)
+
+
+def _list_demands(state: State, group: Sequence[VolumeUser]) -> list[_Demand]:
+    """Return the demands of the jobs, which usually run first, and then those of the services."""
+    demands = []
+    for user in sorted(group, key=_count_replicas):
+        service = Service(id=user.name, spec=user.spec, owner=user.stack)
+        task = new_task(ServiceView(service=service), "", 0, desired=TaskState.RUNNING, slot=1)
+        task = replace(task, endpoint=replace(task.endpoint, Ports=task.endpoint.Spec.Ports))
+        requirements = build_requirements(task, list_scope_constraints(find_scope(state, service)))
+        demands.append(_Demand(requirements, FilterPipeline(requirements), _count_replicas(user)))
+    return demands
+
+
+def _count_replicas(user: VolumeUser) -> int:
+    replicated = user.spec.Mode.Replicated
+    return 0 if replicated is None else 1 if replicated.Replicas is None else replicated.Replicas
+
+
+def _assume_ready(node: Node) -> Node:
+    """After an election, all nodes are unknown until they have registered again."""
+    is_unknown = node.status.State == NodeState.UNKNOWN
+    return replace(node, status=replace(node.status, State=NodeState.READY)) if is_unknown else node

@@ -1,0 +1,188 @@
+"""Foresee the data that a change of a stack's services leaves behind."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+from typing import Final
+
+from manager.inventory.core.changes import find_inventory
+from manager.inventory.core.locations import has_volume
+from manager.orchestrator.claims.core.choice import list_suitable_nodes
+from manager.orchestrator.claims.core.homes import (
+    Planned,
+    State,
+    VolumeUser,
+    list_followed_claims,
+    list_slots,
+    may_have_claims,
+    needs_home,
+)
+from manager.orchestrator.claims.core.mounts import (
+    DataKind,
+    DataMount,
+    describe_data,
+    list_data_mounts,
+)
+from manager.orchestrator.claims.core.placement import get_hostname
+from manager.state.core.mounts import list_mounts
+from manager.state.objects.claim import Claim
+from manager.state.objects.service import Service
+from skep.api.types.hazards import Hazard, HazardKind
+from skep.api.types.services import ServiceSpec
+
+_RELEASES_WITHOUT_IMAGE_VOLUMES: Final = ("0.1.", "0.2.", "0.3.")
+
+
+def iter_hazards(
+    state: State, before: Planned, after: Planned, declared: Collection[str]
+) -> Iterator[Hazard]:
+    """Yield the hazards for the data of a stack whose services change from `before` to `after`."""
+    kept = {c.id for user in after.values() for _, c in _list_claims(state, user)}
+    for name, old in before.items():
+        for slot, claim in _list_claims(state, old):
+            if name in after:
+                yield from _iter_changes(state, slot, after[name], claim)
+            elif claim.id not in kept and claim.volumes:
+                message = f"it is removed, and leaves {_locate(state, claim, claim.volumes[0])}"
+                yield _build(name, message, _advise_on_name(claim.volumes[0]))
+    for name in declared:
+        if (new := after[name]) is not None:
+            yield from _iter_missing(state, before.get(name), new)
+
+
+def iter_global_hazards(
+    state: State, specs: Iterable[ServiceSpec], users: Planned
+) -> Iterator[Hazard]:
+    """Yield a hazard for each global service that mounts a volume with a home."""
+    writers = {
+        mount.source: user.name
+        for user in filter(None, users.values())
+        for mount in user.mounts
+        if mount.kind is DataKind.VOLUME and needs_home(state, user, mount)
+    }
+    for spec in specs:
+        is_global = spec.Mode.Global is not None or spec.Mode.GlobalJob is not None
+        for mount in list_data_mounts(spec, 0) if is_global else ():
+            if mount.source in writers:
+                yield _build(
+                    spec.Name,
+                    f"it is global, so it gets the volume {mount.source} of {writers[mount.source]}"
+                    " on one node, and another, empty one on all others",
+                    "make it a replicated service, or give the volume the label skep.volume=cache",
+                )
+
+
+def iter_old_node_hazards(state: State, stack: str, users: Planned) -> Iterator[Hazard]:
+    """Yield a hazard if a service may run on a node that does not keep the volumes of images."""
+    old_ids = {
+        node.id
+        for node in state.nodes.scan()
+        if node.description.Engine.EngineVersion.startswith(_RELEASES_WITHOUT_IMAGE_VOLUMES)
+    }
+    names = {
+        node.display_name
+        for user in (users.values() if old_ids else ())
+        if user is not None and user.spec.Mode.Replicated is not None
+        for node in list_suitable_nodes(state, [user])
+        if node.id in old_ids
+    }
+    if names:
+        yield Hazard(
+            Kind=HazardKind.DATA.value,
+            Object=f"stack {stack}",
+            Message=f"an older Skep runs on {', '.join(sorted(names)[:10])}: if an image declares "
+            "a VOLUME that the file does not mount, each task there starts with an empty one",
+            Remedy="upgrade these nodes, or list the path under `volumes`",
+        )
+
+
+def _list_claims(state: State, user: VolumeUser | None) -> list[tuple[VolumeUser, Claim]]:
+    if user is None or not may_have_claims(state, Service(id="", spec=user.spec)):
+        return []
+    return [
+        (slot, claim)
+        for slot in list_slots(state, user)
+        for claim in list_followed_claims(state, slot)
+    ]
+
+
+def _iter_changes(
+    state: State, old: VolumeUser, new: VolumeUser | None, claim: Claim
+) -> Iterator[Hazard]:
+    """Yield the hazards for one claim of one slot."""
+    new = new and new.in_slot(old.slot)
+    is_followed = new is not None and any(
+        c.id == claim.id for c in list_followed_claims(state, new)
+    )
+    mounts = [mount for mount in old.mounts if mount.source in claim.volumes]
+    if not mounts and claim.slot and claim.volumes and not is_followed:
+        message = f"its tasks no longer get {_locate(state, claim, claim.volumes[0])}"
+        yield _build(old.name, message, _advise_on_name(claim.volumes[0]))
+    for mount in mounts:
+        data = _locate(state, claim, mount.source)
+        if change := _describe_change(new, mount, data, is_followed=is_followed):
+            yield _build(old.name, *change)
+
+
+def _describe_change(
+    new: VolumeUser | None, mount: DataMount, data: str, *, is_followed: bool
+) -> tuple[str, str] | None:
+    """Return the message and the remedy if a mount loses its data, which `data` describes."""
+    same = [m for m in new.mounts if m.source == mount.source] if new else []
+    if same and is_followed:
+        if any(other.target == mount.target for other in same):
+            return None
+        return (
+            f"it mounts {data} at {same[0].target} instead of {mount.target}",
+            f"keep the target {mount.target}, unless the program now uses {same[0].target}",
+        )
+    sources = {m.Source for m in list_mounts(new.spec.TaskTemplate)} if new else set()
+    if new is None or same or mount.source in sources:
+        return (
+            f"it no longer stays with {data}: a new task may start on an empty volume",
+            "take back the change of the label skep.stateful or skep.volume, or of the driver",
+        )
+    successor = next((m for m in new.mounts if m.target == mount.target), None)
+    if successor is not None:
+        message = f"it gets {describe_data(successor.source)} at {mount.target}, instead of {data}"
+        return message, _advise_on_name(mount.source)
+    return f"it no longer mounts {data}", _advise_on_name(mount.source)
+
+
+def _iter_missing(state: State, old: VolumeUser | None, new: VolumeUser) -> Iterator[Hazard]:
+    """Yield the hazards for volumes that were deleted, and unnamed ones that cannot be adopted."""
+    for _, claim in _list_claims(state, new):
+        inventory = find_inventory(state.unfiltered, claim.node_id)
+        is_reported = inventory is not None and inventory.meta.updated_ns > claim.meta.updated_ns
+        is_volume = claim.source in claim.volumes and not claim.source.startswith("/")
+        if is_volume and is_reported and has_volume(state, claim.node_id, claim.source) is False:
+            yield _build(
+                new.name,
+                f"{_locate(state, claim, claim.source)} was deleted, so its tasks cannot start",
+                f"restore it, or use `skep claim release {claim.name}` to start on an empty volume",
+            )
+    if old is not None and new.has_homes and not old.has_homes:
+        slot = new.in_slot(1)
+        claimed = {claim.source for claim in list_followed_claims(state, slot)}
+        for mount in slot.mounts:
+            if mount.kind is DataKind.UNNAMED and mount.source not in claimed:
+                yield _build(
+                    new.name,
+                    f"its unnamed volume at {mount.target} is empty once more in its next task",
+                    f"copy the data out first: `docker cp {new.name}.1:{mount.target} .`",
+                )
+
+
+def _locate(state: State, claim: Claim, source: str) -> str:
+    return f"{describe_data(source)} on {get_hostname(state, claim)}"
+
+
+def _advise_on_name(source: str) -> str:
+    if source.startswith("/"):
+        return f"to keep the data, mount {source}, or copy it first"
+    return f"to keep the data, mount a volume with `name: {source}`; it is not deleted"
+
+
+def _build(service_name: str, message: str, remedy: str) -> Hazard:
+    kind = HazardKind.DATA.value
+    return Hazard(Kind=kind, Object=f"service {service_name}", Message=message, Remedy=remedy)

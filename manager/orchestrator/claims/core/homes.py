@@ -1,0 +1,298 @@
+"""Find the claims that a task follows, and the services that must run on one node with it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final, TypeAlias
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from manager.access.core.placement import may_use_volume
+from manager.orchestrator.claims.core.labels import is_stateful, is_unbound
+from manager.orchestrator.claims.core.mounts import DataKind, DataMount, list_data_mounts
+from manager.scheduler.core.constraint import is_met, parse_constraints
+from manager.state.core.mounts import list_mounts
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.claim import Claim, claim_id
+from manager.state.objects.owners import get_owner
+from manager.state.objects.service import Service
+from manager.state.objects.stack import StackRevision
+from manager.state.objects.task import Task
+from skep.api.types.node_volumes import VolumeStorage
+from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import NAMESPACE_LABEL, StackDefaults
+from skep.api.unnamed_volumes import name_unnamed_volume
+
+State: TypeAlias = View | Transaction
+
+_MAX_SLOTS: Final = 1000
+"""The number of a service's slots whose own volumes are looked at together."""
+
+
+class VolumeUser(Struct, frozen=True, kw_only=True):
+    """A slot that may mount data; with slot 0, a job, or all slots of a service.
+
+    has_homes:  its stack's defaults give a home to the data that it writes.
+    """
+
+    spec: ServiceSpec
+    stack: str
+    has_homes: bool
+    slot: int
+    mounts: list[DataMount]
+
+    @property
+    def name(self) -> str:
+        """The name of the service."""
+        return self.spec.Name
+
+    @property
+    def realm(self) -> str:
+        """The stack, or else the service, within which a folder has one home."""
+        return self.stack or self.name
+
+    def in_slot(self, slot: int) -> VolumeUser:
+        """Return another slot of the same service."""
+        slot = slot if self.spec.Mode.Replicated is not None else 0
+        return replace(self, slot=slot, mounts=list_data_mounts(self.spec, slot))
+
+
+Planned: TypeAlias = Mapping[str, VolumeUser | None]
+"""The services of a stack by name; None for one that follows no claims, or is being removed."""
+
+
+def has_homes(state: State, stack: str) -> bool:
+    """Return whether a stack's defaults give its data homes."""
+    latest = _find_latest_revision(state, stack)
+    return latest is not None and latest.defaults is not StackDefaults.V0_3
+
+
+def build_user(spec: ServiceSpec, stack: str, *, has_homes: bool) -> VolumeUser | None:
+    """Return all slots of a service; None if it runs anywhere, with the data of that node."""
+    if spec.Mode.Global is not None or spec.Mode.GlobalJob is not None or is_unbound(spec.Labels):
+        return None
+    mounts = list_data_mounts(spec, 0)
+    return VolumeUser(spec=spec, stack=stack, has_homes=has_homes, slot=0, mounts=mounts)
+
+
+def get_service_user(state: State, service: Service) -> VolumeUser | None:
+    """Return all slots of a stored service, as `build_user` does."""
+    stack = get_owner(service)
+    return build_user(service.spec, stack, has_homes=has_homes(state, stack))
+
+
+def get_task_user(state: State, task: Task) -> VolumeUser | None:
+    """Return a task's slot, with the task's own spec, as `build_user` does."""
+    service = state.services.get(task.service_id) if task.slot or task.one_off else None
+    if service is None:
+        return None
+    # A one-off task lacks the label `skep.stateful`, but uses the data of its service's slot.
+    labels = task.service_labels if task.one_off is None else service.spec.Labels
+    spec = replace(service.spec, TaskTemplate=task.spec, Labels=labels)
+    stack = get_owner(service)
+    user = build_user(spec, stack, has_homes=has_homes(state, stack))
+    return user and user.in_slot(task.slot)
+
+
+def may_have_claims(state: State, template_owner: Task | Service) -> bool:
+    """Return quickly whether a task or a service can have a claim at all."""
+    if isinstance(template_owner, Task):
+        template, name = template_owner.spec, template_owner.service_name
+    else:
+        template, name = template_owner.spec.TaskTemplate, template_owner.spec.Name
+    return bool(list_mounts(template) or (name and state.claims.count(service=name)))
+
+
+def list_slots(state: State, user: VolumeUser) -> list[VolumeUser]:
+    """Return each slot of a service; only the first if none has data of its own."""
+    first, replicated = user.in_slot(1), user.spec.Mode.Replicated
+    has_slot_claims = any(claim.slot for claim in state.claims.by(service=user.name))
+    if not has_slot_claims and not any(mount.is_per_slot for mount in first.mounts):
+        return [first]
+    count = min((replicated and replicated.Replicas) or 1, _MAX_SLOTS)
+    return [user.in_slot(slot) for slot in range(1, count + 1)]
+
+
+def needs_home(state: State, user: VolumeUser, mount: DataMount) -> bool:
+    """Return whether a mount gives its data a home, if it has none yet."""
+    return user.has_homes and mount.is_written and not is_on_shared_storage(state, mount.source)
+
+
+def has_claims(state: State, service: Service) -> bool:
+    """Return whether a service's first slot follows a claim, as its other slots then do."""
+    user = get_service_user(state, service) if may_have_claims(state, service) else None
+    return user is not None and bool(list_followed_claims(state, user.in_slot(1)))
+
+
+def has_home(state: State, service: Service, volume: str, slot: int = 1) -> bool:
+    """Return whether a service cannot leave a volume behind unasked.
+
+    That is so if the volume has a home or will get one, and if the service or the volume says that
+    each node may have its own.
+    """
+    whole = get_service_user(state, service)
+    user = whole and whole.in_slot(slot)
+    mount = next((m for m in (user.mounts if user else ()) if m.source == volume), None)
+    if user is None or mount is None or is_stateful(service.spec):
+        return True
+    return needs_home(state, user, mount) or bool(find_mount_claims(state, user, mount))
+
+
+def is_on_shared_storage(state: State, volume: str) -> bool:
+    """Return whether the nodes that have a volume, such as an external one, all say it's remote."""
+    copies = state.unfiltered.node_volumes.by(volume=volume)
+    return bool(copies) and all(copy.storage == VolumeStorage.SHARED for copy in copies)
+
+
+def list_followed_claims(state: State, user: VolumeUser) -> list[Claim]:
+    """Return the claims for the data that a slot mounts. The slot's own claim comes first."""
+    own = state.claims.get(claim_id(user.name, user.slot)) if is_stateful(user.spec) else None
+    claims = [] if own is None else [own]
+    for mount in user.mounts:
+        is_own = own is not None and mount.source in own.sources
+        claims += [c for c in find_mount_claims(state, user, mount) if c.source or not is_own]
+    return _unique([*claims, *list_unnamed_claims(state, user)])
+
+
+def list_task_claims(state: State, task: Task) -> list[Claim]:
+    """Return the claims for the data that a task mounts."""
+    user = get_task_user(state, task) if may_have_claims(state, task) else None
+    return [] if user is None else list_followed_claims(state, user)
+
+
+def list_service_claims(state: State, user: VolumeUser) -> list[Claim]:
+    """Return the claims for the data that any slot of a service mounts."""
+    return _unique(c for slot in list_slots(state, user) for c in list_followed_claims(state, slot))
+
+
+def list_claim_services(state: State, claim: Claim) -> list[Service]:
+    """Return the services whose tasks may follow a claim."""
+    services = state.services.by(name=claim.service_name) if claim.service_name else []
+    if claim.source and not claim.slot:
+        services += state.services.by(mount=claim.source)
+        services += state.services.by(label=f"{NAMESPACE_LABEL}={claim.owner}")
+    return [*{service.id: service for service in services}.values()]
+
+
+def find_mount_claims(state: State, user: VolumeUser, mount: DataMount) -> list[Claim]:
+    """Return the claims for one mount: of its volume or folder, and of stateful slots with it."""
+    if mount.kind is DataKind.FOLDER:
+        return [c for c in state.claims.by(folders=user.realm) if mount.overlaps(c.source)]
+    claims = [
+        claim
+        for claim in state.claims.by(source=mount.source)
+        if may_use_volume(state, user.stack, mount.source, claim.owner)
+        and (claim.source or _follows_slot_claim(state, user, claim))
+    ]
+    # Under an access policy, another scope's volume with this name is not the stack's own.
+    return [claim for claim in claims if claim.owner == user.stack] or claims
+
+
+def list_unnamed_claims(state: State, user: VolumeUser) -> list[Claim]:
+    """Return the claims of a slot's unnamed volumes, except those that another mount replaces.
+
+    Managers do not know images, so a volume that the spec lacks may still be the image's.
+    """
+    claims = state.claims.by(unnamed=f"{user.name}.{user.slot}") if user.slot else []
+    if not claims:
+        return []
+    mounts = list_mounts(user.spec.TaskTemplate)
+    replaced = {name_unnamed_volume(user.name, user.slot, mount.Target) for mount in mounts}
+    replaced -= {mount.source for mount in user.mounts}
+    return [claim for claim in claims if claim.source not in replaced]
+
+
+def list_sharers(
+    state: State, user: VolumeUser, planned: Planned | None = None
+) -> list[VolumeUser]:
+    """Return a service, and all that share data with it, also through a third service.
+
+    planned:  by name, the services that a deploy is about to write. By default, those of the
+              deploy in progress, which starts its jobs before it writes the other services.
+    """
+    if not any(not mount.is_per_slot for mount in user.mounts):
+        return [user.in_slot(0)]
+    planned = _list_planned(state, user) if planned is None else planned
+    group = {user.name: user.in_slot(0)}
+    queue, visited = [*group.values()], set[tuple[str, str]]()
+    for member in queue:
+        for mount in member.mounts:
+            if (member.realm, mount.source) not in visited:
+                visited.add((member.realm, mount.source))
+                for other in _list_direct_sharers(state, member, mount, planned):
+                    if other.name not in group:
+                        queue.append(group.setdefault(other.name, other))
+    return queue
+
+
+def iter_mounting(
+    state: State, user: VolumeUser, mount: DataMount, planned: Planned | None = None
+) -> Iterator[tuple[VolumeUser, DataMount]]:
+    """Yield the other services that mount some data in all their slots, with their mounts."""
+    planned = _list_planned(state, user) if planned is None else planned
+    is_folder = mount.kind is DataKind.FOLDER
+    label = f"{NAMESPACE_LABEL}={user.stack}"
+    stored = state.services.by(label=label) if is_folder else state.services.by(mount=mount.source)
+    others = (get_service_user(state, s) for s in stored if not s.is_removed)
+    for other in (*planned.values(), *(o for o in others if o and o.name not in planned)):
+        if other is None or other.name == user.name:
+            continue
+        for theirs in other.mounts:
+            is_same = theirs.kind is mount.kind and mount.overlaps(theirs.source)
+            if is_same and _may_share(state, user, other, mount):
+                yield other, theirs
+
+
+def _list_direct_sharers(
+    state: State, user: VolumeUser, mount: DataMount, planned: Planned
+) -> list[VolumeUser]:
+    pairs = [*iter_mounting(state, user, mount, planned)]
+    has_claim = any(claim.source for claim in find_mount_claims(state, user, mount))
+    if has_claim or any(needs_home(state, *pair) for pair in [(user, mount), *pairs]):
+        return [other for other, _ in pairs]
+    stateful = [other for other, theirs in pairs if is_stateful(other.spec) and theirs.is_written]
+    return stateful if mount.kind is DataKind.VOLUME else []
+
+
+def _may_share(state: State, first: VolumeUser, second: VolumeUser, mount: DataMount) -> bool:
+    if mount.kind is DataKind.FOLDER:
+        return first.realm == second.realm
+    return may_use_volume(state, first.stack, mount.source, second.stack) and may_use_volume(
+        state, second.stack, mount.source, first.stack
+    )
+
+
+def _follows_slot_claim(state: State, user: VolumeUser, claim: Claim) -> bool:
+    """Return whether a slot runs with another stateful slot that has its volume's name.
+
+    In release 0.3.0, replicas and services with different constraints could each have such a
+    volume for themselves. They still can, outside of the stacks with homes.
+    """
+    if user.has_homes:
+        return True
+    if not is_stateful(user.spec) or claim.service_name.lower() == user.name.lower():
+        return False
+    node, placement = state.nodes.get(claim.node_id), user.spec.TaskTemplate.Placement
+    constraints = parse_constraints(placement.Constraints if placement else ())
+    return not constraints or (node is not None and is_met(constraints, node))
+
+
+def _list_planned(state: State, user: VolumeUser) -> dict[str, VolumeUser | None]:
+    revision = _find_latest_revision(state, user.stack)
+    if revision is None or revision.state.is_final:
+        return {}
+    return {
+        name: build_user(saved.spec, user.stack, has_homes=user.has_homes)
+        for name, saved in revision.snapshot.services.items()
+    }
+
+
+def _find_latest_revision(state: State, stack: str) -> StackRevision | None:
+    revisions = state.stack_revisions.by(stack=stack) if stack else []
+    return max(revisions, key=lambda revision: revision.number, default=None)
+
+
+def _unique(claims: Iterable[Claim]) -> list[Claim]:
+    return [*{claim.id: claim for claim in claims}.values()]

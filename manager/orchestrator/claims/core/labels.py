@@ -1,0 +1,73 @@
+"""Read the label `skep.stateful`, and derive the volumes and DNS names of a slot."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from manager.state.objects.task import Task
+from skep.api.container_templates import TemplateContext, expand_container
+from skep.api.label_values import parse_boolean, unquote
+from skep.api.templates.limits import Budget
+from skep.api.types.claims import CLAIMED_VOLUMES_LABEL, list_claimable_volumes
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskSpec
+
+LABEL: Final = "skep.stateful"
+
+
+def parse_stateful_label(labels: Mapping[str, str]) -> bool | None:
+    """Return the label's value: False without the label, None if the value is invalid."""
+    return LABEL in labels and parse_boolean(unquote(labels[LABEL]))
+
+
+def is_stateful(spec: ServiceSpec) -> bool:
+    """Return whether a service's slots are bound to their nodes and volumes."""
+    return spec.Mode.Replicated is not None and bool(parse_stateful_label(spec.Labels))
+
+
+def is_unbound(labels: Mapping[str, str]) -> bool:
+    """Return whether `skep.stateful=false` lets a service run anywhere, whatever it mounts."""
+    return LABEL in labels and parse_stateful_label(labels) is False
+
+
+def is_bound_task(task: Task) -> bool:
+    """Return whether a task was assigned to its node with a claim, or has made one there."""
+    return CLAIMED_VOLUMES_LABEL in task.service_labels or bool(task.status.UnnamedVolumes)
+
+
+def is_stateful_task(task: Task) -> bool:
+    """Return whether a task was created from the spec of a stateful service."""
+    return (
+        LABEL in task.service_labels
+        and bool(parse_stateful_label(task.service_labels))
+        and task.slot > 0
+        and task.job_iteration is None
+    )
+
+
+def list_slot_dns_names(task: Task, aliases: Iterable[str]) -> list[str]:
+    """Return the stable names of a task's slot: `db-1` for the service or alias `db`.
+
+    `db.1` would not do: URL parsers take a name that ends in a number for an IPv4 address.
+    """
+    return [f"{name}-{task.slot}" for name in (task.service_name, *aliases)]
+
+
+def list_slot_volumes(
+    template: TaskSpec, service_name: str, labels: dict[str, str], slot: int, other: str = ""
+) -> list[str]:
+    """Return the names of a slot's volumes, with their placeholders filled in.
+
+    other:  the value of all placeholders that can change during the life of a slot.
+    Errors:  TemplateError.
+    """
+    context = TemplateContext(
+        service_name=service_name, service_labels=labels, task_slot=str(slot),
+        service_id=other, task_id=other, task_name=other,
+        node_id=other, node_hostname=other, node_os=other, node_architecture=other,
+    )  # fmt: skip
+    mounts = template.ContainerSpec.Mounts if template.ContainerSpec is not None else []
+    expanded = expand_container(ContainerSpec(Mounts=mounts), context, Budget(is_stored=True))
+    return list_claimable_volumes(expanded.Mounts)

@@ -1,0 +1,117 @@
+"""List the mounts in which a service keeps data on its node: volumes, and folders of the host."""
+
+from __future__ import annotations
+
+import posixpath
+from enum import Enum
+from typing import Final
+
+from msgspec import Struct
+
+from manager.state.core.mounts import SourceExpander, list_mounts
+from skep.api.mount_targets import clean_target
+from skep.api.types.claims import VolumeUse, get_volume_use
+from skep.api.types.containers import Mount
+from skep.api.types.node_volumes import VolumeStorage, classify_storage
+from skep.api.types.services import ServiceSpec
+from skep.api.unnamed_volumes import name_unnamed_volume
+
+# Each node has its own, and a service that mounts them wants those of the node that it runs on.
+_SYSTEM_TREES: Final = (
+    "/boot", "/dev", "/lib/modules", "/proc", "/run", "/sys", "/var/lock", "/var/run",
+    "/var/lib/docker", "/var/lib/skep", "/var/log/journal", "/usr/share/zoneinfo", "/etc/ssl/certs",
+    "/tmp/.X11-unix",  # noqa: S108 - a socket's folder
+)  # fmt: skip
+_SYSTEM_PATHS: Final = frozenset({
+    "/", "/etc", "/usr", "/var", "/var/log", "/tmp", "/var/tmp",  # noqa: S108 - only compared
+    "/etc/group", "/etc/hostname", "/etc/hosts", "/etc/localtime", "/etc/machine-id",
+    "/etc/os-release", "/etc/passwd", "/etc/resolv.conf", "/etc/timezone", "/usr/bin/docker",
+})  # fmt: skip
+
+
+class DataKind(Enum):
+    """The kinds of data that can have a home."""
+
+    VOLUME = "volume"
+    UNNAMED = "unnamed"
+    FOLDER = "folder"
+
+
+class DataMount(Struct, frozen=True, kw_only=True):
+    """A mount of data that only one node has.
+
+    source:       a volume's name, or a folder's path, with its placeholders filled in.
+    is_per_slot:  each replica has its own.
+    is_shared:    its label says that several tasks may write to it at once.
+    """
+
+    kind: DataKind
+    source: str
+    target: str
+    is_written: bool
+    is_per_slot: bool = False
+    is_shared: bool = False
+
+    def overlaps(self, source: str) -> bool:
+        """Return whether another source has some of this data, as a parent folder does."""
+        if self.kind is not DataKind.FOLDER:
+            return source == self.source
+        shorter, longer = sorted((f"{source}/", f"{self.source}/"), key=len)
+        return longer.startswith(shorter)
+
+
+def list_data_mounts(spec: ServiceSpec, slot: int) -> list[DataMount]:
+    """Return the data that a slot mounts; for slot 0, only the data of all slots."""
+    mounts = (to_data_mount(spec, slot, mount) for mount in list_mounts(spec.TaskTemplate))
+    return [mount for mount in mounts if mount is not None and (slot or not mount.is_per_slot)]
+
+
+def to_data_mount(spec: ServiceSpec, slot: int, mount: Mount) -> DataMount | None:
+    """Return the data of a mount; None if every node may have its own, or reaches the same."""
+    kind, use = _classify(mount), get_volume_use(mount)
+    if kind is None or use in (VolumeUse.CACHE, VolumeUse.REMOTE):
+        return None
+    if kind is DataKind.UNNAMED:
+        source, is_per_slot = name_unnamed_volume(spec.Name, slot, mount.Target), True
+    else:
+        # A plan must find the same data, and a new service has no id yet.
+        expander, template = SourceExpander(spec.Name, spec.Labels), mount.Source or ""
+        source, is_per_slot = expander.expand(template, slot), expander.is_per_slot(template)
+    if kind is DataKind.FOLDER:
+        source = clean_target(source) if posixpath.isabs(source) else ""
+    # Labels of tasks separate sources by commas.
+    if not source or "," in source or (kind is DataKind.FOLDER and _is_system_path(source)):
+        return None
+    return DataMount(
+        kind=kind,
+        source=source,
+        target=clean_target(mount.Target),
+        is_written=mount.ReadOnly is not True,
+        is_per_slot=is_per_slot,
+        is_shared=use is VolumeUse.SHARED,
+    )
+
+
+def describe_data(source: str) -> str:
+    """Return `the volume NAME`, or `the folder PATH`."""
+    return f"the {'folder' if source.startswith('/') else 'volume'} {source}"
+
+
+def _classify(mount: Mount) -> DataKind | None:
+    mount_type = mount.Type.lower() or "bind"
+    if mount_type != "volume":
+        return DataKind.FOLDER if mount_type == "bind" else None
+    driver = mount.VolumeOptions and mount.VolumeOptions.DriverConfig
+    if driver and classify_storage(driver.Name or "", driver.Options or {}) is VolumeStorage.SHARED:
+        return None
+    if mount.Source:
+        return DataKind.VOLUME
+    return None if mount.ReadOnly is True else DataKind.UNNAMED
+
+
+def _is_system_path(path: str) -> bool:
+    return (
+        path in _SYSTEM_PATHS
+        or path.endswith((".sock", ".socket"))
+        or any(f"{path}/".startswith(f"{tree}/") for tree in _SYSTEM_TREES)
+    )

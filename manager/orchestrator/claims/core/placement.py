@@ -1,0 +1,233 @@
+"""Keep a pending task on the node that has its data, and explain why it waits."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from msgspec import Struct, field
+from msgspec.structs import replace
+
+from manager.dispatcher.core.network_members import is_member
+from manager.orchestrator.claims.core.choice import list_suitable_nodes
+from manager.orchestrator.claims.core.homes import (
+    State,
+    VolumeUser,
+    get_task_user,
+    list_followed_claims,
+    list_service_claims,
+    list_sharers,
+    list_task_claims,
+    may_have_claims,
+)
+from manager.orchestrator.claims.core.mounts import describe_data
+from manager.orchestrator.claims.core.serving import describe_serving, find_serving_task
+from manager.state.core.node_status import is_disconnected, is_lost
+from manager.state.objects.claim import Claim
+from manager.state.objects.node import Node
+from manager.state.objects.task import Task
+from skep.api.types.nodes import NodeAvailability, NodeState
+from skep.api.types.tasks import TaskState
+
+NO_NODE: Final = "-"
+"""The node of a task that must wait wherever it is: no node has this id."""
+WAITS_FOR_DATA: Final = ("waits for the volume ", "waits for the folder ", "waits for its volume")
+"""The starts of the reasons for which a task waits for its data."""
+_MAX_NAMED_CLAIMS: Final = 20
+
+
+class Home(Struct, frozen=True):
+    """The node for a task, "" if any will do, and the claims that decide it."""
+
+    node_id: str = ""
+    claims: list[Claim] = field(default_factory=list)
+
+
+def find_home(state: State, user: VolumeUser) -> Home:
+    """Return a slot's home: by its own data, or else by the data of the services that share it."""
+    claims = list_followed_claims(state, user)
+    if not claims and user.has_homes and len(group := list_sharers(state, user)) > 1:
+        claims = list_group_claims(state, group)
+        if not claims and not list_suitable_nodes(state, group):
+            return Home(NO_NODE)
+    node_ids = {claim.node_id for claim in claims}
+    return Home(NO_NODE if len(node_ids) > 1 else next(iter(node_ids), ""), claims)
+
+
+def list_group_claims(state: State, group: Sequence[VolumeUser]) -> list[Claim]:
+    """Return the claims for all data of a group of sharers."""
+    claims = (claim for user in group for claim in list_service_claims(state, user))
+    return [*{claim.id: claim for claim in claims}.values()]
+
+
+def pin_to_claim(state: State, task: Task) -> Task:
+    """Return a task as the scheduler must see it: if pending, preassigned to its home.
+
+    The stored task keeps no node until it is assigned, so it follows a claim that is moved.
+    """
+    user = _get_pending_user(state, task)
+    node_id = "" if user is None else find_home(state, user).node_id
+    return replace(task, node_id=node_id) if node_id else task
+
+
+def pin_or_hold(state: State, task: Task) -> Task:
+    """Return `pin_to_claim`, but without a node while a former writer of its data still runs."""
+    pinned = pin_to_claim(state, task)
+    is_held = pinned is not task and _find_former_writer(state, pinned) is not None
+    return replace(task, node_id=NO_NODE) if is_held else pinned
+
+
+def explain_pending(state: State, task: Task, reason: str) -> str:
+    """Return the scheduler's reason for not placing a task, in terms of its data if it has any."""
+    user = _get_pending_user(state, task)
+    home = Home() if user is None else find_home(state, user)
+    if user is None or not home.node_id:
+        return reason
+    if home.node_id == NO_NODE:
+        return explain_split(state, home.claims) if home.claims else _explain_no_node(state, user)
+    claim, node = home.claims[0], state.nodes.get(home.node_id)
+    absence = _describe_absence(node)
+    writer = None if absence else _find_former_writer(state, replace(task, node_id=home.node_id))
+    if writer is not None and reason == "no suitable node":
+        return f"waits for the task {writer.slot_name} to stop, which writes to the same data"
+    data = describe_data(claim.sources[0]) if claim.source or claim.volumes else "its volume"
+    cause = absence or f"cannot take the task: {reason}"
+    message = f"waits for {data} on {get_hostname(state, claim)}, which {cause}"
+    if serving := _find_serving_user(state, node, home):
+        return f"{message}, {describe_serving(serving)}"
+    claims = home.claims
+    if user.has_homes and not all(mount.is_per_slot for mount in user.mounts):
+        group_claims = list_group_claims(state, list_sharers(state, user))
+        claims = [*{c.id: c for c in (*claims, *group_claims)}.values()][:_MAX_NAMED_CLAIMS]
+    if node is None:
+        names = " ".join(claim.name for claim in claims)
+        return (
+            f"{message}: use `skep claim move {names} NODE` if NODE has the data, "
+            f"or `skep claim release {names}` to start without it"
+        )
+    # Scripts of release 0.3.0 may compare the messages of its stateful services.
+    is_of_slots = not user.has_homes and not any(claim.source for claim in claims)
+    return message if is_of_slots else f"{message}: {advise(node, claims)}"
+
+
+def advise(node: Node, claims: Sequence[Claim]) -> str:
+    """Return the commands that let the tasks of these claims start again."""
+    names = " ".join(claim.name for claim in claims)
+    if node.spec.Availability != NodeAvailability.ACTIVE:
+        first = f"use `skep node activate {node.display_name}`"
+    elif node.status.State != NodeState.READY:
+        first = "bring the node back"
+    else:
+        first = "make room on the node, or change the service's placement"
+    return (
+        f"{first}; or copy the data to NODE, and use `skep claim move {names} NODE`; "
+        f"or use `skep claim release {names}` to start on an empty volume"
+    )
+
+
+def explain_split(state: State, claims: Sequence[Claim]) -> str:
+    """Return the reason and the remedy for data that must be on one node, but is not."""
+    first = claims[0]
+    others = [claim for claim in claims if claim.node_id != first.node_id]
+    names, hostname = " ".join(claim.name for claim in others), get_hostname(state, first)
+    return (
+        f"waits for {_describe_claim(others[0])} on {get_hostname(state, others[0])}, but needs "
+        f"{_describe_claim(first)} on {hostname} too: copy the data to {hostname}, and use "
+        f"`skep claim move {names} {hostname}`; or use `skep claim release {names}` to start on an "
+        "empty volume"
+    )
+
+
+def explain_no_common_node(group: Sequence[VolumeUser], lack: str) -> str:
+    """Return the reason and the remedy for sharers that fit on no single node."""
+    names = ", ".join(sorted(user.name for user in group))
+    sources = [mount.source for user in group for mount in user.mounts]
+    source = max(sources, key=sources.count)
+    own_copy = (
+        "the service the label skep.stateful=false"
+        if source.startswith("/")
+        else "the volume the label skep.volume=cache"
+    )
+    return (
+        f"the tasks of {names} share {describe_data(source)}, so they must run on one node, but "
+        f"no node {lack}: change their placement; or, if each node may have its own copy, give "
+        f"{own_copy}"
+    )
+
+
+def get_hostname(state: State, claim: Claim) -> str:
+    """Return the name of a claim's node, also after the node was removed."""
+    node = state.nodes.get(claim.node_id)
+    return claim.hostname if node is None else node.description.Hostname
+
+
+def _explain_no_node(state: State, user: VolumeUser) -> str:
+    return explain_no_common_node(list_sharers(state, user), "meets all their constraints")
+
+
+def _describe_claim(claim: Claim) -> str:
+    return describe_data(claim.sources[0]) if claim.sources else f"the volume of {claim.name}"
+
+
+def _get_pending_user(state: State, task: Task) -> VolumeUser | None:
+    is_pending = task.status.State is TaskState.PENDING
+    return get_task_user(state, task) if is_pending and may_have_claims(state, task) else None
+
+
+def _find_serving_user(state: State, node: Node | None, home: Home) -> Task | None:
+    """Return a task that still serves with a home's data, although its node is down."""
+    if node is None or not node.is_serving:
+        return None
+    claim_ids = {claim.id for claim in home.claims}
+    users = (
+        task
+        for task in sorted(state.tasks.by(node=node.id), key=lambda task: task.slot_name)
+        if is_member(task) and any(claim.id in claim_ids for claim in list_task_claims(state, task))
+    )
+    return find_serving_task(state, users)
+
+
+def _find_former_writer(state: State, task: Task) -> Task | None:
+    """Return a task that still has this task's data, though its service is gone or has no slots.
+
+    A service that was renamed, or removed and created again, has such a task for a moment.
+    """
+    user = get_task_user(state, task)
+    for other in state.tasks.by(node=task.node_id) if user and task.node_id != NO_NODE else ():
+        if other.service_id == task.service_id or other.one_off or not is_member(other):
+            continue
+        service = state.services.get(other.service_id)
+        replicated = service and service.spec.Mode.Replicated
+        is_ending = service and (service.is_removed or (replicated and replicated.Replicas == 0))
+        former = get_task_user(state, other) if is_ending else None
+        if user and former and _writes_same_data(user, former):
+            return other
+    return None
+
+
+def _writes_same_data(first: VolumeUser, second: VolumeUser) -> bool:
+    written = {mount.source for mount in first.mounts if mount.is_written}
+    return (first.name, first.slot) == (second.name, second.slot) or any(
+        mount.is_written and mount.source in written for mount in second.mounts
+    )
+
+
+def _describe_absence(node: Node | None) -> str:
+    """Return why a claim's node takes no tasks; "" if it does."""
+    if node is None:
+        return "has left the swarm"
+    if node.status.State != NodeState.READY:
+        return _describe_state(node)
+    if node.spec.Availability == NodeAvailability.DRAIN:
+        return "is drained"
+    return "is paused" if node.spec.Availability == NodeAvailability.PAUSE else ""
+
+
+def _describe_state(node: Node) -> str:
+    if is_disconnected(node) or is_lost(node):
+        return "has lost its connection to the leader"
+    if node.status.State == NodeState.DISCONNECTED:
+        return "takes no new tasks while its daemon restarts or its disk is full"
+    if node.status.State == NodeState.UNKNOWN:
+        return "has not reported to the new leader yet"
+    return "is down"

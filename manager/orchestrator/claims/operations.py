@@ -1,0 +1,290 @@
+"""List, move and release claims."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from msgspec.structs import replace
+
+from manager.dispatcher.core.network_members import is_member
+from manager.orchestrator.claims.core.binding import has_container, store_claim
+from manager.orchestrator.claims.core.homes import (
+    State,
+    get_service_user,
+    get_task_user,
+    list_claim_services,
+    list_followed_claims,
+    list_task_claims,
+)
+from manager.orchestrator.claims.core.labels import is_stateful
+from manager.orchestrator.claims.core.placement import get_hostname
+from manager.orchestrator.claims.core.serving import describe_serving, find_serving_task
+from manager.orchestrator.core.actions import SetDesiredState
+from manager.orchestrator.core.apply_actions import apply_action
+from manager.orchestrator.core.replicated import get_replicas
+from manager.orchestrator.core.view import is_up
+from manager.routing.env import ClusterEnv
+from manager.state.core.additions import FIELDS
+from manager.state.core.query import View
+from manager.state.core.tables import NODES, slot_key
+from manager.state.core.transaction import Transaction
+from manager.state.objects.claim import Claim, claim_id, source_claim_id
+from manager.state.objects.node import Node
+from manager.state.objects.task import Task
+from manager.state.refs import resolve
+from skep.api.errors import Conflict, NotFound
+from skep.api.types.claims import ClaimState, ClaimStatus
+from skep.api.types.tasks import TaskState
+
+_MAX_SLOT_DIGITS = 9
+
+
+class NoSuchClaim(NotFound):
+    """No slot, volume or folder with this name has a claim."""
+
+    def __init__(self, name: str) -> None:
+        super().__init__(
+            f"claim {name} not found: a claim is named SERVICE.SLOT, such as db.1, or as its volume"
+        )
+
+
+class ClaimInUse(Conflict):
+    """A task still writes to the claim's volumes."""
+
+    def __init__(self, claim: Claim) -> None:
+        super().__init__(
+            f"claim {claim.name} is in use by a task on {claim.hostname}: drain that node or scale "
+            "the service down, and wait until the task has stopped"
+        )
+
+
+def list_claims(env: ClusterEnv) -> list[ClaimStatus]:
+    """Return all claims, sorted by service and slot."""
+    view = env.store.view()
+    claims = [claim for claim in view.claims if claim.node_id]
+    claims.sort(key=lambda claim: (claim.service_name, claim.slot, claim.source))
+    return [render_claim(view, claim) for claim in claims]
+
+
+async def move_claim(env: ClusterEnv, name: str, node_ref: str) -> list[str]:
+    """Bind a slot or a volume to another node. Tasks start there only if it has their volumes.
+
+    Returns warnings.
+    Errors:  NoSuchClaim, ClaimInUse, NoSuchNode, AmbiguousRef.
+    """
+
+    def change(tx: Transaction) -> list[str]:
+        claims = _resolve_or_claim(tx, name)
+        return move_claims(tx, claims, resolve(NODES, tx.nodes, node_ref))
+
+    return await env.store.update(change)
+
+
+def move_claims(tx: Transaction, claims: Iterable[Claim], node: Node) -> list[str]:
+    """Move claims, with the others that hold the same volumes, and return warnings.
+
+    Errors:  ClaimInUse.
+    """
+    # An earlier argument of the same command may have taken a claim along.
+    moved = {claim.id: claim for claim in claims if claim.node_id != node.id}
+    for claim in (queue := [*moved.values()]):
+        for other in (c for source in claim.sources for c in tx.claims.by(source=source)):
+            # The slots of one stateful service can be moved one by one.
+            is_sibling = not (claim.source or other.source) and (
+                other.service_name == claim.service_name
+            )
+            if other.node_id == claim.node_id and other.id not in moved and not is_sibling:
+                queue.append(moved.setdefault(other.id, other))
+    warnings = [warning for claim in moved.values() for warning in _vacate(tx, claim)]
+    for claim in moved.values():
+        tx.claims.update(replace(claim, node_id=node.id, hostname=node.description.Hostname))
+    return warnings
+
+
+async def release_claim(env: ClusterEnv, name: str) -> list[str]:
+    """Let the tasks of a claim start on any node, with new volumes. No volume is deleted.
+
+    Returns warnings.
+    Errors:  NoSuchClaim, ClaimInUse.
+    """
+
+    def change(tx: Transaction) -> list[str]:
+        claims = _resolve_or_claim(tx, name)
+        warnings = [warning for claim in claims for warning in _vacate(tx, claim)]
+        for claim in claims:
+            tx.claims.remove(claim.id)
+        for claim in claims:
+            _record_release(tx, claim)
+        return warnings
+
+    return await env.store.update(change)
+
+
+def resolve_claims(state: State, name: str) -> list[Claim]:
+    """Return the claim with a name; for `SERVICE.SLOT`, those of all data that the slot mounts.
+
+    Errors:  NoSuchClaim; Conflict if the volumes of several scopes have the name.
+    """
+    claims = _list_slot_claims(state, name)
+    if claims:
+        return claims
+    claims = [claim for claim in state.claims.by(source_name=name) if claim.node_id]
+    if len(claims) > 1:
+        raise Conflict(f"several claims are named {name}: name a slot instead, as SERVICE.SLOT")
+    if not claims:
+        raise NoSuchClaim(name)
+    return claims
+
+
+def render_claim(view: View, claim: Claim) -> ClaimStatus:
+    """Return a claim with the state of its tasks."""
+    state, reason = _describe_source(view, claim) if claim.source else _describe_slot(view, claim)
+    return ClaimStatus(
+        Name=claim.name,
+        Service=claim.service_name,
+        Slot=claim.slot,
+        NodeID=claim.node_id,
+        Hostname=get_hostname(view, claim),
+        Volumes=claim.volumes,
+        State=state,
+        Reason=reason,
+    )
+
+
+def _list_slot_claims(state: State, name: str) -> list[Claim]:
+    service_name, _, digits = name.rpartition(".")
+    if not service_name or not digits.isdecimal() or len(digits) > _MAX_SLOT_DIGITS:
+        return []
+    slot, service = int(digits), state.services.find(name=service_name)
+    user = None if service is None else get_service_user(state, service)
+    if user is None:
+        claims = state.claims.by(unnamed=f"{service_name}.{slot}")
+    else:
+        claims = list_followed_claims(state, user.in_slot(slot))
+    own = state.claims.get(claim_id(service_name, slot))
+    return [*filter(None, [own]), *(claim for claim in claims if claim.source)]
+
+
+def _resolve_or_claim(tx: Transaction, name: str) -> list[Claim]:
+    """Return `resolve_claims`, or else a new claim for a volume that a deploy would adopt."""
+    try:
+        return resolve_claims(tx, name)
+    except NoSuchClaim:
+        copies = tx.node_volumes.by(volume=name)
+        if not copies or tx.claims.count(source=name):
+            raise
+    owner, node = copies[0].owner, tx.nodes.require(copies[0].node_id)
+    claim = Claim(
+        id=source_claim_id(owner, name),
+        node_id=node.id,
+        hostname=node.description.Hostname,
+        owner=owner,
+        source=name,
+        volumes=[name],
+    )
+    return [store_claim(tx, claim)]
+
+
+def _record_release(tx: Transaction, claim: Claim) -> None:
+    """Keep the next deploy from adopting the volumes that a user has just given up."""
+    if tx.schema < FIELDS[Claim]["source"]:
+        return
+    for volume in claim.volumes:
+        if not volume.startswith("/") and not tx.claims.count(source=volume):
+            record_id = source_claim_id(claim.realm, volume)
+            store_claim(tx, Claim(id=record_id, owner=claim.owner, source=volume))
+
+
+def _describe_slot(view: View, claim: Claim) -> tuple[ClaimState, str]:
+    service = view.services.find(name=claim.service_name)
+    if service is None:
+        return ClaimState.UNUSED, "the service was removed"
+    if not is_stateful(service.spec):
+        return ClaimState.UNUSED, "the service is no longer stateful"
+    if claim.slot > get_replicas(service.spec):
+        return ClaimState.UNUSED, "the service was scaled down"
+    return _describe_tasks(view, _list_tasks(view, claim))
+
+
+def _describe_source(view: View, claim: Claim) -> tuple[ClaimState, str]:
+    tasks = _list_tasks(view, claim)
+    live = [
+        task
+        for task in tasks
+        if task.desired_state <= TaskState.COMPLETE and task.status.State <= TaskState.RUNNING
+    ]
+    if not live:
+        return ClaimState.UNUSED, "no task mounts it"
+    running = [
+        task
+        for task in live
+        if task.status.State is TaskState.RUNNING and is_up(view.nodes.get(task.node_id))
+    ]
+    return _describe_tasks(view, running or tasks)
+
+
+def _describe_tasks(view: View, tasks: list[Task]) -> tuple[ClaimState, str]:
+    tasks = sorted(tasks, key=lambda task: -task.meta.created_ns)
+    if serving := find_serving_task(view, tasks):
+        return ClaimState.RUNNING, f"its node is down, {describe_serving(serving)}"
+    if tasks and tasks[0].status.State is TaskState.RUNNING:
+        if is_up(view.nodes.get(tasks[0].node_id)):
+            return ClaimState.RUNNING, ""
+        return ClaimState.WAITING, "its node is down"
+    # A task that is being restarted has no error yet, but its predecessor has.
+    errors = (task.status.Err for task in tasks[:2] if task.status.Err)
+    return ClaimState.WAITING, next(errors, "its task is not running yet")
+
+
+def _vacate(tx: Transaction, claim: Claim) -> list[str]:
+    """Shut down the tasks that a claim has placed, and return warnings. Errors: ClaimInUse.
+
+    Otherwise a task on a down node would continue there later, without its claim.
+    """
+    one_offs = (
+        task
+        for service in list_claim_services(tx, claim)
+        for task in tx.tasks.by(one_off=service.id)
+        if _follows(tx, task, claim)
+    )
+    stopped = []
+    for task in filter(is_member, [*_list_tasks(tx, claim), *one_offs]):
+        if has_container(task) and not _has_mounted(tx, task, claim):
+            continue
+        if has_container(task) and is_up(tx.nodes.get(task.node_id)):
+            raise ClaimInUse(claim)
+        apply_action(tx, SetDesiredState(task.id, TaskState.SHUTDOWN))
+        stopped.append(task)
+    if (serving := find_serving_task(tx, stopped)) is None:
+        return []
+    hostname = get_hostname(tx, claim)
+    return [
+        f"{serving.slot_name} still serves with its data on {hostname}, which has only lost its "
+        f"daemon or its link to the managers: the task now loses its traffic, and all that it has "
+        f"written stays on {hostname}"
+    ]
+
+
+def _has_mounted(state: State, task: Task, claim: Claim) -> bool:
+    """Return false for the unnamed volume of an earlier spec or image, which tasks follow."""
+    if not (claim.source and claim.slot) or claim.source in (task.status.UnnamedVolumes or ()):
+        return True
+    user = get_task_user(state, task)
+    return user is not None and any(mount.source == claim.source for mount in user.mounts)
+
+
+def _list_tasks(state: State, claim: Claim) -> list[Task]:
+    services = list_claim_services(state, claim)
+    if claim.slot:
+        keys = (slot_key(service.id, claim.slot) for service in services)
+        return [task for key in keys for task in state.tasks.by(slot=key)]
+    return [
+        task
+        for service in services
+        for task in state.tasks.by(service=service.id)
+        if _follows(state, task, claim)
+    ]
+
+
+def _follows(state: State, task: Task, claim: Claim) -> bool:
+    return any(other.id == claim.id for other in list_task_claims(state, task))

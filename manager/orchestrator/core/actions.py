@@ -1,0 +1,99 @@
+"""Changes that an orchestrator plans; its loop applies them in one transaction."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+from manager.state.objects.task import Task
+from skep.api.types.services import UpdateStatus
+from skep.api.types.tasks import TaskSpec, TaskState
+
+
+class CreateTask(Struct, frozen=True):
+    """Create a task."""
+
+    task: Task
+
+
+class SetDesiredState(Struct, frozen=True):
+    """Change a task's desired state."""
+
+    task_id: str
+    state: TaskState
+
+
+class ReloadTask(Struct, frozen=True):
+    """Give a running task a spec with other versions of its secrets and configs."""
+
+    task_id: str
+    spec: TaskSpec
+    spec_version: int
+    requested_ns: int
+
+
+class RejectTask(Struct, frozen=True):
+    """Set a task's observed state to REJECTED, because it may no longer run on its node."""
+
+    task_id: str
+    reason: str
+
+
+class SetWaitReason(Struct, frozen=True):
+    """Record in a task's status why the task is waiting."""
+
+    task_id: str
+    reason: str
+
+
+class DeleteTask(Struct, frozen=True):
+    """Delete an ended task."""
+
+    task_id: str
+
+
+class DeleteService(Struct, frozen=True):
+    """Delete a removed service after its last task."""
+
+    service_id: str
+
+
+class SetUpdateStatus(Struct, frozen=True):
+    """Set the `UpdateStatus` of a service when its update starts, pauses or completes."""
+
+    service_id: str
+    status: UpdateStatus
+
+
+class RollBack(Struct, frozen=True):
+    """Restore a service's previous spec after a failed update, with this status."""
+
+    service_id: str
+    status: UpdateStatus
+
+
+class RecordRelease(Struct, frozen=True):
+    """Store that a release of a service has run."""
+
+    service_id: str
+    release: str
+
+
+Action = (
+    CreateTask
+    | SetDesiredState
+    | ReloadTask
+    | RejectTask
+    | SetWaitReason
+    | DeleteTask
+    | DeleteService
+    | SetUpdateStatus
+    | RollBack
+    | RecordRelease
+)
+
+
+class ReconcilePlan(Struct, frozen=True):
+    """The actions to apply now, and when to reconcile again (`wake_ns`; 0 if not needed)."""
+
+    actions: list[Action]
+    wake_ns: int = 0

@@ -1,0 +1,107 @@
+"""Find the tasks that must stay on a down node, because a task that cannot leave it needs them.
+
+Without its daemon, a node learns no new addresses, so its containers cannot answer a replacement on
+another node. An *anchor* is a task that has its data there, or fits no other node. The tasks that
+share a network with it, directly or through one another, are not replaced while the node serves.
+Updates of the other services on that network wait for the same reason.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from manager.orchestrator.claims.core.homes import has_claims
+from manager.orchestrator.claims.core.labels import is_stateful
+from manager.orchestrator.core.dirty import needs_update
+from manager.orchestrator.core.immediate import is_rushed
+from manager.orchestrator.core.view import is_down_but_serving, is_temporarily_down, may_get_traffic
+from manager.orchestrator.drain.core.lifecycle import is_healthy
+from manager.scheduler.core.pipeline import fits_any
+from manager.scheduler.core.requirements import list_cluster_mounts
+from manager.state.core.compatibility import is_withheld
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
+from skep.api.compatibility import ABSENT_DAEMON_UPDATES
+from skep.api.types.nodes import NodeAvailability
+from skep.api.types.tasks import TaskState
+
+
+def find_anchors(view: View, tasks: Iterable[Task]) -> dict[str, Task]:
+    """Return the anchor that keeps each of these tasks on its node, by task id, if it has one."""
+    anchors: dict[str, Task] = {}
+    for node in filter(None, map(view.nodes.get, {task.node_id for task in tasks})):
+        if is_down_but_serving(node) and is_temporarily_down(node):
+            anchors |= _find_anchors_on_node(view, node.id)
+    return anchors
+
+
+def describe_awaited_node(view: View | Transaction, service: Service) -> str:
+    """Describe the node that a service's update waits for; "" if there is none."""
+    if service.job is not None or is_rushed(service):
+        return ""
+    network_ids = {network.Target for network in service.spec.TaskTemplate.Networks}
+    for node in view.nodes.by(session="lost") if network_ids else ():
+        if not may_get_traffic(node) or node.spec.Availability == NodeAvailability.DRAIN:
+            continue
+        for task in _list_serving_tasks(view, node.id):
+            is_peer = network_ids & _list_private_networks(view, task)
+            if not is_peer or task.service_id == service.id or not _cannot_leave(view, task):
+                continue
+            if is_withheld(view, ABSENT_DAEMON_UPDATES) or not _has_old_tasks(view, service):
+                return ""
+            return (
+                f"{node.display_name} to reconnect, since {task.service_name}.{task.slot} there "
+                "cannot answer new tasks until then"
+            )
+    return ""
+
+
+def _has_old_tasks(view: View | Transaction, service: Service) -> bool:
+    """Return whether a service has serving tasks that an update would replace."""
+    tasks = ((task, view.nodes.get(task.node_id)) for task in view.tasks.by(service=service.id))
+    return any(
+        _is_serving(task) and may_get_traffic(node) and needs_update(service, task, node)
+        for task, node in tasks
+    )
+
+
+def _list_serving_tasks(view: View | Transaction, node_id: str) -> list[Task]:
+    tasks = sorted(view.tasks.by(node=node_id), key=lambda task: task.id)
+    return [task for task in tasks if task.slot and _is_serving(task)]
+
+
+def _is_serving(task: Task) -> bool:
+    return task.desired_state is TaskState.RUNNING and is_healthy(task)
+
+
+def _find_anchors_on_node(view: View, node_id: str) -> dict[str, Task]:
+    tasks = _list_serving_tasks(view, node_id)
+    networks = {task.id: _list_private_networks(view, task) for task in tasks}
+    pending = [(task, task) for task in tasks if networks[task.id] and _cannot_leave(view, task)]
+    seen_ids = {task.id for task, _ in pending}
+    anchors: dict[str, Task] = {}
+    while pending:
+        task, anchor = pending.pop()
+        for other in tasks:
+            if other.id not in seen_ids and networks[other.id] & networks[task.id]:
+                seen_ids.add(other.id)
+                anchors[other.id] = anchor
+                pending.append((other, anchor))
+    return anchors
+
+
+def _list_private_networks(view: View | Transaction, task: Task) -> set[str]:
+    """Return the overlay networks on which other tasks can call a task."""
+    networks = (view.networks.get(own.network_id) for own in task.networks if own.addresses)
+    return {network.id for network in networks if network and not network.spec.Ingress}
+
+
+def _cannot_leave(view: View | Transaction, task: Task) -> bool:
+    service = view.services.get(task.service_id)
+    if service is not None and (is_stateful(service.spec) or has_claims(view, service)):
+        return True
+    if list_cluster_mounts(task.spec):
+        return True
+    return not any(fits_any(task, {node.id: node}) for node in view.nodes.scan())

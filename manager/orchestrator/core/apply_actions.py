@@ -1,0 +1,161 @@
+"""Apply the orchestrator's planned actions, revalidating each one in the transaction."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from itertools import groupby
+from operator import attrgetter
+from typing import assert_never
+
+from msgspec.structs import replace
+
+from manager.allocator.core.tasks import allocate_task
+from manager.autoscale.core.count import keep_count
+from manager.orchestrator.claims.core.binding import adopt_slot
+from manager.orchestrator.core.actions import (
+    Action,
+    CreateTask,
+    DeleteService,
+    DeleteTask,
+    RecordRelease,
+    RejectTask,
+    ReloadTask,
+    RollBack,
+    SetDesiredState,
+    SetUpdateStatus,
+    SetWaitReason,
+)
+from manager.orchestrator.core.releases import with_started_release
+from manager.orchestrator.core.task_version import with_wire_version
+from manager.secrets.core.kept_versions import find_rollback_spec
+from manager.secrets.reload.core.progress import request_reload
+from manager.state.core.revisions import delete_revisions, record_revision
+from manager.state.core.task_state import apply_status
+from manager.state.core.transaction import Transaction
+from manager.state.objects.task import Task
+from skep.api.types.tasks import TaskState, TaskStatus
+from skep.process.times import to_api_time
+
+REJECTED_MESSAGE = "task rejected by constraint enforcer"
+ROLLBACK_AUTHOR = "failed update"
+
+_TEMPLATE_FIELDS = attrgetter(
+    "service_id", "spec", "service_labels", "status", "networks", "endpoint"
+)
+
+
+def apply_actions(tx: Transaction, actions: Iterable[Action]) -> None:
+    """Apply planned actions in order. Consecutive new tasks share the work that is the same."""
+    for template, run in groupby(actions, _get_template_fields):
+        if template is None:
+            for action in run:
+                apply_action(tx, action)
+        else:
+            _create_tasks(tx, [action.task for action in run if isinstance(action, CreateTask)])
+
+
+def _get_template_fields(action: Action) -> object:
+    """Return all that the preparation of a new task depends on; None for other actions."""
+    return _TEMPLATE_FIELDS(action.task) if isinstance(action, CreateTask) else None
+
+
+def apply_action(tx: Transaction, action: Action) -> None:
+    """Apply a planned action, if it is still valid.
+
+    A desired state never moves backwards; deleted tasks stay deleted; ended tasks are not rejected.
+    """
+    match action:
+        case CreateTask(new_task):
+            _create_tasks(tx, [new_task])
+        case SetDesiredState(task_id, state):
+            task = tx.tasks.get(task_id)
+            if task is not None and task.desired_state < state:
+                tx.tasks.update(replace(task, desired_state=state))
+        case ReloadTask():
+            _reload_task(tx, action)
+        case RejectTask(task_id, reason):
+            task = tx.tasks.get(task_id)
+            if task is not None and task.status.State <= TaskState.RUNNING:
+                tx.tasks.update(_reject(task, reason, tx.now_ns))
+        case SetWaitReason(task_id, reason):
+            task = tx.tasks.get(task_id)
+            if task is not None and task.status.State is TaskState.READY:
+                tx.tasks.update(replace(task, status=replace(task.status, Err=reason)))
+        case DeleteTask(task_id):
+            _delete_task(tx, task_id)
+        case _:
+            _apply_service_action(tx, action)
+
+
+def _create_tasks(tx: Transaction, tasks: list[Task]) -> None:
+    """Create tasks with equal template fields: as PENDING, if they need no addresses."""
+    service, rows = tx.services.get(tasks[0].service_id), tx.tasks
+    if service is None:
+        return
+    first = allocate_task(with_wire_version(tx, tasks[0]), service)
+    for task in tasks:
+        adopt_slot(tx, task)
+        prepared = replace(
+            task,
+            service_labels=first.service_labels,
+            status=first.status,
+            networks=first.networks,
+            endpoint=first.endpoint,
+        )
+        rows.create(prepared)
+
+
+def _reload_task(tx: Transaction, action: ReloadTask) -> None:
+    task = tx.tasks.get(action.task_id)
+    if task is not None and task.status.State is TaskState.RUNNING:
+        tx.tasks.update(request_reload(task, action.spec, action.spec_version, action.requested_ns))
+
+
+def _delete_task(tx: Transaction, task_id: str) -> None:
+    if task_id in tx.tasks:
+        tx.tasks.remove(task_id)
+
+
+def _apply_service_action(
+    tx: Transaction, action: DeleteService | SetUpdateStatus | RollBack | RecordRelease
+) -> None:
+    service = tx.services.get(action.service_id)
+    if service is None:
+        return
+    match action:
+        case DeleteService():
+            tx.services.remove(service.id)
+            delete_revisions(tx, service.id)
+        case SetUpdateStatus(_, status):
+            tx.services.update(replace(service, update_status=status))
+        case RecordRelease(_, release):
+            tx.services.update(with_started_release(service, release))
+        case RollBack(_, status):
+            assert service.previous_spec is not None, (
+                "a rollback is planned only with a previous spec"
+            )
+            previous = find_rollback_spec(tx, service)
+            rolled_back = replace(
+                service,
+                spec=keep_count(service, previous),
+                spec_version=service.previous_spec_version
+                if previous == service.previous_spec
+                else max(service.meta.version_index, service.spec_version + 1),
+                registry_auth=service.previous_registry_auth,
+                previous_spec=None,
+                update_status=status,
+            )
+            record_revision(tx, service, tx.services.update(rolled_back), ROLLBACK_AUTHOR)
+        case _:
+            assert_never(action)
+
+
+def _reject(task: Task, reason: str, now_ns: int) -> Task:
+    status = TaskStatus(
+        Timestamp=to_api_time(now_ns),
+        State=TaskState.REJECTED,
+        Message=REJECTED_MESSAGE,
+        Err=reason,
+        ContainerStatus=task.status.ContainerStatus,
+    )
+    return apply_status(task, status, now_ns)

@@ -1,0 +1,127 @@
+"""Detect a start-first update that cannot proceed, because the old tasks occupy all nodes."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from manager.access.core.placement import restrict_nodes
+from manager.orchestrator.core.defaults import update_policy
+from manager.orchestrator.core.dirty import needs_update
+from manager.orchestrator.core.draft import get_slot_key
+from manager.rollouts.core.changes import active_rollout
+from manager.rollouts.core.nodes import build_sample_task, list_rollout_nodes
+from manager.scheduler.core.node_info import NodeInfo
+from manager.scheduler.core.pipeline import FilterPipeline
+from manager.scheduler.core.requirements import (
+    Requirements,
+    build_requirements,
+    host_ports,
+    list_cluster_mounts,
+)
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.node import Node
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
+from skep.api.types.services import UpdateState
+from skep.api.types.tasks import TaskState
+
+_BLOCKED = "start-first cannot start a new task while the old task"
+
+
+def explain_blocked_update(view: View | Transaction, service: Service) -> str:
+    """Return why a service's update or rollback can never proceed; "" if it can.
+
+    `service` has the new spec and spec version, and need not be stored yet. A replicated service
+    needs one node with room for a new task. A global service needs room on each of its nodes.
+    """
+    status = service.update_status
+    state = UpdateState.UPDATING if status is None else status.State
+    if state in (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED):  # also after an aborted rollout
+        return ""
+    is_rollback = state == UpdateState.ROLLBACK_STARTED
+    is_start_first = update_policy(service.spec, is_rollback=is_rollback).is_start_first
+    if not is_start_first or service.job is not None or active_rollout(view, service.id):
+        return ""
+    sample = build_sample_task(service)
+    return _explain_volume(view, service, sample) or _explain_full_nodes(view, service, sample)
+
+
+def explain_lack_of_room(view: View | Transaction, service: Service) -> str:
+    """Return what an old task does that leaves no node for a task beside it; "" if one has room."""
+    return _find_conflict(view, service, build_sample_task(service))
+
+
+def _explain_volume(view: View | Transaction, service: Service, sample: Task) -> str:
+    if list_cluster_mounts(sample.spec):
+        from manager.volumes.core import placement  # noqa: PLC0415 - off in most clusters
+
+        for old in _find_outdated_tasks(view, service).values():
+            if name := placement.find_contested_volume(view, old, sample):
+                return f"{_BLOCKED} has the volume {name}: use --update-order stop-first"
+    return ""
+
+
+def _explain_full_nodes(view: View | Transaction, service: Service, sample: Task) -> str:
+    cause = _find_conflict(view, service, sample)
+    is_global = service.spec.Mode.Global is not None
+    remedy = "use --update-order stop-first" + ("" if is_global else ", or add a node")
+    return cause and f"{_BLOCKED} {cause}: {remedy}"
+
+
+def _find_conflict(view: View | Transaction, service: Service, sample: Task) -> str:
+    ports = host_ports(sample.endpoint.Spec.Ports)
+    requirements = replace(build_requirements(sample), ports=ports)
+    pipeline = FilterPipeline(requirements)
+    outdated = _find_outdated_tasks(view, service) if pipeline.has_dynamic_filters else {}
+    is_global = service.spec.Mode.Global is not None
+    cause = ""
+    nodes = restrict_nodes(view, service, view.nodes) if outdated else ()
+    for node in list_rollout_nodes(service, nodes):
+        info = _build_node_info(view, node)
+        if pipeline.has_capacity(info):
+            if not is_global:
+                return ""
+        elif not cause and node.id in outdated:
+            conflict = _describe_conflict(requirements, info)
+            info.remove(outdated[node.id].id)
+            cause = conflict if pipeline.has_capacity(info) else ""
+    return cause
+
+
+def _find_outdated_tasks(view: View | Transaction, service: Service) -> dict[str, Task]:
+    """Return an outdated task of each node; {} while any replacement is making progress."""
+    outdated: list[Task] = []
+    updated_slots = set()
+    for task in filter(_is_placed, view.tasks.by(service=service.id)):
+        if needs_update(service, task, view.nodes.get(task.node_id)):
+            outdated.append(task)
+        else:
+            updated_slots.add(get_slot_key(task))
+    if any(get_slot_key(task) in updated_slots for task in outdated):
+        return {}
+    return {task.node_id: task for task in outdated}
+
+
+def _is_placed(task: Task) -> bool:
+    """Return whether a task occupies its node, and is not about to stop."""
+    return (
+        task.desired_state <= TaskState.COMPLETE
+        and TaskState.ASSIGNED <= task.status.State <= TaskState.RUNNING
+    )
+
+
+def _build_node_info(view: View | Transaction, node: Node) -> NodeInfo:
+    info = NodeInfo(node, 0)
+    for task in filter(_is_placed, view.tasks.by(node=node.id)):
+        info.add(task, build_requirements(task))
+    return info
+
+
+def _describe_conflict(requirements: Requirements, info: NodeInfo) -> str:
+    if ports := requirements.ports & info.ports.keys():
+        protocol, number = min(ports)
+        return f"has the host port {number}/{protocol}"
+    if 0 < requirements.max_replicas <= info.by_service.get(requirements.service_id, 0):
+        return f"counts towards --replicas-max-per-node {requirements.max_replicas}"
+    return "holds its reserved resources"

@@ -1,0 +1,48 @@
+"""Tasks that end although their service is no job: the label `skep.may-exit`."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from manager.state.objects.node import Node
+from manager.state.objects.task import Task
+from skep.api.compose_labels import MAY_EXIT, is_on
+from skep.api.types.tasks import NODE_RESTARTED, RestartCondition, TaskState, TaskStatus
+from skep.api.wire_version import supported_version
+
+_REPORTS_SHUTDOWNS_VERSION: Final = 3
+_FIRST_REPORTS_NS: Final = 30 * 10**9
+
+
+def has_completed(task: Task) -> bool:
+    """Return whether a task has done its work, so that its end is no failure."""
+    policy = task.spec.RestartPolicy
+    return (
+        task.status.State is TaskState.COMPLETE
+        and is_on(task.service_labels, MAY_EXIT)
+        and policy is not None
+        and policy.Condition in (RestartCondition.NONE, RestartCondition.ON_FAILURE)
+    )
+
+
+def correct_completion(
+    task: Task, status: TaskStatus, node: Node | None, *, connected_ns: int, now_ns: int
+) -> TaskStatus:
+    """Return an older node's report as a failure, if a shutdown may have ended the task.
+
+    A server that a shutdown stops exits with 0, and must come back. Nodes up to release 0.3.0 do
+    not say why it has ended, but report it as soon as they connect again.
+    """
+    if (
+        status.State is TaskState.COMPLETE
+        and is_on(task.service_labels, MAY_EXIT)
+        and task.status.State is TaskState.RUNNING
+        and task.running_ns < connected_ns
+        and now_ns - connected_ns < _FIRST_REPORTS_NS
+        and node is not None
+        and supported_version(node.description) < _REPORTS_SHUTDOWNS_VERSION
+    ):
+        return replace(status, State=TaskState.FAILED, Err=f"task: {NODE_RESTARTED}")
+    return status

@@ -1,0 +1,78 @@
+"""Count a slot's crashes from task to task, so that the count does not need the task history.
+
+A crash is a task that fails while it should run. An exit with 0, a shutdown, and the restart of a
+node are none. The count ends once the slot has gone without a crash for `STABLE_NS`.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from manager.orchestrator.core.defaults import SECOND_NS, restart_policy
+from manager.state.objects.task import CrashCount, Task
+from skep.api.types.tasks import NODE_RESTARTED, TaskSpec, TaskState
+from skep.process.printable import sanitize_line
+
+STABLE_NS: Final = 600 * SECOND_NS
+"""How long a slot must run without a crash until its earlier crashes are forgotten."""
+
+MAX_CRASHES: Final = 3
+"""A slot whose tasks have failed this often in a row is crashing."""
+
+EARLY_EXIT_NS: Final = 10 * SECOND_NS
+"""A task that ends within this time after its start counts as an early exit."""
+
+_OUTLAST_FACTOR: Final = 3
+_MAX_ERROR_LENGTH: Final = 200
+
+
+def count_crashes(task: Task, spec: TaskSpec, now_ns: int) -> CrashCount | None:
+    """Return the count for the task with `spec` that replaces `task`. A new spec starts anew."""
+    if task.spec != spec:
+        return None
+    ended_ns = task.ended_ns or now_ns
+    earlier = task.crashes if task.crashes and ended_ns < _get_end_ns(task, task.crashes) else None
+    if task.status.State is not TaskState.FAILED or task.status.Err.endswith(NODE_RESTARTED):
+        return earlier
+    run_ns = ended_ns - task.running_ns if task.running_ns else 0
+    return CrashCount(
+        count=earlier.count + 1 if earlier else 1,
+        first_ns=earlier.first_ns if earlier else ended_ns,
+        last_ns=ended_ns,
+        # The run before the first crash may have been long and healthy.
+        longest_run_ns=max(earlier.longest_run_ns, run_ns) if earlier else 0,
+        task_id=task.id,
+        error=sanitize_line(task.status.Err or task.status.State.value, _MAX_ERROR_LENGTH),
+    )
+
+
+def is_in_slow_loop(task: Task) -> bool:
+    """Return whether a live task follows several crashes that were not all early exits.
+
+    Such a task looks healthy for a while. `consecutive_early_exits` covers the other loops.
+    """
+    crashes = task.crashes
+    return (
+        crashes is not None
+        and crashes.count >= MAX_CRASHES
+        and crashes.longest_run_ns >= EARLY_EXIT_NS
+        and task.desired_state <= TaskState.COMPLETE
+        and task.status.State is not TaskState.COMPLETE
+    )
+
+
+def find_slow_loop(task: Task, now_ns: int) -> CrashCount | None:
+    """Return the crashes of a task's slow loop, unless the slot has been stable since."""
+    crashes = task.crashes
+    is_recent = crashes is not None and now_ns < _get_end_ns(task, crashes)
+    return crashes if is_recent and is_in_slow_loop(task) else None
+
+
+def has_outlasted(task: Task, crashes: CrashCount, now_ns: int) -> bool:
+    """Return whether a task has run far longer than the tasks that crashed before it."""
+    run_ns = now_ns - task.running_ns if task.running_ns else 0
+    return run_ns > _OUTLAST_FACTOR * crashes.longest_run_ns
+
+
+def _get_end_ns(task: Task, crashes: CrashCount) -> int:
+    return crashes.last_ns + restart_policy(task.spec).delay_ns + STABLE_NS

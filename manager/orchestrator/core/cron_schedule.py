@@ -1,0 +1,216 @@
+"""Cron schedules of recurring jobs: `skep.schedule=0 3 * * *`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from datetime import UTC, datetime
+from enum import StrEnum
+from functools import cache
+from typing import Final
+from zoneinfo import ZoneInfo, available_timezones
+
+from cronsim import CronSim, CronSimError
+from msgspec import Struct
+from msgspec.structs import replace
+
+from manager.orchestrator.core.cron_syntax import normalize_cron
+from manager.state.objects.service import JobRun, Service
+from manager.state.objects.task import Task
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.label_values import unquote
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskState
+
+LABEL: Final = "skep.schedule"
+_NS_PER_S: Final = 10**9
+_ON_TIME_GRACE_NS: Final = 60 * _NS_PER_S
+_MAX_QUOTED_LENGTH: Final = 64
+
+
+class OverlapPolicy(StrEnum):
+    """The policy for a run that is due while the previous run is still active."""
+
+    SKIP = "skip"
+    WAIT = "wait"
+    REPLACE = "replace"
+
+
+class CronSchedule(Struct, frozen=True, kw_only=True):
+    """The schedule of a job.
+
+    catch_up: if runs were missed while there was no leader, start one run late.
+    """
+
+    cron: str
+    zone: str = "UTC"
+    overlap: OverlapPolicy = OverlapPolicy.SKIP
+    catch_up: bool = True
+
+    def next_ns(self, after_ns: int) -> int:
+        """Return the first due time after `after_ns`; 0 for never."""
+        after = datetime.fromtimestamp(after_ns // _NS_PER_S, UTC).astimezone(ZoneInfo(self.zone))
+        # In the repeated hour at the end of DST, cronsim first yields times that have passed.
+        times_ns = (int(time.timestamp()) * _NS_PER_S for time in CronSim(self.cron, after))
+        return next((time_ns for time_ns in times_ns if time_ns > after_ns), 0)
+
+
+def parse_schedule(spec: ServiceSpec) -> CronSchedule | None:
+    """Return a service's cron schedule, or None if it has none.
+
+    Errors:  InvalidSpec, with the name of an invalid label.
+    """
+    labels = {label: unquote(spec.Labels[label]) for label in _PARSERS if label in spec.Labels}
+    if not labels:
+        return None
+    if LABEL not in labels:
+        raise InvalidSpec(f"label {next(iter(labels))}: it needs {LABEL}")
+    if spec.Mode.ReplicatedJob is None and spec.Mode.GlobalJob is None:
+        raise InvalidSpec(f"label {LABEL}: only jobs have one (--mode replicated-job)")
+    fields = dict(_PARSERS[label](label, text) for label, text in labels.items())
+    return CronSchedule(**fields)  # type: ignore[arg-type] # each parser returns the right type
+
+
+def has_seconds_field(spec: ServiceSpec) -> bool:
+    """Return whether a cron expression has six fields, of which the first is the seconds."""
+    return len(spec.Labels.get(LABEL, "").replace(", ", ",").split(maxsplit=6)) == 6
+
+
+def uses_new_syntax(spec: ServiceSpec) -> bool:
+    """Return whether a valid schedule uses syntax that release 0.2.0 cannot parse."""
+    try:
+        schedule = parse_schedule(spec)
+    except InvalidSpec:
+        return False
+    if schedule is None:
+        return False
+    labels = {label: spec.Labels[label].strip() for label in _PARSERS if label in spec.Labels}
+    if labels.pop(LABEL).upper().split() != schedule.cron.split():
+        return True
+    return not set(labels.values()) <= {schedule.zone, "run", *OverlapPolicy}
+
+
+def parse_cron(label: str, text: str) -> str:
+    """Return a label's cron expression in normal form. Errors: InvalidSpec."""
+    try:
+        cron = normalize_cron(text)
+        first = next(CronSim(cron, datetime(2000, 1, 1, tzinfo=UTC)), None)
+    except (CronSimError, ValueError, TypeError) as error:  # TypeError: cronsim, for `5L/2`
+        raise InvalidSpec(
+            f"label {label}: {error}: {text[:_MAX_QUOTED_LENGTH]!r}; "
+            "write minute, hour, day, month, weekday: 0 3 * * *"
+        ) from error
+    if first is None:
+        raise InvalidSpec(f"label {label}: no date matches {text[:_MAX_QUOTED_LENGTH]!r}")
+    return cron
+
+
+def parse_zone(label: str, text: str) -> str:
+    """Return the name of a label's time zone. Errors: InvalidSpec."""
+    name = text[:_MAX_QUOTED_LENGTH]
+    try:
+        ZoneInfo(name)
+    except (KeyError, ValueError, OSError, TypeError) as error:
+        if name.lower() not in _zone_names():
+            raise InvalidSpec(
+                f"label {label}: no time zone {name!r}: write Europe/Berlin"
+            ) from error
+        name = _zone_names()[name.lower()]
+    return name
+
+
+@cache
+def _zone_names() -> Mapping[str, str]:
+    return {name.lower(): name for name in available_timezones()}
+
+
+def _parse_overlap(label: str, text: str) -> tuple[str, object]:
+    return "overlap", OverlapPolicy(_parse_choice(label, text, [*OverlapPolicy]))
+
+
+def _parse_missed(label: str, text: str) -> tuple[str, object]:
+    return "catch_up", _parse_choice(label, text, ["run", "skip"]) == "run"
+
+
+def _parse_choice(label: str, text: str, choices: list[str]) -> str:
+    if text.lower() not in choices:
+        raise InvalidSpec(
+            f"label {label}: expected {', '.join(choices)}, not {text[:_MAX_QUOTED_LENGTH]!r}"
+        )
+    return text.lower()
+
+
+_PARSERS: Mapping[str, Callable[[str, str], tuple[str, object]]] = {
+    LABEL: lambda label, text: ("cron", parse_cron(label, text)),
+    f"{LABEL}.timezone": lambda label, text: ("zone", parse_zone(label, text)),
+    f"{LABEL}.overlap": _parse_overlap,
+    f"{LABEL}.missed": _parse_missed,
+}
+
+
+def compute_due_ns(schedule: CronSchedule, run: JobRun, now_ns: int) -> int:
+    """Return the time of the next run, which may be in the past. Return 0 if there is none."""
+    since_ns = run.considered_ns or run.started_ns
+    if not schedule.catch_up:
+        since_ns = max(since_ns, now_ns - _ON_TIME_GRACE_NS)
+    return schedule.next_ns(since_ns)
+
+
+def find_next_run_ns(service: Service, now_ns: int) -> int:
+    """Return the time of a job's next scheduled run; 0 without a valid schedule."""
+    if service.job is None or (schedule := find_schedule(service)) is None:
+        return 0
+    return compute_due_ns(schedule, service.job, now_ns)
+
+
+def find_schedule(service: Service) -> CronSchedule | None:
+    """Return a job's schedule; None without a valid one."""
+    try:
+        return parse_schedule(service.spec)
+    except InvalidSpec:  # an older release stored it; the job's update status has the reason
+        return None
+
+
+def has_active_run(tasks: Iterable[Task], run: JobRun) -> bool:
+    """Return whether a task of a job's current run has not ended."""
+    return any(
+        task.job_iteration == run.iteration and task.status.State <= TaskState.RUNNING
+        for task in tasks
+    )
+
+
+def run_if_forced(
+    old: Service, new: Service, tasks: Iterable[Task], now_ns: int
+) -> tuple[Service, list[str]]:
+    """Start a scheduled job if its update is forced. Return it, and warnings if it does not start.
+
+    The run does not count as a scheduled one, so the next of those keeps its time.
+    """
+    run = new.job
+    if run is None or (schedule := find_schedule(new)) is None:
+        return new, []
+    if new.spec.TaskTemplate.ForceUpdate <= old.spec.TaskTemplate.ForceUpdate:
+        is_changed = (old.spec.TaskTemplate, old.spec.Mode) != (
+            new.spec.TaskTemplate,
+            new.spec.Mode,
+        )
+        warning = "the job has a schedule, so it does not run now: --force starts a run"
+        return new, [warning] if is_changed else []
+    if schedule.overlap is not OverlapPolicy.REPLACE and has_active_run(tasks, run):
+        return new, [
+            f"no new run starts, because the job is still running: try again later, or set the "
+            f"label {LABEL}.overlap=replace"
+        ]
+    considered_ns = run.considered_ns or run.started_ns
+    forced = JobRun(iteration=run.iteration + 1, started_ns=now_ns, considered_ns=considered_ns)
+    return replace(new, job=forced), []
+
+
+def apply_overlap_policy(
+    schedule: CronSchedule, run: JobRun, *, is_running: bool, now_ns: int
+) -> JobRun:
+    """Return the job's run state after a scheduled time, according to the overlap policy."""
+    if is_running and schedule.overlap is OverlapPolicy.SKIP:
+        return replace(run, considered_ns=now_ns)
+    if is_running and schedule.overlap is OverlapPolicy.WAIT:
+        return run
+    return JobRun(iteration=run.iteration + 1, started_ns=now_ns, considered_ns=now_ns)

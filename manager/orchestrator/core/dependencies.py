@@ -1,0 +1,234 @@
+"""Startup dependencies between services: `skep.depends_on=db:healthy,migrate:complete`."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from enum import StrEnum
+from typing import Final
+
+from msgspec import Struct
+
+from manager.autoscale.core.count import is_scaled_automatically
+from manager.dispatcher.core.network_members import is_target
+from manager.orchestrator.core.anchors import describe_awaited_node
+from manager.orchestrator.core.completion import has_completed
+from manager.orchestrator.core.cron_schedule import LABEL as SCHEDULE_LABEL
+from manager.orchestrator.core.releases import has_started
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskState
+
+LABEL: Final = "skep.depends_on"
+_STACK_LABEL: Final = "com.docker.stack.namespace"
+MAX_LABEL_LENGTH: Final = 4096
+_MISSING_COLON: Final = re.compile(r"[^\s,:]\s++(started|healthy|complete)(?![-\w:])")
+_NAME: Final = re.compile(r"[a-zA-Z0-9][-_a-zA-Z0-9]*")
+
+
+class Condition(StrEnum):
+    """The state that another service must reach before tasks start."""
+
+    STARTED = "started"
+    HEALTHY = "healthy"
+    COMPLETE = "complete"
+
+
+class Dependency(Struct, frozen=True):
+    """A dependency: the service name as written in the label, and the required condition."""
+
+    name: str
+    condition: Condition
+
+
+# Compose's names for the conditions are accepted too.
+_CONDITIONS: Final = {
+    "": Condition.HEALTHY,
+    **{condition.value: condition for condition in Condition},
+    "completed": Condition.COMPLETE,
+    "service_started": Condition.STARTED,
+    "service_healthy": Condition.HEALTHY,
+    "service_completed_successfully": Condition.COMPLETE,
+}
+
+
+def parse_dependencies(spec: ServiceSpec) -> list[Dependency]:
+    """Return a service's dependencies, skipping invalid entries stored by older releases."""
+    return [dependency for item in _split_label(spec) if (dependency := _parse_dependency(item))]
+
+
+def check_dependencies(spec: ServiceSpec) -> None:
+    """Reject an invalid label. Errors: InvalidSpec, with the label's name."""
+    if len(spec.Labels.get(LABEL, "")) > MAX_LABEL_LENGTH:
+        raise InvalidSpec(f"label {LABEL}: too long: the limit is {MAX_LABEL_LENGTH} characters")
+    for item in _split_label(spec):
+        if _parse_dependency(item) is None:
+            raise InvalidSpec(f"label {LABEL}: {item!r} is not a dependency: write db:healthy")
+    if match := _MISSING_COLON.search(spec.Labels.get(LABEL, "")):
+        raise InvalidSpec(f"label {LABEL}: put a colon before {match[1]}: write db:{match[1]}")
+
+
+def uses_new_syntax(spec: ServiceSpec) -> bool:
+    """Return whether release 0.2.0 would reject the label, or parse it differently."""
+    text = spec.Labels.get(LABEL, "")
+    if len(text) > MAX_LABEL_LENGTH:
+        return False
+    items = [item.strip() for item in text.split(",")] if text.strip() else []
+    return items != _split_label(spec) or any(
+        item.partition(":")[2] not in ("", *Condition) and _parse_dependency(item) for item in items
+    )
+
+
+def _split_label(spec: ServiceSpec) -> list[str]:
+    """Split the label at commas and whitespace; it may be quoted, or a list in brackets."""
+    text = spec.Labels.get(LABEL, "")
+    if not text or len(text) > MAX_LABEL_LENGTH:  # older releases split at commas only
+        return [item.strip() for item in text.split(",")] if text else []
+    text = ":".join(part.strip() for part in text.split(":"))
+    return re.findall(r"""[^\s,"'\[\]]+""", text)
+
+
+def _parse_dependency(item: str) -> Dependency | None:
+    name, _, condition_name = item.partition(":")
+    condition = _CONDITIONS.get(condition_name.lower())
+    return Dependency(name, condition) if condition and _NAME.fullmatch(name) else None
+
+
+class Dependents:
+    """The services that depend on other services, by the names of their dependencies."""
+
+    def __init__(self) -> None:
+        self._names_by_id: dict[str, set[str]] = {}
+        self._ids_by_name: dict[str, set[str]] = {}
+
+    def __bool__(self) -> bool:
+        return bool(self._names_by_id)
+
+    def __contains__(self, service_id: str) -> bool:
+        return service_id in self._names_by_id
+
+    def track(self, service: Service) -> None:
+        """Record the dependencies of a new, changed or removed service."""
+        for name in self._names_by_id.pop(service.id, ()):
+            self._ids_by_name[name].discard(service.id)
+            if not self._ids_by_name[name]:
+                del self._ids_by_name[name]
+        if service.is_removed or LABEL not in service.spec.Labels:
+            return
+        names = self._names_by_id[service.id] = set()
+        for dependency in parse_dependencies(service.spec):
+            names.update(map(str.lower, _list_full_names(service.spec, dependency.name)))
+        for name in names:
+            self._ids_by_name.setdefault(name, set()).add(service.id)
+
+    def find(self, service_name: str) -> list[str]:
+        """Return the ids of the services that may depend on the service with this name."""
+        return sorted(self._ids_by_name.get(service_name.lower(), ()))
+
+
+def check_cycles(tx: Transaction, service: Service) -> None:
+    """Reject a dependency cycle that includes the service. Errors: InvalidSpec."""
+    # Breadth-first search. Maps each visited service id to the service that depends on it.
+    required_by: dict[str, Service] = {}
+    queue = [service]
+    for dependent in queue:
+        for dependency in parse_dependencies(dependent.spec):
+            target = find_service(tx, dependent.spec, dependency.name)
+            if target is None or target.id in required_by:
+                continue
+            required_by[target.id] = dependent
+            queue.append(target)
+            if target.id == service.id:
+                cycle = [service, dependent]
+                while cycle[-1].id != service.id:
+                    cycle.append(required_by[cycle[-1].id])
+                names = " -> ".join(member.spec.Name for member in reversed(cycle))
+                raise InvalidSpec(f"label {LABEL}: these services depend on one another: {names}")
+
+
+def describe_unmet_dependencies(view: View | Transaction, service: Service) -> str:
+    """Describe the dependencies that a service's new tasks wait for; "" if there are none.
+
+    Dependencies order deploys and updates. A release that has run never waits for them again.
+    Any update also waits for a node whose tasks could not answer new ones.
+    """
+    unmet = describe_unmet_conditions(view, service)
+    if unmet and not has_started(view, service):
+        return unmet
+    return describe_awaited_node(view, service)
+
+
+def describe_unmet_conditions(view: View | Transaction, service: Service) -> str:
+    """Describe the dependencies that do not meet their conditions now; "" if all do."""
+    return ", ".join(
+        f"{dependency.name} to be {dependency.condition}"
+        for dependency in parse_dependencies(service.spec)
+        if not meets_condition(
+            view, find_service(view, service.spec, dependency.name), dependency.condition
+        )
+    )
+
+
+def find_service(view: View | Transaction, spec: ServiceSpec, name: str) -> Service | None:
+    """Return the service with this name, looking in the stack of `spec` first."""
+    for full_name in _list_full_names(spec, name):
+        matches = view.services.by(name=full_name)
+        if matches:
+            return matches[0]
+    return None
+
+
+def _list_full_names(spec: ServiceSpec, name: str) -> tuple[str, ...]:
+    stack = spec.Labels.get(_STACK_LABEL, "")
+    return (f"{stack}_{name}", name) if stack else (name,)
+
+
+def meets_condition(
+    view: View | Transaction, service: Service | None, condition: Condition
+) -> bool:
+    """Return whether a service meets the condition; False if the service does not exist."""
+    if service is None:
+        return False
+    if is_skipped(service):
+        return True
+    tasks = view.tasks.by(service=service.id)
+    if is_scaled_automatically(service.spec) and not _count_desired_tasks(service, tasks):
+        # It starts on demand, which may come only from the tasks that depend on it.
+        return condition is not Condition.COMPLETE
+    match condition:
+        case Condition.STARTED:
+            return any(task.running_ns or has_completed(task) for task in tasks)
+        case Condition.HEALTHY:
+            # A setup may be healthy for a while, and then end.
+            done = [t for t in tasks if has_completed(t) and t.spec == service.spec.TaskTemplate]
+            healthy = sum(map(is_target, tasks)) + len({task.slot_name for task in done})
+            return healthy >= max(_count_desired_tasks(service, tasks), 1)
+        case Condition.COMPLETE:
+            run_tasks = [
+                t for t in tasks if service.job and t.job_iteration == service.job.iteration
+            ]
+            completed = sum(task.status.State is TaskState.COMPLETE for task in run_tasks)
+            return completed >= max(_count_desired_tasks(service, run_tasks), 1)
+
+
+def is_skipped(service: Service) -> bool:
+    """Return whether a stack's rollback has restored a job without running it."""
+    job = service.job
+    return job is not None and job.is_waiting and SCHEDULE_LABEL not in service.spec.Labels
+
+
+def _count_desired_tasks(service: Service, tasks: Iterable[Task]) -> int:
+    """Return the number of tasks that a service has when it is fully deployed."""
+    mode = service.spec.Mode
+    if mode.ReplicatedJob is not None:
+        max_concurrent = mode.ReplicatedJob.MaxConcurrent
+        total = mode.ReplicatedJob.TotalCompletions
+        return (1 if max_concurrent is None else max_concurrent) if total is None else total
+    if mode.Global is not None or mode.GlobalJob is not None:
+        return len({task.node_id for task in tasks if task.desired_state <= TaskState.COMPLETE})
+    replicated = mode.Replicated
+    return 1 if replicated is None or replicated.Replicas is None else replicated.Replicas

@@ -1,0 +1,152 @@
+"""Find *dirty* tasks, which no longer match their service's spec, and classify canary tasks."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from msgspec.structs import replace
+
+from manager.allocator.core.vips import needs_ingress_for_gateway
+from manager.orchestrator.claims.core.labels import is_stateful, is_stateful_task
+from manager.orchestrator.core.new_task import NO_ENDPOINT
+from manager.scheduler.core.constraint import is_met, parse_constraints
+from manager.secrets.core.references import secret_and_config_ids, without_versions
+from manager.secrets.reload.core.progress import get_reload_error
+from manager.state.objects.node import Node
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
+from skep.api.publish_address import LABEL as ADDRESS_LABEL
+from skep.api.publish_address import list_host_mode_subnets
+from skep.api.task_labels import has_same_task_labels
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import Placement, TaskSpec, TaskState
+
+_NO_PLACEMENT = Placement()
+
+
+def is_dirty(service: Service, task: Task, node: Node | None) -> bool:
+    """Return whether a task must be replaced: its template, task labels or endpoint changed.
+
+    Changes of the service's mode, and of other labels, do not matter. Changed placement matters
+    only if the task's node no longer meets the constraints.
+    """
+    if task.spec_version == service.spec_version:
+        return False
+    # With the label `skep.stateful`, a slot gets or loses its claim and its DNS name.
+    has_stateful_changed = is_stateful_task(task) != is_stateful(service.spec)
+    if (
+        has_stateful_changed
+        or not has_same_task_labels(task.service_labels, service.spec.Labels)
+        or task.endpoint.Spec != (service.spec.EndpointSpec or NO_ENDPOINT)
+    ):
+        return True
+    if (
+        not task.networks
+        and task.status.State > TaskState.NEW
+        and needs_ingress_for_gateway(service.spec)
+    ):
+        return True  # the gateway cannot reach it
+    task_spec, template = task.spec, service.spec.TaskTemplate
+    if task_spec is template or task_spec == template:
+        return False
+    constraints = (template.Placement or _NO_PLACEMENT).Constraints
+    if node is None or _without_placement(task_spec) != _without_placement(template):
+        return True
+    return not is_met(parse_constraints(constraints), node)
+
+
+def is_stale(service: Service, task: Task, node: Node | None) -> bool:
+    """Return whether a task is dirty, or has kept its old files because its reload failed."""
+    return is_dirty(service, task, node) or bool(get_reload_error(task))
+
+
+def needs_update(service: Service, task: Task, node: Node | None) -> bool:
+    """Return whether a rolling update replaces a task: it is stale, or bound to other addresses.
+
+    The addresses of host-mode ports come from a label, so they play no part in a rollout.
+    """
+    if is_stale(service, task, node):
+        return True
+    labels, ports = service.spec.Labels, task.endpoint.Spec.Ports
+    if labels.get(ADDRESS_LABEL) == task.service_labels.get(ADDRESS_LABEL):
+        return False
+    return list_host_mode_subnets(labels, ports) != list_host_mode_subnets(
+        task.service_labels, ports
+    )
+
+
+def is_canary_task(
+    service: Service, stable: ServiceSpec | None, task: Task, node: Node | None
+) -> bool:
+    """Return whether a task is a canary task of a rollout; `stable` is the stable spec.
+
+    A canary task remains a canary when a secret or config is rotated during the rollout.
+    """
+    if not is_dirty(service, task, node):
+        return True
+    if stable is None or not has_older_versions(service, task):
+        return False
+    return differs_beyond_versions(service.spec, stable)
+
+
+class SideClassifier:
+    """Applies `is_canary_task` to many tasks. Most of them share the objects that it compares."""
+
+    def __init__(
+        self, service: Service, stable: ServiceSpec | None, get_node: Callable[[str], Node | None]
+    ) -> None:
+        self._service = service
+        self._stable = stable
+        self._get_node = get_node
+        self._placement = service.spec.TaskTemplate.Placement
+        # Each result keeps its task, so that no other object gets an id of the key.
+        self._results: dict[tuple[object, ...], tuple[bool, Task]] = {}
+
+    def is_canary(self, task: Task) -> bool:
+        """Return whether a task is a canary task."""
+        key = (
+            task.spec_version,
+            id(task.spec),
+            id(task.service_labels),
+            id(task.endpoint),
+            bool(task.networks) or task.status.State is TaskState.NEW,
+            task.spec.Placement == self._placement or task.node_id,
+        )
+        result = self._results.get(key)
+        if result is None:
+            node = self._get_node(task.node_id)
+            is_canary = is_canary_task(self._service, self._stable, task, node)
+            result = self._results[key] = is_canary, task
+        return result[0]
+
+
+def has_older_versions(service: Service, task: Task) -> bool:
+    """Return whether a task differs from its service only in secret or config versions."""
+    template = service.spec.TaskTemplate
+    return (
+        secret_and_config_ids(task.spec) != secret_and_config_ids(template)
+        and task.endpoint.Spec == (service.spec.EndpointSpec or NO_ENDPOINT)
+        and without_versions(task.spec) == without_versions(template)
+        and has_same_task_labels(task.service_labels, service.spec.Labels)
+    )
+
+
+def differs_beyond_versions(canary: ServiceSpec, stable: ServiceSpec) -> bool:
+    """Return whether the canary and stable specs differ beyond secret or config versions.
+
+    Placement is ignored, because a task can meet the constraints of both specs.
+    """
+    if (canary.EndpointSpec or NO_ENDPOINT) != (stable.EndpointSpec or NO_ENDPOINT):
+        return True
+    if not has_same_task_labels(canary.Labels, stable.Labels):
+        return True
+    canary_spec, stable_spec = (
+        without_versions(canary.TaskTemplate),
+        without_versions(stable.TaskTemplate),
+    )
+    return _without_placement(canary_spec) != _without_placement(stable_spec)
+
+
+def _without_placement(spec: TaskSpec) -> TaskSpec:
+    """Return a spec without its placement."""
+    return replace(spec, Placement=None)

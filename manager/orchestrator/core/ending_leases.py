@@ -1,0 +1,119 @@
+"""Replace tasks whose leased secrets are about to expire, by the service's update policy.
+
+A node reports `LEASE_ENDING` for a task that cannot take new credentials while it runs. The
+replacement has the same spec. It keeps its place in the batch until it runs, so if Vault fails, the
+other tasks go on. Nothing here counts as an update of the service.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from manager.orchestrator.core.defaults import SECOND_NS, UpdateSettings
+from manager.orchestrator.core.dirty import needs_update
+from manager.orchestrator.core.draft import ServiceDraft
+from manager.orchestrator.core.handover import (
+    fall_back_to_stop_first,
+    list_handovers,
+    replace_stop_first,
+)
+from manager.orchestrator.core.view import is_up
+from manager.orchestrator.drain.core.budget import count_update_stops
+from manager.orchestrator.drain.core.moves import RETRY_DELAY_NS
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
+from skep.api.types.tasks import LEASE_ENDING, TaskState
+
+_BUDGET_POLL_NS: Final = SECOND_NS
+
+
+def replace_ending_tasks(draft: ServiceDraft) -> None:
+    """Replace tasks whose leases end, oldest first. In a rollout, each side has its own batches."""
+    if not any(task.ending_task_id or has_ending_lease(task) for task in draft.tasks):
+        return
+    _stop_replaced_tasks(draft)
+    policy = draft.get_update_policy()
+    for side in draft.sides():
+        idle = [tasks for tasks in side if not _is_busy(draft, tasks, policy)]
+        ending = [task for tasks in idle if (task := _find_ending_task(draft, tasks))]
+        ending.sort(key=lambda task: task.running_ns)
+        busy_count = len(side) - len(idle)
+        capacity = max(policy.parallelism - busy_count, 0) if policy.parallelism else None
+        for task in ending[:capacity]:
+            _replace(draft, task, policy)
+
+
+def has_ending_lease(task: Task) -> bool:
+    """Return whether a running task's node has reported that its lease ends."""
+    return task.status.State is TaskState.RUNNING and task.status.Message == LEASE_ENDING
+
+
+def _stop_replaced_tasks(draft: ServiceDraft) -> None:
+    """Stop each old task whose replacement runs. One that has no room beside it stops first."""
+    runnable = {task.id: task for task in draft.tasks if draft.is_runnable(task)}
+    for task in runnable.values():
+        old = runnable.get(task.ending_task_id)
+        if old is not None and task.status.State is TaskState.RUNNING:
+            draft.set_desired_state(old, TaskState.SHUTDOWN)
+        elif old is not None:
+            fall_back_to_stop_first(draft, [old], task, _get_version(draft, old))
+
+
+def _is_busy(draft: ServiceDraft, tasks: list[Task], policy: UpdateSettings) -> bool:
+    """Return whether a slot's replacement is starting, has just failed, or is within the delay."""
+    if not tasks or not tasks[-1].ending_task_id:
+        return False
+    newest = tasks[-1]
+    if not draft.is_runnable(newest):
+        until_ns = newest.ended_ns + RETRY_DELAY_NS
+    elif newest.status.State is TaskState.RUNNING:
+        monitor_ns = policy.monitor_ns if newest.attempt else 0  # it may be between two crashes
+        until_ns = newest.running_ns + max(policy.delay_ns, monitor_ns)
+    else:
+        return True
+    if draft.now_ns < until_ns:
+        draft.wake_at(until_ns)
+    return draft.now_ns < until_ns
+
+
+def _find_ending_task(draft: ServiceDraft, tasks: list[Task]) -> Task | None:
+    """Return a slot's task if its lease ends, and nothing else is replacing it."""
+    runnable = [task for task in tasks if draft.is_runnable(task)]
+    if len(runnable) != 1 or not has_ending_lease(runnable[0]):
+        return None
+    return runnable[0] if is_up(draft.nodes.get(runnable[0].node_id)) else None
+
+
+def _replace(draft: ServiceDraft, task: Task, policy: UpdateSettings) -> None:
+    version = _get_version(draft, task)
+    if policy.is_start_first:
+        draft.create(
+            draft.target_state,
+            slot=task.slot,
+            node_id="" if task.slot else task.node_id,
+            version=version,
+            ending_task_id=task.id,
+            is_replacement=True,
+        )
+        return
+    stop_count = count_update_stops(draft)
+    if stop_count is not None and stop_count <= len(list_handovers(draft, draft.tasks)):
+        draft.wake_at(draft.now_ns + _BUDGET_POLL_NS)
+    else:
+        replace_stop_first(draft, [task], version=version, ending_task_id=task.id)
+
+
+def _get_version(draft: ServiceDraft, task: Task) -> Service:
+    """Return the version of the service that a task runs, so that a paused update stays paused."""
+    service = draft.service_for(task)
+    if not needs_update(service, task, draft.nodes.get(task.node_id)):
+        return service
+    spec = replace(
+        service.spec,
+        Labels=task.service_labels,
+        TaskTemplate=task.spec,
+        EndpointSpec=task.endpoint.Spec,
+    )
+    return replace(service, spec=spec, spec_version=task.spec_version)

@@ -1,0 +1,75 @@
+"""Constraint enforcer: reject tasks on nodes that no longer meet their constraints."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+
+from manager.orchestrator.core.actions import RejectTask
+from manager.orchestrator.core.updater import is_updating
+from manager.orchestrator.core.view import is_schedulable
+from manager.scheduler.core.constraint import is_met, parse_constraints
+from manager.scheduler.core.resources import NO_RESERVATION, AvailableResources, get_reservation
+from manager.state.objects.node import Node
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
+from skep.api.host_labels import is_allowed_by, list_privileges
+from skep.api.task_labels import required_task_version
+from skep.api.types.tasks import Placement, TaskState
+from skep.api.wire_version import supported_version
+
+CONSTRAINTS_NOT_MET = "assigned node no longer meets constraints"
+AGENT_TOO_OLD = "assigned node runs an older version of Skep, which cannot read this task"
+PRIVILEGES_WITHDRAWN = "assigned node no longer allows the privileges of this task"
+_NO_PLACEMENT = Placement()
+
+
+def enforce_constraints(
+    node: Node, tasks: Iterable[Task], get_service: Callable[[str], Service | None]
+) -> list[RejectTask]:
+    """Reject each task whose constraints or resource reservations the node no longer meets.
+
+    Also rejects tasks that a downgraded agent cannot decode, or whose privileges the node no longer
+    allows. The service's current constraints apply. If resources are insufficient, the oldest tasks
+    keep their reservations. A paused node keeps its tasks; down and drained nodes are handled by
+    restart.py and global_.py.
+    """
+    if not is_schedulable(node):
+        return []
+    available = AvailableResources(node.description.Resources)
+    rejected = []
+    for task in sorted(tasks, key=lambda task: (task.meta.created_ns, task.id)):
+        if not _is_active(task):
+            continue
+        if required_task_version(task.spec, task.service_labels) > supported_version(
+            node.description
+        ):
+            rejected.append(RejectTask(task.id, AGENT_TOO_OLD))
+            continue
+        if not is_allowed_by(node.description, list_privileges(task.service_labels)):
+            rejected.append(RejectTask(task.id, PRIVILEGES_WITHDRAWN))
+            continue
+        service = get_service(task.service_id)
+        # A replacement may have been given the resources that its old task still has.
+        is_waiting = task.replaced_task_id and task.desired_state is TaskState.READY
+        reservation = NO_RESERVATION if is_waiting else get_reservation(task.spec)
+        if _meets_constraints(node, task, service) and available.can_fit(reservation):
+            available.claim(reservation)
+        else:
+            rejected.append(RejectTask(task.id, CONSTRAINTS_NOT_MET))
+    return rejected
+
+
+def _meets_constraints(node: Node, task: Task, service: Service | None) -> bool:
+    """Return whether a task may stay. An update to new constraints replaces it in its turn."""
+    specs = [task.spec] if service is None else [service.spec.TaskTemplate]
+    if service is not None and task.slot and is_updating(service):
+        specs.append(task.spec)
+    placements = (spec.Placement or _NO_PLACEMENT for spec in specs)
+    return any(is_met(parse_constraints(placement.Constraints), node) for placement in placements)
+
+
+def _is_active(task: Task) -> bool:
+    return (
+        task.desired_state <= TaskState.COMPLETE
+        and TaskState.ASSIGNED <= task.status.State <= TaskState.RUNNING
+    )

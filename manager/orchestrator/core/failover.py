@@ -1,0 +1,58 @@
+"""Replace the tasks of a node that is down, but whose containers other nodes still reach.
+
+    node down ──► create the replacement ──► it is healthy ──► stop the old task
+                    the old task *stands in*, and keeps its traffic
+
+A task with data cannot overlap with its replacement, which waits for the data as in any stop-first
+handover. If the node returns first, the replacement is a duplicate, and the old task stays. A task
+with a claim also stays wanted while its node is out of reach, since stopping it would gain nothing.
+"""
+
+from __future__ import annotations
+
+from manager.orchestrator.claims.core.labels import is_stateful
+from manager.orchestrator.core.defaults import restart_policy
+from manager.orchestrator.core.draft import ServiceDraft
+from manager.orchestrator.core.view import is_up
+from manager.orchestrator.drain.core.lifecycle import is_healthy
+from manager.scheduler.core.requirements import list_cluster_mounts
+from manager.state.objects.task import Task
+from skep.api.types.nodes import NodeAvailability
+from skep.api.types.tasks import RestartCondition, TaskState
+
+
+def may_stand_in(draft: ServiceDraft, task: Task) -> bool:
+    """Return whether a task of a down node keeps running until a replacement does."""
+    node = draft.nodes.get(task.node_id)
+    if node is None or is_up(node) or not (node.is_serving or _may_await_node(draft, task)):
+        return False
+    if not task.slot or task.desired_state is not TaskState.RUNNING or not is_healthy(task):
+        return False
+    return node.spec.Availability != NodeAvailability.DRAIN or may_overlap(draft, task)
+
+
+def may_overlap(draft: ServiceDraft, task: Task) -> bool:
+    """Return whether a task's replacement may start beside it: they share no data."""
+    return not has_claim(draft, task) and not list_cluster_mounts(task.spec)
+
+
+def has_claim(draft: ServiceDraft, task: Task) -> bool:
+    """Return whether a task's data binds it to its node."""
+    return is_stateful(draft.service_for(task).spec) or draft.view.has_claims
+
+
+def _may_await_node(draft: ServiceDraft, task: Task) -> bool:
+    """Return whether a task is bound to its node, and would be restarted after a power cut."""
+    if not draft.view.may_hand_over or not has_claim(draft, task):
+        return False
+    policy = restart_policy(task.spec)
+    may_restart = policy.condition is not RestartCondition.NONE and not policy.max_attempts
+    return may_restart and draft.service.job is None
+
+
+def has_healthy_successor(draft: ServiceDraft, tasks: list[Task]) -> bool:
+    """Return whether one of a slot's tasks serves on a node that is up."""
+    return any(
+        draft.is_runnable(task) and is_healthy(task) and is_up(draft.nodes.get(task.node_id))
+        for task in tasks
+    )

@@ -1,0 +1,155 @@
+"""Stop-first replacements that prepare before the old task stops.
+
+    create the replacement ──► it can start ──► stop the old task ──► start the replacement
+      the old task runs on       on a node, with its image and secrets; dependencies are met
+
+Updates, rollbacks, rotations and drains all replace a task this way, unless they start it first.
+The replacement names the old task in `replaced_task_id`, which keeps it in READY, and lets the
+scheduler count the room that the old task will free.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from manager.orchestrator.core.defaults import SECOND_NS
+from manager.orchestrator.core.draft import ServiceDraft, get_slot_key
+from manager.orchestrator.core.failover import may_overlap, may_stand_in
+from manager.orchestrator.core.restart import is_delayed
+from manager.orchestrator.core.view import is_refused_by_scheduler
+from manager.orchestrator.drain.core import budget
+from manager.orchestrator.drain.core.lifecycle import is_healthy, is_moving_tasks
+from manager.scheduler.core.filters import is_lack_of_room
+from manager.scheduler.core.requirements import list_cluster_mounts
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
+from skep.api.types.nodes import NodeState
+from skep.api.types.tasks import TaskState
+
+_BUDGET_POLL_NS: Final = SECOND_NS
+_SLOW_START_NS: Final = 10 * SECOND_NS
+"""A replacement that has no problem is named in the update's status only after this time."""
+
+
+def replace_stop_first(
+    draft: ServiceDraft,
+    old_tasks: list[Task],
+    *,
+    version: Service | None = None,
+    ending_task_id: str = "",
+) -> None:
+    """Create the replacement of a slot's tasks. A healthy task runs on until that can start."""
+    if _must_defer(draft, old_tasks, version):
+        return
+    kept = next(filter(is_healthy, old_tasks), None)
+    if kept is None and draft.is_held((version or draft.service).spec_version):
+        kept = next((task for task in old_tasks if not draft.is_held(task.spec_version)), None)
+    if not draft.view.may_hand_over:
+        kept = None
+    for task in old_tasks:
+        if task is not kept:
+            draft.set_desired_state(task, TaskState.SHUTDOWN)
+    old = old_tasks[0]
+    draft.create(
+        TaskState.READY,
+        slot=old.slot,
+        node_id="" if old.slot else old.node_id,
+        version=version,
+        ending_task_id=ending_task_id,
+        replaced_task_id="" if kept is None else kept.id,
+        is_replacement=True,
+    )
+
+
+def fall_back_to_stop_first(
+    draft: ServiceDraft, old_tasks: list[Task], new: Task, version: Service | None = None
+) -> bool:
+    """Exchange a start-first replacement that lacks room for a stop-first one; return if so."""
+    if new.replaced_task_id or not _lacks_room(new) or _must_defer(draft, old_tasks, version):
+        return False
+    draft.set_desired_state(new, TaskState.SHUTDOWN)
+    replace_stop_first(draft, old_tasks, version=version, ending_task_id=new.ending_task_id)
+    return True
+
+
+def list_handovers(draft: ServiceDraft, tasks: list[Task]) -> list[tuple[Task, Task]]:
+    """Return each task that still runs beside its stop-first replacement, with the replacement."""
+    return [(old, new) for new in tasks if (old := draft.find_replaced_task(new)) is not None]
+
+
+def hand_over(draft: ServiceDraft) -> None:
+    """Stop the tasks whose replacements can start, within the budget. Drains stop their own.
+
+    A down node cannot stop its task, which therefore serves until the replacement does.
+    """
+    for old, new in list_handovers(draft, draft.tasks):
+        if may_stand_in(draft, old) and may_overlap(draft, old) and can_start(draft, old, new):
+            draft.set_desired_state(new, TaskState.RUNNING)
+    due = [
+        old
+        for old, new in list_handovers(draft, draft.tasks)
+        if can_start(draft, old, new)
+        and not (new.drained_node_id and is_moving_tasks(draft.nodes.get(old.node_id)))
+    ]
+    stop_count = budget.count_update_stops(draft) if due else None
+    for old in due:
+        if stop_count is not None and budget.is_available(draft, old):
+            if stop_count <= 0:
+                draft.wake_at(draft.now_ns + _BUDGET_POLL_NS)
+                continue
+            stop_count -= 1
+        draft.set_desired_state(old, TaskState.SHUTDOWN)
+
+
+def can_start(draft: ServiceDraft, old: Task, new: Task) -> bool:
+    """Return whether only the old task keeps its replacement from starting."""
+    if draft.is_held(new.spec_version):
+        return False
+    if _waits_for_cluster_volume(old, new):
+        return not may_stand_in(draft, old)
+    node = draft.nodes.get(new.node_id)
+    is_prepared = new.status.State is TaskState.READY and not is_delayed(draft, new)
+    return is_prepared and node is not None and node.status.State == NodeState.READY
+
+
+def explain_wait(draft: ServiceDraft, new: Task) -> str:
+    """Return what the replacement of a running task waits for; "" if it is simply starting."""
+    node = draft.nodes.get(new.node_id)
+    if node is not None and node.status.State in (NodeState.DOWN, NodeState.DISCONNECTED):
+        return f"waits for {node.display_name}: {node.status.Message or 'the node is down'}"
+    if new.status.Err and new.status.State < TaskState.READY:
+        return new.status.Err
+    if new.desired_state is TaskState.READY and draft.is_held(new.spec_version):
+        return f"waits for {draft.view.unmet_dependencies}"
+    if new.attempt:
+        last = max(draft.slots()[get_slot_key(new)], key=lambda task: task.ended_ns)
+        return f"the last attempt failed: {last.status.Err or 'it exited'}"
+    if new.status.State < TaskState.READY:
+        if node is not None and draft.now_ns >= new.meta.created_ns + _SLOW_START_NS:
+            return f"waits for its image and secrets on {node.display_name}"
+        if draft.now_ns < new.meta.created_ns + _SLOW_START_NS:
+            draft.wake_at(new.meta.created_ns + _SLOW_START_NS)
+    return ""
+
+
+def _must_defer(draft: ServiceDraft, old_tasks: list[Task], version: Service | None) -> bool:
+    """Return whether a replacement must not be created before its dependencies are met.
+
+    While an older manager is a member, the old task stops as soon as its replacement exists.
+    """
+    return (
+        not draft.view.may_hand_over
+        and draft.is_held((version or draft.service).spec_version)
+        and not all(draft.is_held(task.spec_version) for task in old_tasks)
+    )
+
+
+def _lacks_room(task: Task) -> bool:
+    return is_refused_by_scheduler(task) and is_lack_of_room(task.status.Err)
+
+
+def _waits_for_cluster_volume(old: Task, new: Task) -> bool:
+    """Return whether a replacement can get no node before the old task gives its volumes back."""
+    needed = {mount.Source for mount in list_cluster_mounts(new.spec)}
+    held = {mount.Source for mount in list_cluster_mounts(old.spec)}
+    return bool(needed & held) and _lacks_room(new)

@@ -1,0 +1,29 @@
+"""Immediate rollbacks, which replace all slots at once and wait for nothing of the bad release."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from manager.state.objects.service import Service
+from skep.api.types.services import UpdateState
+
+
+def is_immediate(service: Service) -> bool:
+    """Return whether a service's last update is an immediate rollback, which may have completed."""
+    status = service.update_status
+    return status is not None and "" != service.immediate_rollback_at == status.StartedAt
+
+
+def is_rushed(service: Service) -> bool:
+    """Return whether a service's immediate rollback is still running."""
+    status = service.update_status
+    is_running = status is not None and status.State == UpdateState.ROLLBACK_STARTED
+    return is_running and is_immediate(service)
+
+
+def make_immediate(service: Service) -> Service:
+    """Return a service whose running rollback is immediate; the same object if it has none."""
+    status = service.update_status
+    if status is None or status.State != UpdateState.ROLLBACK_STARTED or is_immediate(service):
+        return service
+    return replace(service, immediate_rollback_at=status.StartedAt or "")

@@ -1,0 +1,62 @@
+"""Replicated and global jobs: tasks that run to completion.
+
+Every change of the spec starts a new run; completed tasks of earlier runs do not count.
+"""
+
+from __future__ import annotations
+
+from manager.orchestrator.core.draft import ServiceDraft
+from manager.orchestrator.core.global_ import meets_constraints
+from manager.orchestrator.core.restart import is_finished
+from manager.orchestrator.core.view import is_schedulable
+from manager.state.objects.task import Task
+from skep.api.types.tasks import TaskState
+
+
+def stop_old_runs(draft: ServiceDraft) -> None:
+    """Stop the tasks of earlier runs. Tasks that have ended are kept, for their logs."""
+    assert draft.service.job is not None
+    for task in draft.tasks:
+        if task.job_iteration == draft.service.job.iteration:
+            continue
+        has_ended = task.status.State > TaskState.RUNNING
+        desired = TaskState.SHUTDOWN if has_ended else TaskState.REMOVE
+        if task.desired_state < desired:
+            draft.set_desired_state(task, desired)
+
+
+def reconcile_replicated_job(draft: ServiceDraft) -> None:
+    """Create up to `MaxConcurrent` active tasks, until `TotalCompletions` is reached."""
+    mode = draft.service.spec.Mode.ReplicatedJob
+    assert mode is not None
+    max_concurrent = 1 if mode.MaxConcurrent is None else mode.MaxConcurrent
+    total = max_concurrent if mode.TotalCompletions is None else mode.TotalCompletions
+    used_slots = {task.slot for task in _list_current_run_tasks(draft)}
+    active_count = sum(_is_active(draft, task) for task in _list_current_run_tasks(draft))
+    free_slots = (slot for slot in range(1, total + 1) if slot not in used_slots)
+    for slot, _ in zip(free_slots, range(max_concurrent - active_count), strict=False):
+        draft.create(draft.target_state, slot=slot)
+
+
+def reconcile_global_job(draft: ServiceDraft) -> None:
+    """Create a task on each eligible node that has no active or finished task in this run.
+
+    A node that was down, drained or paused gets a new task, unless the restart policy forbids it.
+    """
+    assert draft.service.job is not None
+    iteration, slots = draft.service.job.iteration, draft.slots()
+    for node in draft.nodes.values():
+        tasks = [task for task in slots.get(node.id, []) if task.job_iteration == iteration]
+        if any(draft.is_runnable(task) or is_finished(task, draft.now_ns) for task in tasks):
+            continue
+        if is_schedulable(node) and meets_constraints(draft.service, node):
+            draft.create(draft.initial_state(tasks), node_id=node.id)
+
+
+def _list_current_run_tasks(draft: ServiceDraft) -> list[Task]:
+    assert draft.service.job is not None
+    return [task for task in draft.tasks if task.job_iteration == draft.service.job.iteration]
+
+
+def _is_active(draft: ServiceDraft, task: Task) -> bool:
+    return draft.is_runnable(task) and task.status.State <= TaskState.RUNNING

@@ -1,0 +1,59 @@
+"""The slots that a reconciliation of a large service leaves out, because they need no work."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import Final
+
+from manager.state.objects.task import Task
+
+SlotKey = int | str
+"""A slot's number, or the node for a global service."""
+
+MAX_SLOTS_PER_PASS: Final = 500
+"""How many slots of a large service are classified, filled or removed at a time."""
+
+
+class OmittedSlots:
+    """Summarizes the omitted slots of a service. `slot_index.py` decides which slots these are.
+
+    load:      returns the stored tasks of a slot.
+    included:  the slots that are not omitted.
+    filled:    the slots with one runnable task, each with the task's node; "" until it runs.
+    starting:  the filled slots whose task does not run yet.
+    outdated:  the filled slots that wait for their turn in an update.
+    updated:   the filled slots with which the current update has finished.
+    canaries:  the filled slots that have a runnable canary task, usually beside a stable task.
+    missing:   the eligible nodes that have no task of a global service.
+
+    A slot that is in none of these is vacant.
+    """
+
+    def __init__(self) -> None:
+        self.load: Callable[[SlotKey], list[Task]] = lambda _: []
+        self.included: set[SlotKey] = set()
+        self.filled: dict[SlotKey, str] = {}
+        self.starting: set[SlotKey] = set()
+        self.outdated: set[SlotKey] = set()
+        self.updated: set[SlotKey] = set()
+        self.canaries: set[SlotKey] = set()
+        self.missing: set[SlotKey] = set()
+
+    def include(self, keys: Iterable[SlotKey]) -> list[Task]:
+        """Include slots; return the tasks of those that were omitted."""
+        tasks = []
+        for key in [key for key in keys if key not in self.included]:
+            self.forget(key)
+            self.included.add(key)
+            tasks += self.load(key)
+        return tasks
+
+    def forget(self, key: SlotKey) -> None:
+        """Treat a slot as vacant."""
+        self.included.discard(key)
+        self.missing.discard(key)
+        if self.filled.pop(key, None) is not None:
+            self.starting.discard(key)
+            self.outdated.discard(key)
+            self.updated.discard(key)
+            self.canaries.discard(key)

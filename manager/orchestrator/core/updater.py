@@ -1,0 +1,486 @@
+"""Rolling updates and rollbacks: replace outdated tasks, `--update-parallelism` slots at a time.
+
+A slot is the position of one replica. `--update-order` decides whether the old task stops first or
+the new task starts first; either way, the old task runs until the new one can start (handover.py).
+A slot is busy while its new task starts, and then for `--update-delay`.
+A task that ends within `--update-monitor` of its start is a failure, which can trigger
+`--update-failure-action`. A task that only needs other secrets may be reloaded instead, and then
+counts as its own replacement.
+
+All progress is derived from the tasks. An update therefore continues under a new leader, and a
+second update only changes which slots are dirty. A rollback is an update to the previous spec that
+uses the rollback config.
+"""
+
+from __future__ import annotations
+
+from heapq import nsmallest
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from manager.orchestrator.core.actions import RollBack, SetUpdateStatus
+from manager.orchestrator.core.completion import has_completed
+from manager.orchestrator.core.defaults import UpdateSettings, get_service_policy
+from manager.orchestrator.core.dirty import needs_update
+from manager.orchestrator.core.draft import ServiceDraft, slot_order
+from manager.orchestrator.core.failover import may_stand_in
+from manager.orchestrator.core.handover import (
+    can_start,
+    explain_wait,
+    fall_back_to_stop_first,
+    list_handovers,
+    replace_stop_first,
+)
+from manager.orchestrator.core.omitted_slots import SlotKey
+from manager.orchestrator.core.restart import is_finished
+from manager.orchestrator.core.stranded_update import explain_stranded
+from manager.orchestrator.core.update_reasons import (
+    format_blocked_reason,
+    format_wait_reason,
+    remove_reason,
+)
+from manager.orchestrator.core.view import is_refused_by_scheduler, is_temporarily_down
+from manager.orchestrator.drain.core import budget
+from manager.orchestrator.drain.core.lifecycle import is_healthy, is_moving_tasks
+from manager.secrets.reload.core.planning import try_reload
+from manager.secrets.reload.core.progress import (
+    get_ready_ns,
+    get_reload_error,
+    has_reload_failed,
+    is_reloading,
+)
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
+from skep.api.types.nodes import NodeAvailability
+from skep.api.types.services import FailureAction, UpdateState, UpdateStatus
+from skep.api.types.tasks import TaskState
+from skep.process.times import from_api_time, to_api_time
+
+PAUSED_STATES = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
+_UPDATING_STATES = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
+ROLLBACK_COMPLETED_MESSAGE = "rollback completed"
+"""The whole message after a rollback that was requested; after a failure, the cause follows."""
+_ROLLED_BACK_MESSAGE = "update rolled back"
+_BUDGET_REASON = f"{budget.LABEL} allows no more unavailable tasks"
+_EXITED_STATES = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
+
+
+class RunningUpdate(Struct, frozen=True):
+    """An update or rollback that is neither paused nor complete."""
+
+    spec_version: int
+    started_ns: int
+    policy: UpdateSettings
+
+    def find_task(self, draft: ServiceDraft, tasks: list[Task]) -> Task | None:
+        """Return the task that the update has created or reloaded in a slot."""
+        return _find_task_created_by_update(draft, tasks, self.started_ns)
+
+    def has_passed(self, draft: ServiceDraft, task: Task) -> bool:
+        """Return whether a task of the update runs, and has outlasted the delay and the monitor."""
+        until_ns = get_ready_ns(task) + max(self.policy.delay_ns, self.policy.monitor_ns)
+        is_running = task.status.State is TaskState.RUNNING and not is_reloading(task)
+        return is_running and until_ns <= draft.now_ns and not _failed_early(task, self.policy)
+
+
+def get_running_update(service: Service) -> RunningUpdate | None:
+    """Return a service's update or rollback, if one is running."""
+    status = service.update_status
+    if status is None or status.CompletedAt or status.State not in _UPDATING_STATES:
+        return None
+    policy = get_service_policy(service, is_rollback=status.State == UpdateState.ROLLBACK_STARTED)
+    return RunningUpdate(service.spec_version, from_api_time(status.StartedAt or ""), policy)
+
+
+def update(draft: ServiceDraft) -> None:
+    """Start, advance or end a service's update."""
+    status = draft.service.update_status
+    if status is None:
+        _cancel_replacements_of_other_order(draft)
+    _include_next_slots(draft)
+    _cancel_starting_replacements(draft)
+    _stop_tasks_before_completed(draft)
+    _make_room(draft)
+    slots = _classify_slots(draft)
+    _stop_replaced_tasks(draft, slots)
+    dirty_keys = [key for key, slot in slots.items() if slot.needs_replacement]
+    # An aborted rollout is shown as `rollback_paused`, but is complete.
+    if (
+        status is None
+        or status.CompletedAt
+        or status.State not in (*_UPDATING_STATES, *PAUSED_STATES)
+    ):
+        if not dirty_keys:
+            return
+        status = _start_update(draft)
+    if status.State in PAUSED_STATES:
+        return
+    is_rollback = status.State == UpdateState.ROLLBACK_STARTED
+    policy = draft.get_update_policy(is_rollback=is_rollback)
+    progress = _measure_progress(draft, slots, policy, from_api_time(status.StartedAt or ""))
+    dirty_count = len(dirty_keys) + len(draft.omitted.outdated)
+    if _handle_failures(draft, progress, dirty_count, policy, remove_reason(status)):
+        return
+    reason = draft.view.blocked_update
+    if dirty_keys and not _replace_batch(draft, slots, dirty_keys, progress, policy):
+        reason = _BUDGET_REASON
+    if dirty_keys:
+        slots = _classify_slots(draft)  # with the batch's new tasks
+    is_done = not dirty_keys and not progress.busy
+    if is_done and (stranded := explain_stranded(draft, from_api_time(status.StartedAt or ""))):
+        reason, is_done = stranded, False
+    suffix = format_blocked_reason(reason) if reason else _describe_wait(draft, slots)
+    status = _report_reason(draft, status, suffix)
+    if is_done:
+        _complete_update(draft, progress, remove_reason(status))
+
+
+def is_updating(service: Service) -> bool:
+    """Return whether a service's update, rollout or rollback has not ended."""
+    status = service.update_status
+    return service.job is None and status is not None and not status.CompletedAt
+
+
+def is_update_paused(service: Service) -> bool:
+    """Return whether a service's update, rollout or rollback is paused."""
+    status = service.update_status
+    return status is not None and is_updating(service) and status.State in PAUSED_STATES
+
+
+def has_unfinished_update(service: Service) -> bool:
+    """Return whether an update, other than a rollback, is in progress or paused."""
+    status = service.update_status
+    return status is not None and status.State in (UpdateState.UPDATING, UpdateState.PAUSED)
+
+
+def _include_next_slots(draft: ServiceDraft) -> None:
+    """Include as many of the omitted, outdated slots as the next batch can take."""
+    outdated = draft.omitted.outdated
+    if outdated and not is_update_paused(draft.service):
+        running = get_running_update(draft.service)
+        policy = running.policy if running else draft.get_update_policy()
+        draft.include(nsmallest(policy.parallelism, outdated) if policy.parallelism else outdated)
+
+
+def _report_reason(draft: ServiceDraft, status: UpdateStatus, suffix: str) -> UpdateStatus:
+    """Append a reason to the update's message, or remove an earlier one; return the status."""
+    message = remove_reason(status).Message + suffix
+    if message != status.Message:
+        status = replace(status, Message=message)
+        draft.add_action(SetUpdateStatus(draft.service.id, status))
+    return status
+
+
+def _describe_wait(draft: ServiceDraft, slots: dict[SlotKey, _Slot]) -> str:
+    """Return the end of the update's message if no replacement of a running task can start."""
+    suffixes = []
+    for key in sorted((key for key, s in slots.items() if s.dirty and s.clean), key=slot_order):
+        old, new = slots[key].dirty[0], slots[key].clean[-1]
+        if new.status.State >= TaskState.RUNNING or not budget.is_available(draft, old):
+            continue
+        if new.replaced_task_id and can_start(draft, old, new):
+            stop_count = budget.count_update_stops(draft)
+            is_held = stop_count is not None and stop_count <= 0
+            suffixes.append(format_blocked_reason(_BUDGET_REASON) if is_held else "")
+        else:
+            reason = explain_wait(draft, new)
+            suffixes.append(reason and format_wait_reason(new.slot_name, reason))
+    return suffixes[0] if suffixes and all(suffixes) else ""
+
+
+def _cancel_replacements_of_other_order(draft: ServiceDraft) -> None:
+    """After a change of the order, cancel the waiting replacements that have the former one."""
+    is_start_first = draft.get_update_policy().is_start_first
+    if not any(t.replaced_task_id or is_refused_by_scheduler(t) for t in draft.tasks):
+        return
+    for slot in _classify_slots(draft).values():
+        is_failover = any(may_stand_in(draft, task) for task in slot.dirty)
+        for task in slot.clean if slot.dirty and not is_failover else ():
+            is_stop_first = bool(task.replaced_task_id)
+            is_waiting = is_stop_first or is_refused_by_scheduler(task)
+            if is_waiting and is_stop_first is is_start_first and not task.drained_node_id:
+                draft.set_desired_state(task, TaskState.SHUTDOWN)
+
+
+def _cancel_starting_replacements(draft: ServiceDraft) -> None:
+    """Cancel the replacements that began before the awaited node was missed. The next ones wait."""
+    if not draft.view.awaits_node:
+        return
+    for slot in _classify_slots(draft).values():
+        for task in slot.clean if _has_running_task(slot) else ():
+            if task.desired_state is TaskState.RUNNING and task.status.State < TaskState.RUNNING:
+                draft.set_desired_state(task, TaskState.SHUTDOWN)
+
+
+def _make_room(draft: ServiceDraft) -> None:
+    """Stop first where start-first is only the default, and no node has room for both tasks."""
+    running = get_running_update(draft.service)
+    if running is None or not any(map(is_refused_by_scheduler, draft.tasks)):
+        return
+    status = draft.service.update_status
+    is_rollback = status is not None and status.State == UpdateState.ROLLBACK_STARTED
+    if not draft.get_update_policy(is_rollback=is_rollback).may_stop_first:
+        return
+    for slot in _classify_slots(draft).values():
+        if slot.dirty and len(slot.clean) == 1 and not slot.clean[0].drained_node_id:
+            fall_back_to_stop_first(draft, slot.dirty, slot.clean[0])
+
+
+class _Slot(Struct, frozen=True):
+    """The tasks of one slot.
+
+    clean:  the runnable tasks that match the service's spec.
+    dirty:  the runnable tasks that are outdated.
+    last:   the newest task, which may have ended.
+    """
+
+    clean: list[Task]
+    dirty: list[Task]
+    last: Task
+    needs_replacement: bool
+
+
+class _Progress(Struct, frozen=True):
+    """The progress of an update.
+
+    busy:              the number of slots whose new task is still starting.
+    delayed:           the number of slots that are within `--update-delay`.
+    failed:            the new tasks that ended within `--update-monitor`.
+    updated:           the number of slots that have a new task.
+    monitor_until_ns:  when the last `--update-monitor` period ends.
+    """
+
+    busy: int
+    delayed: int
+    failed: list[Task]
+    updated: int
+    monitor_until_ns: int
+
+
+def _classify_slots(draft: ServiceDraft) -> dict[SlotKey, _Slot]:
+    slots = {}
+    for key, tasks in draft.slots().items():
+        if _is_node_unavailable(draft, key):
+            continue
+        runnable = [task for task in tasks if draft.is_runnable(task)]
+        dirty = [task for task in runnable if _is_dirty(draft, task)]
+        clean = [task for task in runnable if task not in dirty]
+        last = tasks[-1]
+        has_finished = not runnable and is_finished(last, draft.now_ns)
+        is_due = bool(dirty and not clean) and not _has_given_up(draft, last)
+        needs_replacement = is_due or (has_finished and _is_dirty(draft, last))
+        slots[key] = _Slot(clean, dirty, last, needs_replacement)
+    return slots
+
+
+def _has_given_up(draft: ServiceDraft, task: Task) -> bool:
+    """Return whether a replacement could not be prepared, and its restart policy allows no more."""
+    return (
+        bool(task.replaced_task_id)
+        and task.spec_version == draft.service.spec_version
+        and is_finished(task, draft.now_ns)
+    )
+
+
+def _is_node_unavailable(draft: ServiceDraft, key: SlotKey) -> bool:
+    """Return whether a global service's node is paused, down or draining; the update skips it."""
+    node = draft.nodes.get(key) if isinstance(key, str) else None
+    return (
+        is_temporarily_down(node)
+        or is_moving_tasks(node)
+        or (node is not None and node.spec.Availability == NodeAvailability.PAUSE)
+    )
+
+
+def _is_dirty(draft: ServiceDraft, task: Task) -> bool:
+    return needs_update(draft.service, task, draft.nodes.get(task.node_id))
+
+
+def _stop_replaced_tasks(draft: ServiceDraft, slots: dict[SlotKey, _Slot]) -> None:
+    """Stop old tasks whose replacements are running (`--update-order start-first`)."""
+    for slot in slots.values():
+        if any(task.status.State is TaskState.RUNNING for task in slot.clean):
+            for task in slot.dirty:
+                draft.set_desired_state(task, TaskState.SHUTDOWN)
+
+
+def _stop_tasks_before_completed(draft: ServiceDraft) -> None:
+    """Stop old tasks whose replacements have completed before they were seen running."""
+    for *older, last in draft.slots().values():
+        if older and has_completed(last) and not _is_dirty(draft, last):
+            for task in filter(draft.is_runnable, older):
+                draft.set_desired_state(task, TaskState.SHUTDOWN)
+
+
+def _start_update(draft: ServiceDraft) -> UpdateStatus:
+    status = UpdateStatus(
+        State=UpdateState.UPDATING,
+        StartedAt=to_api_time(draft.now_ns),
+        Message="update in progress",
+    )
+    draft.add_action(SetUpdateStatus(draft.service.id, status))
+    return status
+
+
+def _measure_progress(
+    draft: ServiceDraft, slots: dict[SlotKey, _Slot], policy: UpdateSettings, started_ns: int
+) -> _Progress:
+    busy = delayed = 0
+    updated = len(draft.omitted.updated)
+    monitor_until_ns = 0
+    failed = []
+    for key, tasks in draft.slots().items():
+        task = _find_task_created_by_update(draft, tasks, started_ns)
+        if task is None or _is_unreachable(draft, key, task):
+            continue
+        updated += 1
+        task_started_ns = get_ready_ns(task)
+        if task.status.State < TaskState.RUNNING or is_reloading(task):
+            busy += 1
+            continue
+        if task_started_ns + policy.delay_ns > draft.now_ns:
+            delayed += 1
+            draft.wake_at(task_started_ns + policy.delay_ns)
+        if _failed_early(task, policy):
+            failed.append(task)
+        elif task.status.State is TaskState.RUNNING:
+            monitor_until_ns = max(monitor_until_ns, task_started_ns + policy.monitor_ns)
+    return _Progress(busy, delayed, failed, updated, monitor_until_ns)
+
+
+def _is_unreachable(draft: ServiceDraft, key: SlotKey, task: Task) -> bool:
+    """Return whether a slot can only proceed on a node that is down; the update does not wait."""
+    is_bound = isinstance(key, str) or is_reloading(task)
+    return is_bound and is_temporarily_down(draft.nodes.get(task.node_id))
+
+
+def _find_task_created_by_update(
+    draft: ServiceDraft, tasks: list[Task], started_ns: int
+) -> Task | None:
+    """Return the task that the update created or reloaded in a slot, not a later restart of it.
+
+    If that task was rescheduled to another node, return its replacement.
+    """
+    version = draft.service.spec_version
+    ended = None
+    for task in tasks:
+        if task.reload is None:
+            is_of_update = task.attempt == 0 and task.meta.created_ns >= started_ns
+        else:
+            is_of_update = task.reload.requested_ns >= started_ns
+        if is_of_update and task.spec_version == version:
+            if draft.is_runnable(task):
+                return task
+            ended = ended or (task if _has_ended(task) else None)
+    return ended
+
+
+def _has_ended(task: Task) -> bool:
+    return task.status.State in _EXITED_STATES
+
+
+def _failed_early(task: Task, policy: UpdateSettings) -> bool:
+    if task.reload is not None:
+        return has_reload_failed(task, policy.monitor_ns)
+    if not _has_ended(task) or has_completed(task):
+        return False
+    return not task.running_ns or task.ended_ns - task.running_ns <= policy.monitor_ns
+
+
+def _handle_failures(
+    draft: ServiceDraft,
+    progress: _Progress,
+    dirty_count: int,
+    policy: UpdateSettings,
+    status: UpdateStatus,
+) -> bool:
+    """Pause the update or roll it back if too many of its tasks failed; return whether it did."""
+    total = progress.updated + dirty_count
+    ratio = len(progress.failed) / total if total else 0.0
+    if ratio <= policy.max_failure_ratio or policy.action is FailureAction.CONTINUE:
+        return False
+    cause = f"due to failure or early termination of task {_describe_task(progress.failed[-1])}"
+    service = draft.service
+    is_rollback = status.State == UpdateState.ROLLBACK_STARTED
+    if is_rollback:
+        state, message = UpdateState.ROLLBACK_PAUSED, f"rollback paused {cause}"
+    elif policy.action is FailureAction.ROLLBACK and service.previous_spec is not None:
+        rollback_status = replace(
+            status,
+            State=UpdateState.ROLLBACK_STARTED,
+            StartedAt=to_api_time(draft.now_ns),
+            Message=f"{_ROLLED_BACK_MESSAGE} {cause}",
+        )
+        draft.add_action(RollBack(service.id, rollback_status))
+        return True
+    else:
+        state, message = UpdateState.PAUSED, f"update paused {cause}"
+    draft.add_action(SetUpdateStatus(service.id, replace(status, State=state, Message=message)))
+    return True
+
+
+def _describe_task(task: Task) -> str:
+    """Return a task's id and, if its node reported one, the reason of its failure."""
+    reason = get_reload_error(task) or task.status.Err
+    return f"{task.id}: {reason}" if reason else task.id
+
+
+def _replace_batch(
+    draft: ServiceDraft,
+    slots: dict[SlotKey, _Slot],
+    dirty_keys: list[SlotKey],
+    progress: _Progress,
+    policy: UpdateSettings,
+) -> bool:
+    """Update as many slots as the policy allows, starting with slots that have no running task.
+
+    Returns False if only the service's budget keeps the update from proceeding.
+    """
+    stop_count = None if policy.is_start_first else budget.count_update_stops(draft)
+    if stop_count is not None:
+        stop_count -= len(list_handovers(draft, draft.tasks))
+    busy_count = progress.busy
+    capacity = policy.parallelism - progress.busy - progress.delayed
+    ordered = sorted(dirty_keys, key=lambda key: (_has_running_task(slots[key]), slot_order(key)))
+    for key in ordered if not policy.parallelism else ordered[: max(capacity, 0)]:
+        slot = slots[key]
+        if try_reload(draft, slot.dirty, draft.service):
+            busy_count += 1
+            continue
+        if stop_count is not None and any(budget.is_available(draft, task) for task in slot.dirty):
+            if stop_count <= 0:
+                return busy_count > 0
+            stop_count -= 1
+        busy_count += 1
+        if slot.dirty and not policy.is_start_first:
+            replace_stop_first(draft, slot.dirty)
+            continue
+        draft.create(
+            draft.target_state if slot.dirty else draft.initial_state(draft.slots()[key]),
+            slot=slot.last.slot,
+            node_id="" if slot.last.slot else slot.last.node_id,
+            is_replacement=bool(slot.dirty),
+        )
+    return True
+
+
+def _has_running_task(slot: _Slot) -> bool:
+    return any(map(is_healthy, slot.dirty))
+
+
+def _complete_update(draft: ServiceDraft, progress: _Progress, status: UpdateStatus) -> None:
+    """Mark an update as completed once the monitor period of its last task has elapsed."""
+    if draft.now_ns < progress.monitor_until_ns:
+        draft.wake_at(progress.monitor_until_ns)
+        return
+    is_rollback = status.State == UpdateState.ROLLBACK_STARTED
+    # The Docker CLI prints only this message, so it must include the cause of the rollback.
+    reason = f": {status.Message}" if status.Message.startswith(_ROLLED_BACK_MESSAGE) else ""
+    completed_status = replace(
+        status,
+        State=UpdateState.ROLLBACK_COMPLETED if is_rollback else UpdateState.COMPLETED,
+        CompletedAt=to_api_time(draft.now_ns),
+        Message=f"{ROLLBACK_COMPLETED_MESSAGE}{reason}" if is_rollback else "update completed",
+    )
+    draft.add_action(SetUpdateStatus(draft.service.id, completed_status))

@@ -1,0 +1,106 @@
+"""A service's disruption budget: how many of its slots may be without a healthy task.
+
+Drains and rolling updates stop a healthy task only within the budget. Both count the same stored
+tasks in one reconciliation, so they share it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import Final
+
+from manager.orchestrator.core.draft import ServiceDraft
+from manager.orchestrator.core.immediate import is_rushed
+from manager.orchestrator.core.move import MOVE_TIMEOUT_NS
+from manager.orchestrator.core.replicated import get_replicas
+from manager.orchestrator.core.view import is_refused_by_scheduler, is_up
+from manager.orchestrator.drain.core.lifecycle import is_healthy
+from manager.state.core.names import quoted
+from manager.state.objects.task import Task
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.label_values import unquote
+from skep.api.types.services import ServiceSpec
+
+LABEL: Final = "skep.max-unavailable"
+
+_DEFAULT_PERCENT: Final = 25
+_VALUE: Final = re.compile(r"(?P<count>[0-9]{1,9})|(?P<percent>100|[0-9]{1,2}) ?%")
+
+
+def parse_budget(spec: ServiceSpec) -> int | None:
+    """Return the label's number of slots, rounded up; None without a label. Errors: InvalidSpec."""
+    text = spec.Labels.get(LABEL)
+    if text is None:
+        return None
+    if spec.Mode.Replicated is None:
+        raise InvalidSpec(f"label {LABEL}: only replicated services have a budget")
+    match = _VALUE.fullmatch(unquote(text))
+    if match is None:
+        raise InvalidSpec(
+            f"label {LABEL}: {quoted(text)} is not a number or a percentage: write 1 or 25%"
+        )
+    return int(match["count"]) if match["count"] else _to_slots(spec, int(match["percent"]))
+
+
+def get_budget(spec: ServiceSpec) -> int | None:
+    """Return a stored service's budget; None if its label is absent or invalid."""
+    with suppress(InvalidSpec):  # older releases did not validate the label
+        return parse_budget(spec)
+    return None
+
+
+def count_drain_stops(draft: ServiceDraft, slots: Iterable[list[Task]]) -> int:
+    """Return how many healthy tasks in these slots a drain may stop now.
+
+    The default budget counts only slots that are about to recover, so it never blocks a drain.
+    """
+    spec, unavailable = draft.service.spec, _list_unavailable(draft, slots)
+    if (budget := get_budget(spec)) is not None:
+        return budget - len(unavailable)
+    recovering_count = sum(_is_recovering(draft, tasks[-1]) for tasks in unavailable)
+    return _to_slots(spec, _DEFAULT_PERCENT) - recovering_count
+
+
+def count_update_stops(draft: ServiceDraft) -> int | None:
+    """Return how many healthy tasks a stop-first update may stop now; None for no limit.
+
+    A budget of 0 counts as 1, since the user has asked for an update that stops tasks first.
+    """
+    budget = get_budget(draft.service.spec)
+    if budget is None or is_rushed(draft.service):
+        return None
+    unavailable = _list_unavailable(draft, draft.slots().values())
+    return max(budget, 1) - len(unavailable) - len(draft.omitted.starting)
+
+
+def count_prepared_stops(draft: ServiceDraft, replacements: Iterable[Task]) -> int:
+    """Return how many of these stop-first replacements are about to need the drain's budget."""
+    has_budget = get_budget(draft.service.spec) is not None
+    return sum(has_budget or _is_recovering(draft, task) for task in replacements)
+
+
+def is_available(draft: ServiceDraft, task: Task) -> bool:
+    """Return whether a task serves its clients, and is not about to stop."""
+    return draft.is_runnable(task) and is_healthy(task) and is_up(draft.nodes.get(task.node_id))
+
+
+def _list_unavailable(draft: ServiceDraft, slots: Iterable[list[Task]]) -> list[list[Task]]:
+    """Return the runnable tasks of each slot that should have an available task, but has none."""
+    runnable = ([task for task in tasks if draft.is_runnable(task)] for tasks in slots)
+    return [tasks for tasks in runnable if tasks and not any(is_available(draft, t) for t in tasks)]
+
+
+def _is_recovering(draft: ServiceDraft, task: Task) -> bool:
+    """Return whether a task is likely to run soon; if so, wake up when that no longer holds."""
+    until_ns = task.meta.created_ns + MOVE_TIMEOUT_NS
+    is_stuck = task.running_ns or task.consecutive_early_exits or is_refused_by_scheduler(task)
+    if is_stuck or draft.now_ns >= until_ns:
+        return False
+    draft.wake_at(until_ns)
+    return True
+
+
+def _to_slots(spec: ServiceSpec, percent: int) -> int:
+    return -(-get_replicas(spec) * percent // 100)

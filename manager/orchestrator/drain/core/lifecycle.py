@@ -1,0 +1,139 @@
+"""The state machine of a node's drain.
+
+    moving ──► stopping ──► complete
+      │           │  └────► forced      the deadline stopped tasks
+      └───────────┴───────► cancelled   the node became active or paused
+
+In `moving`, the tasks of replicated services leave. In `stopping`, no task may stay. Tasks of
+global services therefore stop last: they often serve the other tasks, as proxies or log collectors.
+The drain ends once the node has also unmounted its cluster volumes: a node that is switched off
+earlier would keep them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from msgspec.structs import replace
+
+from manager.orchestrator.core.view import is_up
+from manager.state.objects.node import Node, NodeDrain
+from manager.state.objects.task import Task
+from manager.state.objects.volume import Volume
+from skep.api.types.cluster_volumes import PublishState
+from skep.api.types.nodes import DrainRequest, DrainState, NodeAvailability
+from skep.api.types.tasks import UNHEALTHY, TaskState
+
+DEFAULT_DEADLINE_NS: Final = 300 * 10**9
+_MAX_FORCED_NAMES: Final = 100
+
+
+def start_drain(now_ns: int) -> NodeDrain:
+    """Return a new drain with the default deadline."""
+    return NodeDrain(started_ns=now_ns, deadline_ns=now_ns + DEFAULT_DEADLINE_NS)
+
+
+def request_drain(node: Node, request: DrainRequest, now_ns: int) -> Node:
+    """Return a node after `skep node drain`. For a running drain, only the deadline can change."""
+    drain = node.drain
+    if node.spec.Availability != NodeAvailability.DRAIN:
+        drain = replace(start_drain(now_ns), waits_for_jobs=True)
+    if drain is not None and drain.state is DrainState.MOVING and request.Deadline is not None:
+        drain = replace(drain, deadline_ns=now_ns + request.Deadline)
+    if drain == node.drain:
+        return node
+    spec = replace(node.spec, Availability=NodeAvailability.DRAIN.value)
+    return replace(node, spec=spec, drain=drain)
+
+
+def follow_availability(node: Node, availability: str, now_ns: int) -> NodeDrain | None:
+    """Return a node's drain after a user has set its availability."""
+    was_drained = node.spec.Availability == NodeAvailability.DRAIN
+    if was_drained == (availability == NodeAvailability.DRAIN):
+        return node.drain
+    if not was_drained:
+        return start_drain(now_ns)
+    if node.drain is None or not node.drain.state.is_active:
+        return None
+    return replace(node.drain, state=DrainState.CANCELLED, ended_ns=now_ns)
+
+
+def advance_drain(
+    node: Node, tasks: Iterable[Task], volumes: Iterable[Volume], now_ns: int
+) -> NodeDrain | None:
+    """Return a node's drain in the state that its tasks, its volumes and the time allow.
+
+    The drain of a down node ends at once, since the node cannot report that its tasks have stopped.
+    """
+    drain = node.drain
+    if drain is None or not drain.state.is_active:
+        return drain
+    remaining = list_remaining_tasks(node, tasks)
+    if drain.state is DrainState.MOVING:
+        awaited = [
+            task
+            for task in remaining
+            if task.slot or task.one_off or task.job_iteration is not None
+        ]
+        if awaited and now_ns < drain.deadline_ns:
+            return drain
+        forced = sorted(task.name for task in awaited if task.desired_state <= TaskState.COMPLETE)
+        drain = replace(drain, state=DrainState.STOPPING, forced=forced[:_MAX_FORCED_NAMES])
+    if remaining or list_mounted_volumes(node, volumes):
+        return drain
+    state = DrainState.FORCED if drain.forced else DrainState.COMPLETE
+    return replace(drain, state=state, ended_ns=now_ns)
+
+
+def list_remaining_tasks(node: Node, tasks: Iterable[Task]) -> list[Task]:
+    """Return the tasks of a node that have not ended; [] if the node is down."""
+    return [
+        task
+        for task in (tasks if is_up(node) else ())
+        if task.service_id and TaskState.ASSIGNED <= task.status.State <= TaskState.RUNNING
+    ]
+
+
+def list_mounted_volumes(node: Node, volumes: Iterable[Volume]) -> list[Volume]:
+    """Return the cluster volumes that their node has not given back; [] if the node is down."""
+    return [
+        volume
+        for volume in (volumes if is_up(node) else ())
+        if volume.publications[node.id].state is not PublishState.PENDING_CONTROLLER_UNPUBLISH
+    ]
+
+
+def is_moving_tasks(node: Node | None) -> bool:
+    """Return whether a node is being drained, and its tasks may still wait for their turn."""
+    return (
+        node is not None
+        and node.drain is not None
+        and node.drain.state is DrainState.MOVING
+        and is_up(node)
+    )
+
+
+def may_stay_during_drain(task: Task, node: Node | None) -> bool:
+    """Return whether a task may keep running on a drained node for now.
+
+    A task that is still starting or unhealthy serves no client, so it leaves at once.
+    """
+    if node is None or node.drain is None or not is_moving_tasks(node):
+        return False
+    return is_healthy(task) and (task.job_iteration is None or node.drain.waits_for_jobs)
+
+
+def is_healthy(task: Task) -> bool:
+    """Return whether a task is running, and passes its health check if it has one."""
+    return task.status.State is TaskState.RUNNING and task.status.Err != UNHEALTHY
+
+
+def is_drain_replacement(task: Task, slot: Iterable[Task], nodes: Mapping[str, Node]) -> bool:
+    """Return whether a task was started to replace a task that still runs on a drained node."""
+    return bool(task.drained_node_id) and any(
+        other.node_id == task.drained_node_id != task.node_id
+        and other.desired_state is TaskState.RUNNING
+        and may_stay_during_drain(other, nodes.get(other.node_id))
+        for other in slot
+    )

@@ -1,0 +1,177 @@
+"""The orchestrator's step that moves a replicated service's healthy tasks off drained nodes.
+
+    start-first   create a replacement ──► it is healthy ──► stop the task
+    stop-first    create a replacement ──► it can start ───► stop the task, within the budget
+
+A replacement that fails is created again. If it finds no node, the task stops, or waits for the
+deadline: see `_waits_for_node`.
+Unhealthy tasks, and all tasks after the deadline, are displaced by `orchestrator/restart.py`.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from manager.orchestrator.claims.core.labels import is_stateful
+from manager.orchestrator.core.defaults import SECOND_NS
+from manager.orchestrator.core.draft import ServiceDraft
+from manager.orchestrator.core.global_ import meets_constraints
+from manager.orchestrator.core.handover import can_start
+from manager.orchestrator.core.restart import reschedule
+from manager.orchestrator.core.view import is_refused_by_scheduler, is_temporarily_down
+from manager.orchestrator.drain.core.budget import (
+    count_drain_stops,
+    count_prepared_stops,
+    is_available,
+)
+from manager.orchestrator.drain.core.lifecycle import is_moving_tasks
+from manager.orchestrator.drain.core.order import explain_stop_first, find_written_source
+from manager.scheduler.core.filters import names_cut_off_node
+from manager.state.core.node_status import is_awaited
+from manager.state.objects.task import Task
+from skep.api.types.nodes import NodeAvailability
+from skep.api.types.tasks import TaskState
+
+RETRY_DELAY_NS: Final = 5 * SECOND_NS
+"""The time between the failure of a replacement and the next attempt."""
+
+_SCHEDULER_DELAY_NS: Final = 2 * SECOND_NS
+_RECONNECT_TIMEOUT_NS: Final = 60 * SECOND_NS
+
+
+def move_drained_tasks(draft: ServiceDraft) -> None:
+    """Advance each move. In a rollout, a task stays on its side, and each side has the budget."""
+    if not any(is_moving_tasks(draft.nodes.get(task.node_id)) for task in draft.tasks):
+        return
+    draft.include(draft.omitted.starting)  # they count against the budget
+    for tasks in (tasks for side in draft.sides() for tasks in side):
+        _stop_replaced_task(draft, tasks)
+    for side in draft.sides():
+        _advance_side(draft, side)
+
+
+def _advance_side(draft: ServiceDraft, side: tuple[list[Task], ...]) -> None:
+    due: list[Task] = []
+    preparing: list[Task] = []
+    waiting: list[Task] = []
+    for tasks in side:
+        old, new = _find_move(draft, tasks)
+        if old is None:
+            continue
+        if new is not None and _may_stop(draft, old, new):
+            due.append(old)
+        elif new is not None:
+            preparing += [new] if new.replaced_task_id else []
+        elif _is_retry_delayed(draft, tasks[-1]):
+            continue
+        elif _stops_first(draft, old):
+            waiting.append(old)
+        else:
+            reschedule(draft, old, TaskState.RUNNING)
+    if due or waiting:
+        _spend_budget(draft, side, due, waiting, count_prepared_stops(draft, preparing))
+
+
+def _spend_budget(
+    draft: ServiceDraft,
+    side: tuple[list[Task], ...],
+    due: list[Task],
+    waiting: list[Task],
+    preparing_count: int,
+) -> None:
+    """Stop the tasks that are due, and create replacements for the waiting ones."""
+    stop_count = max(count_drain_stops(draft, side), 0)
+    for old in due[:stop_count]:
+        draft.set_desired_state(old, TaskState.SHUTDOWN)
+    # Replacements are created in their turn, since the budget judges them by their age.
+    start_count = stop_count - len(due) - preparing_count
+    for old in waiting[: max(start_count, 0)]:
+        if draft.view.may_hand_over and not is_stateful(draft.service_for(old).spec):
+            reschedule(draft, old, TaskState.READY, old.id)
+        else:
+            draft.set_desired_state(old, TaskState.SHUTDOWN)
+            reschedule(draft, old, TaskState.READY)
+
+
+def _find_move(draft: ServiceDraft, tasks: list[Task]) -> tuple[Task | None, Task | None]:
+    """Return a slot's task that has to leave its node, and its replacement, if they exist."""
+    runnable = [task for task in tasks if draft.is_runnable(task)]
+    old = next((task for task in runnable if is_moving_tasks(draft.nodes.get(task.node_id))), None)
+    return old, next((task for task in reversed(runnable) if task is not old), None)
+
+
+def _stop_replaced_task(draft: ServiceDraft, tasks: list[Task]) -> None:
+    old, new = _find_move(draft, tasks)
+    if old is not None and new is not None and is_available(draft, new):
+        draft.set_desired_state(old, TaskState.SHUTDOWN)
+
+
+def _stops_first(draft: ServiceDraft, old: Task) -> bool:
+    spec, needs_label = draft.service_for(old).spec, draft.view.drains_stop_first
+    return bool(explain_stop_first(spec, old.spec, needs_label=needs_label))
+
+
+def _is_retry_delayed(draft: ServiceDraft, last: Task) -> bool:
+    retry_ns = last.ended_ns + RETRY_DELAY_NS if last.ended_ns else 0
+    if draft.now_ns < retry_ns:
+        draft.wake_at(retry_ns)
+    return draft.now_ns < retry_ns
+
+
+def _may_stop(draft: ServiceDraft, old: Task, new: Task) -> bool:
+    """Return whether a task may stop although its replacement does not run yet."""
+    if new.id in draft.view.pinned_task_ids:
+        return True
+    if new.replaced_task_id and new.drained_node_id and can_start(draft, old, new):
+        return True
+    return _has_no_node(draft, new) and not _waits_for_node(draft, old, new)
+
+
+def _waits_for_node(draft: ServiceDraft, old: Task, new: Task) -> bool:
+    """Return whether a task runs until the deadline if no node can take its replacement.
+
+    In release 0.3.0 it never did, and scripts for maintenance rely on that. So without the newer
+    defaults it waits only to put off an outage that no constraint has asked for.
+    """
+    drain = draft.nodes[old.node_id].drain
+    if drain is None or not drain.waits_for_jobs:  # the drain was started as in Docker
+        return False
+    if names_cut_off_node(new.status.Err):  # the service's other tasks may be there too
+        return True
+    if not draft.view.has_new_defaults:
+        return _fits_elsewhere(draft, old) and not _serves_elsewhere(draft)
+    # A constraint that only this node meets is the usual way to keep a task with its volume.
+    return not find_written_source("volume", old.spec) or _fits_elsewhere(draft, old)
+
+
+def _serves_elsewhere(draft: ServiceDraft) -> bool:
+    return any(draft.omitted.filled.values()) or any(
+        is_available(draft, task) and not is_moving_tasks(draft.nodes.get(task.node_id))
+        for task in draft.tasks
+    )
+
+
+def _fits_elsewhere(draft: ServiceDraft, old: Task) -> bool:
+    service = draft.service_for(old)
+    others = (node for node in draft.nodes.values() if node.id != old.node_id)
+    return any(meets_constraints(service, node) for node in others)
+
+
+def _has_no_node(draft: ServiceDraft, task: Task) -> bool:
+    """Return whether no node can run a replacement, and none is expected to.
+
+    After a leader change or a daemon's restart, the scheduler refuses nodes until they reconnect.
+    """
+    if is_temporarily_down(draft.nodes.get(task.node_id)):
+        return True
+    if not is_refused_by_scheduler(task):
+        return False
+    node_times_ns = (
+        node.meta.updated_ns + (_RECONNECT_TIMEOUT_NS if is_awaited(node) else 0)
+        for node in draft.nodes.values()
+        if node.spec.Availability == NodeAvailability.ACTIVE
+    )
+    final_ns = max([task.meta.updated_ns, *node_times_ns]) + _SCHEDULER_DELAY_NS
+    if draft.now_ns < final_ns:
+        draft.wake_at(min(final_ns, draft.now_ns + _SCHEDULER_DELAY_NS))
+    return draft.now_ns >= final_ns

@@ -1,0 +1,115 @@
+"""Choose whether a drain starts a task's replacement first, or stops the task first."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Final
+
+from manager.allocator.core.vips import get_network_attachments
+from manager.orchestrator.claims.core.labels import is_stateful
+from manager.scheduler.core.requirements import list_cluster_mounts
+from manager.state.core.names import quoted
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.label_values import unquote
+from skep.api.types.containers import Mount
+from skep.api.types.gateway import PORT_LABEL
+from skep.api.types.services import ServiceSpec, UpdateOrder
+from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.tasks import TaskSpec
+
+LABEL: Final = "skep.drain.order"
+
+
+def explain_stop_first(spec: ServiceSpec, old: TaskSpec, *, needs_label: bool = False) -> str:
+    """Return why a task must stop before a task of `spec` replaces it; "" if they may overlap.
+
+    needs_label: the cluster's compatibility level lets tasks overlap only with the label.
+    """
+    if is_stateful(spec):
+        return "its slot is bound to a volume of this node"
+    if volume := find_written_source("volume", spec.TaskTemplate, old):
+        return f"it writes to the volume {volume}"
+    if (order := get_order(spec)) is not None:
+        return "" if order is UpdateOrder.START_FIRST else f"its label {LABEL} is {order}"
+    reason = _explain_default_order(spec, old)
+    return reason or ("the cluster's compatibility level is 0.2.0" if needs_label else "")
+
+
+def _explain_default_order(spec: ServiceSpec, old: TaskSpec) -> str:
+    if mounts := list_cluster_mounts(old):
+        return f"it mounts the cluster volume {mounts[0].Source}"
+    if path := find_written_source("bind", spec.TaskTemplate, old):
+        return f"it writes to {path}"
+    if spec.UpdateConfig is not None:
+        # Only a stack with the defaults of 0.4.0 stores a config without an order.
+        is_default = not spec.UpdateConfig.Order and NAMESPACE_LABEL in spec.Labels
+        is_start_first = spec.UpdateConfig.Order == UpdateOrder.START_FIRST or (
+            is_default and takes_traffic(spec)
+        )
+        return "" if is_start_first else "its update order is stop-first"
+    return "" if _may_have_clients(spec) else "it has no port and no network"
+
+
+def check_order_label(spec: ServiceSpec) -> None:
+    """Reject an order that is invalid, or that a drain could not follow. Errors: InvalidSpec."""
+    order = _parse_order(spec)
+    if order is not None and spec.Mode.Replicated is None:
+        raise InvalidSpec(f"label {LABEL}: a drain moves only the tasks of replicated services")
+    volume = find_written_source("volume", spec.TaskTemplate)
+    if order is UpdateOrder.START_FIRST and volume:
+        raise InvalidSpec(
+            f"label {LABEL}: with start-first, two tasks could write to the volume {volume}: "
+            "mount it read-only, or remove the label"
+        )
+
+
+def get_order(spec: ServiceSpec) -> UpdateOrder | None:
+    """Return the order of a stored service's label; None if it is absent or invalid."""
+    with suppress(InvalidSpec):  # older releases did not validate the label
+        return _parse_order(spec)
+    return None
+
+
+def _parse_order(spec: ServiceSpec) -> UpdateOrder | None:
+    text = spec.Labels.get(LABEL)
+    try:
+        return None if text is None else UpdateOrder(unquote(text).lower())
+    except ValueError as error:
+        raise InvalidSpec(
+            f"label {LABEL}: expected start-first or stop-first, not {quoted(text or '')}"
+        ) from error
+
+
+def find_written_source(mount_type: str, *templates: TaskSpec) -> str:
+    """Return the source of a writable mount of this type; "" if there is none.
+
+    Any volume or directory may be shared between nodes, which the managers cannot see.
+    """
+    containers = filter(None, (template.ContainerSpec for template in templates))
+    mounts = (mount for container in containers for mount in container.Mounts)
+    return next(
+        (
+            mount.Source or f"at {mount.Target}"
+            for mount in mounts
+            if (mount.Type.lower() or "bind") == mount_type and may_share_data(mount)
+        ),
+        "",
+    )
+
+
+def may_share_data(mount: Mount) -> bool:
+    """Return whether a mount is writable, and neither a socket nor a plain anonymous volume."""
+    if mount.ReadOnly is True:
+        return False
+    if mount.Source:
+        return not (mount.Source.startswith("/") and mount.Source.endswith(".sock"))
+    return bool(mount.VolumeOptions and mount.VolumeOptions.DriverConfig)
+
+
+def takes_traffic(spec: ServiceSpec) -> bool:
+    """Return whether a service publishes a port, or has an HTTP port."""
+    return PORT_LABEL in spec.Labels or bool(spec.EndpointSpec and spec.EndpointSpec.Ports)
+
+
+def _may_have_clients(spec: ServiceSpec) -> bool:
+    return takes_traffic(spec) or bool(get_network_attachments(spec))

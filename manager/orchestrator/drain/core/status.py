@@ -1,0 +1,174 @@
+"""Describe a node's drain for users: its state, and the reason why each task is still there."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from manager.orchestrator.claims.core.labels import is_stateful_task
+from manager.orchestrator.claims.core.placement import pin_to_claim
+from manager.orchestrator.core.view import is_refused_by_scheduler, is_up
+from manager.orchestrator.drain.core import budget
+from manager.orchestrator.drain.core.lifecycle import (
+    is_moving_tasks,
+    list_mounted_volumes,
+    list_remaining_tasks,
+)
+from manager.orchestrator.drain.core.order import explain_stop_first
+from manager.state.core.compatibility import is_withheld
+from manager.state.core.node_status import is_disconnected
+from manager.state.core.query import View
+from manager.state.core.tables import slot_key
+from manager.state.objects.node import Node, NodeDrain
+from manager.state.objects.task import Task
+from skep.api.compatibility import DRAIN_ORDER
+from skep.api.types.nodes import DrainState, DrainStatus, DrainTask, NodeAvailability
+from skep.api.types.tasks import TaskState, TaskStatus
+from skep.process.times import to_api_time
+
+
+def to_drain_status(drain: NodeDrain) -> DrainStatus:
+    """Return the stored part of a drain's status."""
+    return DrainStatus(
+        State=drain.state,
+        StartedAt=to_api_time(drain.started_ns),
+        Deadline=to_api_time(drain.deadline_ns),
+        EndedAt=to_api_time(drain.ended_ns) if drain.ended_ns else "",
+        ForcedTasks=drain.forced,
+    )
+
+
+def describe_drain(view: View, node: Node) -> DrainStatus:
+    """Return the status of a node's last drain, with its tasks; State is "" if there is none."""
+    is_drained = node.spec.Availability == NodeAvailability.DRAIN
+    if not is_drained:
+        return DrainStatus() if node.drain is None else to_drain_status(node.drain)
+    tasks = view.tasks.by(node=node.id)
+    remaining = sorted(list_remaining_tasks(node, tasks), key=_leaving_order)
+    status = (
+        DrainStatus(State=DrainState.STOPPING if remaining else DrainState.COMPLETE)
+        if node.drain is None
+        else to_drain_status(node.drain)
+    )
+    waiting = [_to_drain_task(task, _explain_stay(view, node, task)) for task in remaining]
+    return replace(
+        status,
+        Message=_summarize(view, node, waiting),
+        Tasks=waiting,
+        WaitingServices=_list_waiting_services(view, node, tasks),
+        PendingTasks=[
+            _to_drain_task(task, task.status.Err) for task in _list_unplaced(view, node, tasks)
+        ],
+    )
+
+
+def _leaving_order(task: Task) -> tuple[bool, str, int]:
+    return not task.slot, task.service_name, task.slot
+
+
+def _summarize(view: View, node: Node, remaining: list[DrainTask]) -> str:
+    if not is_up(node):
+        return "the node is down: its containers may run until it reconnects"
+    if remaining and is_disconnected(node):
+        return f"draining; {node.status.Message}"
+    if not remaining:
+        if volumes := list_mounted_volumes(node, view.volumes.by(node=node.id)):
+            error = volumes[0].publications[node.id].node_error
+            return f"unmounting the volume {volumes[0].name}" + (f": {error}" if error else "")
+        return "the node has no tasks"
+    others = f" ({len(remaining)} tasks remain)" if len(remaining) > 1 else ""
+    return f"draining{others}; {remaining[0].Name}: {remaining[0].Reason}"
+
+
+def _to_drain_task(task: Task, reason: str) -> DrainTask:
+    name = task.slot_name if task.slot else task.service_name
+    return DrainTask(ID=task.id, Name=name, Reason=reason)
+
+
+def _explain_stay(view: View, node: Node, task: Task) -> str:
+    """Return why a task is still on a drained node."""
+    service = view.services.get(task.service_id)
+    is_replicated = bool(task.slot) and task.job_iteration is None and not task.one_off
+    cause = ""
+    if service and is_replicated:
+        needs_label = is_withheld(view, DRAIN_ORDER)
+        cause = explain_stop_first(service.spec, task.spec, needs_label=needs_label)
+    if service is None or task.desired_state > TaskState.COMPLETE or not is_moving_tasks(node):
+        return f"stopping first, because {cause}" if cause else "stopping"
+    if task.job_iteration is not None or task.one_off:
+        return f"the {'one-off task' if task.one_off else 'job'} may finish until the deadline"
+    if not task.slot:
+        return "stops last, because its service is global"
+    limit = service.spec.Labels.get(budget.LABEL)
+    budget_wait = (
+        "waits until other moved tasks of its service run"
+        if limit is None
+        else f"waits for the budget ({budget.LABEL}={limit})"
+    )
+    replacement = _find_newest_replacement(view, task)
+    if replacement is None:
+        return f"{budget_wait}; it stops first, because {cause}" if cause else "about to move"
+    if is_refused_by_scheduler(replacement):
+        wait = "waits for a node" if limit is None else f"{budget_wait}, or for a node"
+        return f"{wait}: {replacement.status.Err}"
+    return _describe_replacement(view, replacement)
+
+
+def _find_newest_replacement(view: View, task: Task) -> Task | None:
+    """Return the newest later task in the slot that has failed, or is on its way to running."""
+    later = (
+        other
+        for other in view.tasks.by(slot=slot_key(task.service_id, task.slot))
+        if other.meta.created_ns > task.meta.created_ns
+        and (other.drained_node_id == task.node_id or not other.running_ns)
+        and other.status.State is not TaskState.SHUTDOWN
+        and (other.desired_state <= TaskState.RUNNING or other.ended_ns)
+    )
+    return max(later, key=lambda other: other.meta.created_ns, default=None)
+
+
+def _describe_replacement(view: View, task: Task) -> str:
+    node = view.nodes.get(task.node_id)
+    place = "" if node is None else f" on {node.display_name}"
+    if task.ended_ns:
+        error = task.status.Err or "it exited"
+        return f"its replacement{place} failed, and is tried again: {error}"
+    return f"waits for its replacement{place}: {task.status.Err or task.status.State.value}"
+
+
+def _list_waiting_services(view: View, node: Node, tasks: list[Task]) -> list[str]:
+    """Return the services whose new tasks wait for the home of their volumes on this node.
+
+    Those with the label `skep.stateful` are left out: in release 0.3.0, their drain is a success.
+    """
+    slots = {slot_key(task.service_id, task.slot) for task in tasks if task.slot}
+    pending = TaskStatus(State=TaskState.PENDING)  # also before it has its addresses
+    return sorted(
+        {
+            task.service_name
+            for key in slots
+            for task in view.tasks.by(slot=key)
+            if not task.node_id
+            and task.desired_state <= TaskState.COMPLETE
+            and not is_stateful_task(task)
+            and pin_to_claim(view, replace(task, status=pending)).node_id == node.id
+        }
+    )
+
+
+def _list_unplaced(view: View, node: Node, tasks: list[Task]) -> list[Task]:
+    """Return the replacements that find no node, in slots whose task has been told to stop."""
+    stopped_slots: dict[str, bool] = {}
+    for task in filter(lambda task: task.slot, tasks):
+        key = slot_key(task.service_id, task.slot)
+        is_stopped = task.desired_state > TaskState.COMPLETE
+        stopped_slots[key] = stopped_slots.get(key, True) and is_stopped
+    unplaced = (
+        task
+        for key, is_stopped in stopped_slots.items()
+        for task in view.tasks.by(slot=key)
+        if is_stopped
+        and task.drained_node_id == node.id
+        and task.desired_state <= TaskState.COMPLETE
+        and is_refused_by_scheduler(task)
+    )
+    return sorted(unplaced, key=lambda task: task.name)

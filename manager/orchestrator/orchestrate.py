@@ -1,0 +1,367 @@
+"""The orchestrator loop: reconcile each service's tasks with its spec after relevant changes.
+
+As in SwarmKit, a slot is one replica of a service, which a series of tasks fills over time. For a
+global service, each node is a slot.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+
+import structlog
+from msgspec.structs import replace
+
+from manager.dispatcher.core.network_members import is_target
+from manager.loops.controller import run_controller
+from manager.loops.delay_queue import DelayQueue
+from manager.loops.isolation import RETRY_S, isolate
+from manager.orchestrator.claims.core.homes import list_claim_services
+from manager.orchestrator.core.actions import Action
+from manager.orchestrator.core.apply_actions import apply_actions
+from manager.orchestrator.core.dependencies import Dependents
+from manager.orchestrator.core.draft import get_slot_key
+from manager.orchestrator.core.omitted_slots import MAX_SLOTS_PER_PASS, SlotKey
+from manager.orchestrator.core.reconcile import reconcile
+from manager.orchestrator.core.replicated import get_replicas
+from manager.orchestrator.core.slot_index import SlotIndex
+from manager.orchestrator.core.slots import is_global
+from manager.orchestrator.core.updater import is_updating
+from manager.orchestrator.core.view import ServiceView, is_temporarily_down, is_up
+from manager.orchestrator.drain.core.lifecycle import is_moving_tasks
+from manager.orchestrator.service_views import (
+    build_service_view,
+    default_rebalance_policy,
+    find_stable_service,
+    get_service,
+    is_scaled_to_zero,
+    list_slot_tasks,
+    may_omit_slots,
+)
+from manager.orchestrator.task_triggers import TaskTriggers
+from manager.scheduler.core.cut_off import CutOffNodes
+from manager.state.core.apply import StoreEvent
+from manager.state.core.command import Action as StoreAction
+from manager.state.core.query import View
+from manager.state.core.tables import ACCESS_SETTINGS, CLAIMS, CLUSTERS, NODES, SERVICES, TASKS
+from manager.state.core.transaction import Transaction
+from manager.state.core.watch import WatchFilter
+from manager.state.objects.access import AccessSettings
+from manager.state.objects.claim import Claim
+from manager.state.objects.cluster import Cluster
+from manager.state.objects.node import Node
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
+from manager.state.replicated_store import ReplicatedStore
+from skep.api.errors import Unavailable
+from skep.api.ids import new_object_id
+from skep.api.types.tasks import TaskState
+from skep.process.clock import Clock
+from skep.process.time_slice import TimeSlice
+
+log = structlog.get_logger(__name__)
+
+_Change = Callable[[Transaction], None]
+
+_ACTIONS_PER_CHANGE = 100
+_CHANGES_PER_COMMIT = 10
+# A service with at most this many tasks and slots has no index: it is cheap to read in full.
+_SMALL_SERVICE_SIZE = 50
+_NS_PER_S = 1e9
+
+
+class OrchestrateLoop:
+    """The orchestrator: creates and stops tasks. `now_ns` returns the wall-clock time."""
+
+    def __init__(
+        self,
+        store: ReplicatedStore,
+        clock: Clock,
+        now_ns: Callable[[], int],
+        new_id: Callable[[], str] = new_object_id,
+        get_cut_off: Callable[[], CutOffNodes] = CutOffNodes,
+    ) -> None:
+        self._get_cut_off = get_cut_off
+        self._store = store
+        self._clock = clock
+        self._now_ns = now_ns
+        self._new_id = new_id
+        self._nodes: dict[str, Node] = {}
+        self._reset()
+
+    def _reset(self) -> None:
+        self._queue = DelayQueue()
+        self._triggers: TaskTriggers | None = None
+        self._dependents = Dependents()
+        self._indexes: dict[str, SlotIndex] = {}
+        # The uncommitted rest of each large plan.
+        self._backlogs: dict[str, list[_Change]] = {}
+        self._changed_node_ids: set[str] = set()
+        # As of their last plans: the services that any node's change may affect, and the services
+        # with tasks on a node that is being drained.
+        self._node_dependent_ids: set[str] = set()
+        self._drained_ids: set[str] = set()
+
+    async def run(self) -> None:
+        """Reconcile services until cancelled."""
+        filters = (
+            WatchFilter(SERVICES),
+            WatchFilter(TASKS),
+            WatchFilter(NODES),
+            WatchFilter(CLUSTERS),
+            WatchFilter(CLAIMS),
+            WatchFilter(ACCESS_SETTINGS),
+        )
+        await run_controller(self, self._store, self._clock, *filters)
+
+    def resync(self, view: View) -> None:
+        """Reload the nodes; enqueue all services, including deleted services with tasks."""
+        self._reset()
+        self._nodes = {node.id: node for node in view.nodes}
+        for service in view.services:
+            self._dependents.track(service)
+            self._queue.add(service.id)
+        for service_id in view.list_keys(TASKS, "service"):
+            self._queue.add(service_id)
+
+    def on_event(self, event: StoreEvent) -> None:
+        """Enqueue the services that a change may affect."""
+        match event.object:
+            case Task() as task:
+                if task.service_id and task.one_off is None:
+                    self._on_task_event(event, task)
+            case Service() as service:
+                self._dependents.track(service)
+                self._enqueue((service.id, *self._dependents.find(service.spec.Name)))
+            case Node() as node:
+                self._on_node_event(event.action, event.old, node)
+            case Claim() as claim:  # moving or releasing it may have emptied its slot
+                for service in list_claim_services(self._store.view(), claim):
+                    self._queue.add(service.id)
+            case AccessSettings():  # a scope may have other nodes now
+                self._enqueue(self._node_dependent_ids)
+            case Cluster() as cluster:
+                policy = default_rebalance_policy(cluster)
+                if event.old is None or default_rebalance_policy(event.old) != policy:
+                    self.resync(self._store.view())
+
+    async def reconcile(self) -> float:
+        """Reconcile the services that are due."""
+        self._enqueue_node_dependent_services()
+        changes: list[_Change] = []
+        planned_ids: list[str] = []
+        time_slice = TimeSlice(now_s=self._clock.now_s)
+        for service_id in self._queue.iter_due(self._clock.now_s()):
+            with isolate("service", service_id, self._retry):
+                changes += self._take_changes(service_id)
+                planned_ids.append(service_id)
+            if time_slice.is_over():
+                break
+        self._triggers = None  # it would keep an old version of the store in memory
+        if changes:
+            await self._commit(changes, planned_ids)
+        return self._queue.delay_s(self._clock.now_s())
+
+    async def _commit(self, changes: list[_Change], service_ids: list[str]) -> None:
+        """Commit the changes. If that fails, plan and commit each service separately."""
+        try:
+            await self._store.batch(changes)
+        except Unavailable:
+            raise
+        except Exception:  # the faulty service fails again, and is logged then
+            for service_id in service_ids:
+                self._forget(service_id)  # its index has not seen the changes that were committed
+                with isolate("service", service_id, self._retry):
+                    view = build_service_view(self._store.view(), service_id, self._nodes)
+                    await self._store.batch(self._plan(view, self._clock.now_s()))
+
+    def _retry(self, service_id: str) -> None:
+        self._forget(service_id)
+        self._queue.add(service_id, self._clock.now_s() + RETRY_S)
+
+    def _forget(self, service_id: str) -> None:
+        self._indexes.pop(service_id, None)
+        self._backlogs.pop(service_id, None)
+
+    def _take_changes(self, service_id: str) -> list[_Change]:
+        """Return a service's next changes. A large plan takes turns with other services."""
+        if (changes := self._backlogs.pop(service_id, None)) is not None:
+            self._queue.add(service_id)  # it may have changed since it was planned
+        elif is_scaled_to_zero(self._store.view(), service_id):
+            self._forget(service_id)
+            return []
+        else:
+            started_s = self._clock.now_s()
+            view = self._build_view(service_id)
+            changes = [] if view is None else self._plan(view, started_s)
+        if len(changes) > _CHANGES_PER_COMMIT:
+            self._backlogs[service_id] = changes[_CHANGES_PER_COMMIT:]
+            self._queue.add(service_id)
+        return changes[:_CHANGES_PER_COMMIT]
+
+    def _build_view(self, service_id: str) -> ServiceView | None:
+        """Return the input of a service's plan; None if its index needs another turn."""
+        view = self._store.view()
+        service = get_service(view, service_id)
+        if not self._is_large(view, service) or not may_omit_slots(view, service):
+            self._indexes.pop(service_id, None)
+            return build_service_view(view, service_id, self._nodes)
+        index, stable = self._indexes.get(service_id), find_stable_service(view, service)
+        if index is None or not index.is_valid_for(service, stable):
+            keys = map(get_slot_key, view.tasks.by(service=service_id))
+            index = self._indexes[service_id] = SlotIndex(service, keys, stable)
+            if is_global(service):
+                index.changed.update(self._nodes)
+                self._node_dependent_ids.add(service_id)
+        load = partial(self._load_slot, service_id)
+        omitted = index.refresh(service, self._nodes, load, self._now_ns())
+        if omitted is None:
+            self._queue.add(service_id)
+            return None
+        return build_service_view(view, service_id, self._nodes, omitted)
+
+    def _load_slot(self, service_id: str, key: SlotKey) -> list[Task]:
+        return list_slot_tasks(self._store.view().tasks, service_id, key)
+
+    def _is_large(self, view: View, service: Service) -> bool:
+        size = view.tasks.count(service=service.id)
+        if not service.is_removed:
+            size = max(size, len(self._nodes) if is_global(service) else get_replicas(service.spec))
+        return size > _SMALL_SERVICE_SIZE
+
+    def _plan(self, view: ServiceView, started_s: float) -> list[_Change]:
+        """Return the changes that are due for a service, whose turn began at `started_s`."""
+        service_id = view.service.id
+        self._track_nodes(view)
+        stored = self._store.view().services.get(service_id)
+        if stored is None and not view.tasks and view.omitted is None:
+            return []
+        now_ns = self._now_ns()
+        if cut_off := self._get_cut_off():
+            view = replace(view, cut_off=cut_off)
+        plan = reconcile(view, now_ns, self._new_id)
+        now_s = self._clock.now_s()
+        self._queue.cool_down(service_id, started_s, now_s)
+        if plan.wake_ns:
+            self._queue.add(service_id, now_s + max(plan.wake_ns - now_ns, 0) / _NS_PER_S)
+        if plan.actions:
+            log.debug("service.reconciled", service_id=service_id, actions=len(plan.actions))
+        return [_build_actions_change(service_id, stored, chunk) for chunk in _chunks(plan.actions)]
+
+    def _track_nodes(self, view: ServiceView) -> None:
+        """Record how a service depends on nodes.
+
+        A task stays assigned to a down node for as long as no other node can take it.
+        """
+        service = view.service
+        nodes = [(task, self._nodes.get(task.node_id)) for task in view.tasks]
+        is_stranded = any(
+            is_temporarily_down(node) and task.desired_state <= TaskState.COMPLETE
+            for task, node in nodes
+        )
+        self._node_dependent_ids.discard(service.id)
+        self._drained_ids.discard(service.id)
+        if service.is_removed:
+            return
+        is_replacing = any(
+            t.replaced_task_id for t, _ in nodes if t.desired_state is TaskState.READY
+        )
+        is_waiting = is_stranded or is_replacing or view.unmet_dependencies or is_updating(service)
+        if is_waiting or view.should_rebalance or is_global(service):
+            self._node_dependent_ids.add(service.id)
+        if any(is_moving_tasks(node) for _, node in nodes):
+            self._drained_ids.add(service.id)
+
+    def _enqueue(self, service_ids: Iterable[str]) -> None:
+        for service_id in service_ids:
+            self._queue.add(service_id)
+
+    def _on_task_event(self, event: StoreEvent, task: Task) -> None:
+        service_id = task.service_id
+        index = self._indexes.get(service_id)
+        is_quiet = index is not None and index.record(event.old, task) and not index.is_updating
+        if index is not None and len(index.changed) == MAX_SLOTS_PER_PASS:
+            self._queue.add(service_id)  # or else the next relevant change would wait for them
+        if self._dependents:
+            if _may_unblock_dependents(event.old, task):
+                self._enqueue(self._dependents.find(task.service_name))
+            if service_id in self._dependents:
+                self._queue.add(service_id)
+        is_being_drained = service_id in self._drained_ids
+        if is_quiet and not is_being_drained:
+            return
+        if self._triggers is None or self._triggers.version != self._store.version:
+            self._triggers = TaskTriggers(self._store.view())
+        if self._triggers.is_relevant(event, is_being_drained=is_being_drained):
+            self._queue.add(service_id)
+
+    def _on_node_event(self, action: StoreAction, old: Node | None, node: Node) -> None:
+        if action is StoreAction.REMOVE:
+            self._nodes.pop(node.id, None)
+        else:
+            self._nodes[node.id] = node
+        if action is StoreAction.UPDATE and old is not None and is_equivalent_for_tasks(old, node):
+            if old.status.State != node.status.State:
+                self._changed_node_ids.add(node.id)
+            return
+        self._changed_node_ids.add(node.id)
+        for task in self._store.view().tasks.by(node=node.id):
+            if task.service_id:
+                self._queue.add(task.service_id)
+            if (index := self._indexes.get(task.service_id)) is not None:
+                index.changed.add(get_slot_key(task))
+
+    def _enqueue_node_dependent_services(self) -> None:
+        """After changes of nodes, enqueue the services that choose nodes or wait for one."""
+        node_ids, self._changed_node_ids = self._changed_node_ids, set()
+        for service_id in sorted(self._node_dependent_ids) if node_ids else ():
+            self._queue.add(service_id)
+            index = self._indexes.get(service_id)
+            if index is not None and is_global(get_service(self._store.view(), service_id)):
+                index.changed |= node_ids
+
+
+def is_equivalent_for_tasks(old: Node, new: Node) -> bool:
+    """Return whether a node's change leaves its tasks alone, as its return to a new leader does."""
+    return (
+        is_up(old) is is_up(new)
+        and old.is_serving is new.is_serving
+        and old.spec == new.spec
+        and is_moving_tasks(old) is is_moving_tasks(new)
+        and old.role is new.role
+        and old.description == new.description
+    )
+
+
+def _may_unblock_dependents(old: Task | None, task: Task) -> bool:
+    """Return whether a task has just become healthy or complete."""
+    is_complete = task.status.State is TaskState.COMPLETE
+    was_complete = old is not None and old.status.State is TaskState.COMPLETE
+    return (is_target(task), is_complete) != (old is not None and is_target(old), was_complete)
+
+
+def _chunks(actions: list[Action]) -> Iterator[list[Action]]:
+    for start in range(0, len(actions), _ACTIONS_PER_CHANGE):
+        yield actions[start : start + _ACTIONS_PER_CHANGE]
+
+
+def _build_actions_change(
+    service_id: str, planned_service: Service | None, actions: list[Action]
+) -> _Change:
+    """Return a change that carries out these actions if the service is unchanged."""
+
+    def change(tx: Transaction) -> None:
+        if _is_unchanged(planned_service, tx.services.get(service_id)):
+            apply_actions(tx, actions)
+
+    return change
+
+
+def _is_unchanged(planned_service: Service | None, service: Service | None) -> bool:
+    if planned_service is None or service is None:
+        return planned_service is service
+    return (
+        planned_service.is_removed is service.is_removed
+        and planned_service.spec_version == service.spec_version
+        and planned_service.spec == service.spec
+    )

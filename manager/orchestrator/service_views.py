@@ -1,0 +1,184 @@
+"""Build the orchestrators' view of a service from the store."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from manager.access.core.placement import find_scope, restrict_nodes
+from manager.orchestrator.claims.core.homes import has_claims
+from manager.orchestrator.claims.core.labels import is_stateful
+from manager.orchestrator.claims.core.overlap import starts_first_by_default, with_safe_order
+from manager.orchestrator.claims.core.placement import pin_to_claim
+from manager.orchestrator.core.anchors import describe_awaited_node, find_anchors
+from manager.orchestrator.core.blocked_update import explain_blocked_update
+from manager.orchestrator.core.dependencies import LABEL as DEPENDS_ON_LABEL
+from manager.orchestrator.core.dependencies import describe_unmet_conditions
+from manager.orchestrator.core.draft import slot_order
+from manager.orchestrator.core.immediate import is_rushed
+from manager.orchestrator.core.omitted_slots import OmittedSlots, SlotKey
+from manager.orchestrator.core.rebalance import AUTO, LABEL
+from manager.orchestrator.core.releases import (
+    find_unrecorded_release,
+    has_started,
+    list_unstarted_versions,
+)
+from manager.orchestrator.core.slots import is_global
+from manager.orchestrator.core.view import ServiceView, is_refused_by_scheduler
+from manager.orchestrator.drain.core.lifecycle import is_moving_tasks
+from manager.rollouts.core.changes import active_rollout, is_latest_update, stable_service
+from manager.scheduler.core.requirements import list_cluster_mounts
+from manager.stacks.core.history import has_new_defaults
+from manager.state.core.additions import FIELDS
+from manager.state.core.compatibility import is_withheld
+from manager.state.core.query import Rows, View
+from manager.state.core.tables import slot_key
+from manager.state.objects.cluster import Cluster
+from manager.state.objects.node import Node
+from manager.state.objects.rollout import RolloutState
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
+from skep.api.compatibility import DRAIN_ORDER
+
+DEFAULT_HISTORY_LIMIT = 5
+"""The default of `--task-history-limit`: terminated tasks kept for each replica."""
+
+
+def build_service_view(
+    view: View, service_id: str, nodes: Mapping[str, Node], omitted: OmittedSlots | None = None
+) -> ServiceView:
+    """Return a service with its tasks, its rollout and the cluster's defaults.
+
+    omitted: the slots whose tasks are left out.
+    """
+    cluster = next(iter(view.clusters), None)
+    service = with_safe_order(view, get_service(view, service_id))
+    rollout = None if service.is_removed else active_rollout(view, service_id)
+    if omitted is None:
+        tasks = view.tasks.by(service=service_id)
+    else:
+        tasks = [
+            task for key in sorted(omitted.included, key=slot_order) for task in omitted.load(key)
+        ]
+    may_be_blocked = service.update_status is not None and any(map(is_refused_by_scheduler, tasks))
+    is_rebalanced = rollout is None and should_rebalance(view, service)
+    if (is_rebalanced or is_global(service)) and find_scope(view, service) is not None:
+        # The orchestrator, and not the scheduler, chooses the nodes of these tasks.
+        nodes = {node.id: node for node in restrict_nodes(view, service, nodes.values())}
+    has_dependencies = DEPENDS_ON_LABEL in service.spec.Labels and not service.is_removed
+    unmet = describe_unmet_conditions(view, service) if has_dependencies else ""
+    is_held = bool(unmet) and not has_started(view, service)
+    awaited_node = "" if is_held else describe_awaited_node(view, service)
+    is_of_new_stack = has_new_defaults(view, service.spec)
+    is_guarded = is_of_new_stack or is_rushed(service)
+    ports = service.spec.EndpointSpec.Ports if service.spec.EndpointSpec else ()
+    return ServiceView(
+        service=service,
+        tasks=tasks,
+        nodes=nodes,
+        log_driver=cluster.spec.TaskDefaults.LogDriver if cluster is not None else None,
+        history_limit=get_history_limit(view),
+        should_rebalance=is_rebalanced,
+        unmet_dependencies=unmet if is_held else awaited_node,
+        awaits_node=bool(awaited_node),
+        held_versions=list_unstarted_versions(view, service) if unmet else frozenset(),
+        started_release=find_unrecorded_release(view, service) if has_dependencies else "",
+        rollout=rollout,
+        stable=find_stable_service(view, service),
+        aborted_ns=get_abort_time_ns(view, service),
+        blocked_update=explain_blocked_update(view, service) if may_be_blocked else "",
+        may_store_reloads=view.schema >= FIELDS[Task]["reload"],
+        may_store_crashes=view.schema >= FIELDS[Task]["crashes"],
+        drains_stop_first=is_withheld(view, DRAIN_ORDER),
+        may_hand_over=view.schema >= FIELDS[Task]["replaced_task_id"],
+        has_new_defaults=is_of_new_stack,
+        overlaps_by_default=is_guarded and starts_first_by_default(view, service),
+        waits_for_ports=is_guarded and any(port.Protocol in ("", "tcp") for port in ports),
+        pinned_task_ids=frozenset(task.id for task in tasks if _is_pinned(view, task)),
+        has_claims=has_claims(view, service),
+        anchored_task_ids=frozenset(find_anchors(view, tasks)),
+        omitted=omitted,
+    )
+
+
+def _is_pinned(view: View, task: Task) -> bool:
+    """Return whether a task waits for a drained node, because that node has its data."""
+    if not task.slot or not is_refused_by_scheduler(task):
+        return False
+    return is_moving_tasks(view.nodes.get(pin_to_claim(view, task).node_id))
+
+
+def get_service(view: View, service_id: str) -> Service:
+    """Return a service. A deleted service, which may still have tasks, has `is_removed` set."""
+    return view.services.get(service_id) or Service(id=service_id, is_removed=True)
+
+
+def is_scaled_to_zero(view: View, service_id: str) -> bool:
+    """Return whether a service wants no task, has none, and has no update or rollout to end."""
+    service = view.services.get(service_id)
+    if service is None or service.is_removed or service.update_status is not None:
+        return False
+    mode = service.spec.Mode.Replicated
+    return (
+        mode is not None
+        and mode.Replicas == 0
+        and not view.tasks.count(service=service_id)
+        and service_id not in view.rollouts
+    )
+
+
+def find_stable_service(view: View, service: Service) -> Service | None:
+    """Return a service with its stable spec; None outside of a rollout."""
+    rollout = None if service.is_removed else active_rollout(view, service.id)
+    return None if rollout is None else stable_service(view, service, rollout)
+
+
+def list_slot_tasks(tasks: Rows[Task], service_id: str, key: SlotKey) -> list[Task]:
+    """Return the tasks of a service's slot."""
+    if isinstance(key, str):
+        return tasks.by(service=service_id, node=key)
+    return tasks.by(slot=slot_key(service_id, key))
+
+
+def may_omit_slots(view: View, service: Service) -> bool:
+    """Return whether a service can have a `SlotIndex`. Other services are read in full."""
+    if (rollout := active_rollout(view, service.id)) is not None:
+        return not rollout.is_global
+    return not (
+        service.job is not None
+        or get_abort_time_ns(view, service)
+        or (is_global(service) and find_scope(view, service) is not None)
+        or (should_rebalance(view, service) and not is_global(service))
+    )
+
+
+def get_history_limit(view: View) -> int:
+    """Return the number of terminated tasks that are kept for each slot."""
+    cluster = next(iter(view.clusters), None)
+    limit = None if cluster is None else cluster.spec.Orchestration.TaskHistoryRetentionLimit
+    return DEFAULT_HISTORY_LIMIT if limit is None else limit
+
+
+def get_abort_time_ns(view: View, service: Service) -> int:
+    """Return the time at which the rollout of a global service was aborted.
+
+    Returns 0 unless that rollout was the service's last update.
+    """
+    rollout = view.rollouts.get(service.id)
+    if rollout is None or not rollout.is_global or rollout.state is not RolloutState.ABORTED:
+        return 0
+    return rollout.since_ns if is_latest_update(service, rollout) else 0
+
+
+def should_rebalance(view: View, service: Service) -> bool:
+    """Return whether automatic rebalancing is enabled, by the service's or the cluster's label."""
+    cluster = next(iter(view.clusters), None)
+    default = "" if cluster is None else default_rebalance_policy(cluster)
+    spec = service.spec
+    is_enabled = spec.Labels.get(LABEL, default) == AUTO
+    is_movable = not is_stateful(spec) and not list_cluster_mounts(spec.TaskTemplate)
+    return is_enabled and is_movable and not has_claims(view, service)
+
+
+def default_rebalance_policy(cluster: Cluster) -> str:
+    """Return the cluster's rebalance label, the default for services without that label."""
+    return cluster.spec.Labels.get(LABEL, "")

@@ -1,0 +1,1 @@
+"""HTTP requests to servers outside the cluster, and their credentials."""

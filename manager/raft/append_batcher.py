@@ -1,0 +1,73 @@
+"""During a burst of writes, hold back and merge the appends for which no commit waits.
+
+These are commit notices, which are appends without entries, and appends to the followers beyond
+the quorum. With their replies, they make up three quarters of the messages of a write. Raft
+tolerates any delay of a message, so this affects only how soon followers store and apply.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from msgspec.structs import replace
+
+from manager.raft.core.messages import Message, MessageKind, entries_size
+from skep.process.bursts import BurstCoalescer
+
+_DELAY_S: Final = 0.02
+_PROPOSAL_WEIGHT: Final = 3  # a burst begins at 50 proposals a second
+MAX_HELD_BYTES: Final = 64 << 10
+
+
+class AppendBatcher:
+    """Passes messages on to `send`, in order. Any other message to a peer ends the delay.
+
+    is_spare: returns whether the followers that are ahead of a member suffice for a quorum. If one
+              of them stalls, the held appends let the member overtake it.
+    """
+
+    def __init__(self, send: Callable[[Message], None], is_spare: Callable[[int], bool]) -> None:
+        self._send = send
+        self._is_spare = is_spare
+        self._bursts = BurstCoalescer(_DELAY_S)
+        self._held: dict[int, Message] = {}
+
+    def count_proposal(self, now_s: float) -> None:
+        """Record a proposal."""
+        self._bursts.count_event(now_s, _PROPOSAL_WEIGHT)
+
+    def send(self, message: Message) -> None:
+        """Send a message, or hold it back."""
+        if (held := self._held.pop(message.to, None)) is not None:
+            if _is_continuation(held, message):
+                message = replace(
+                    held, entries=held.entries + message.entries, commit=message.commit
+                )
+            else:
+                self._send(held)  # the reply to a read, for example, is of no use without it
+        if self._bursts.is_bursting and self._may_wait(message):
+            self._held[message.to] = message
+            self._bursts.call(self._send_held)
+        else:
+            self._send(message)
+
+    def _may_wait(self, message: Message) -> bool:
+        if message.kind is not MessageKind.APPEND:
+            return False
+        entries = message.entries
+        return not entries or (
+            entries_size(entries) < MAX_HELD_BYTES and self._is_spare(message.to)
+        )
+
+    def _send_held(self) -> None:
+        while self._held:
+            self._send(self._held.popitem()[1])
+
+
+def _is_continuation(append: Message, message: Message) -> bool:
+    return (
+        message.kind is MessageKind.APPEND
+        and message.term == append.term
+        and message.index == append.index + len(append.entries)
+    )

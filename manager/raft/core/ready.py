@@ -1,0 +1,44 @@
+"""`Ready`, a batch of work for the driver: entries to persist and apply, and messages to send."""
+
+from __future__ import annotations
+
+import msgspec
+
+from manager.raft.core.messages import Entry, HardState, Message, Snapshot
+from manager.raft.core.status import SoftState
+
+
+class ReadState(msgspec.Struct, frozen=True):
+    """A read that may be served from the state at `index` or later."""
+
+    index: int
+    context: bytes
+
+
+class Ready(msgspec.Struct, frozen=True):
+    """Work for the driver, in this order.
+
+    With synchronous storage:
+      1. write `hard_state`, `snapshot` and `entries`, in one transaction; it must be on disk if
+         `must_sync` is set or there is a snapshot
+      2. send `messages`
+      3. restore from `snapshot`, then apply `committed` (conf changes by `Raft.apply_conf_change`)
+      4. `Raft.advance()`
+    Nothing may be sent before the write is durable: messages may acknowledge the written data.
+
+    With asynchronous storage, `messages` carry all the work. Two workers process the messages to
+    LOCAL_APPEND and LOCAL_APPLY in order, then pass their `responses` to `step` or send them to
+    peers. All other messages are sent immediately. There is no `advance`, and `ready` may be called
+    again while the workers are busy.
+
+    soft_state, hard_state and snapshot are None when nothing changed.
+    """
+
+    soft_state: SoftState | None = None
+    hard_state: HardState | None = None
+    read_states: tuple[ReadState, ...] = ()
+    entries: tuple[Entry, ...] = ()
+    snapshot: Snapshot | None = None
+    committed: tuple[Entry, ...] = ()
+    messages: tuple[Message, ...] = ()
+    must_sync: bool = False

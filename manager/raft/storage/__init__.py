@@ -1,0 +1,1 @@
+"""The Raft log on disk (raft.db), and the keys that encrypt it."""

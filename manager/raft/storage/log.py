@@ -1,0 +1,188 @@
+"""Asynchronous access to raft.db for the event loop: implements `RaftStorage`.
+
+One thread performs all writes, in call order; a second thread reads snapshot chunks and runs WAL
+checkpoints. After a failed write, the state on disk is unknown. So nothing is retried, and every
+later call raises LogFailed, which stops the manager.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from pathlib import Path
+from sqlite3 import Error as SqliteError
+from typing import TypeVar
+
+import structlog
+
+from manager.raft.core.messages import EntryId
+from manager.raft.storage.cipher_interface import Cipher, DecryptionFailed
+from manager.raft.storage.file import RaftFile
+from manager.raft.storage.interface import (
+    LogDamaged,
+    LogFailed,
+    StoredLog,
+    StoredSnapshot,
+    WriteBatch,
+)
+from manager.raft.storage.records import CorruptRecord, RecordCodec
+from manager.raft.storage.recovery import create_file, has_file, open_file
+from manager.raft.storage.serial_executor import SerialExecutor
+from skep.process.tasks import finish_in_thread
+
+log = structlog.get_logger(__name__)
+
+_T = TypeVar("_T")
+_COMPACT_BATCH_SIZE = 128
+_RESEAL_BATCH_SIZE = 128
+_DELETE_BATCH_SIZE = 4
+
+
+class SqliteRaftStorage:
+    """Implements `RaftStorage`. Create it with `open_log`, and release it with `close`."""
+
+    def __init__(self, path: Path, file: RaftFile, executor: SerialExecutor, handle: int) -> None:
+        self._path = path
+        self._file = file
+        self._write_executor = executor
+        self._read_executor = ThreadPoolExecutor(max_workers=1, thread_name_prefix="raft-read")
+        self._last_handle = handle
+        self._failure: LogFailed | None = None
+        self._is_checkpointing = False
+        self._is_closed = False
+
+    async def write(self, batch: WriteBatch) -> None:
+        """Write a batch atomically."""
+        await self._run(partial(self._file.write, batch))
+        self._checkpoint_if_due()
+
+    async def stage_snapshot(self) -> int:
+        """Start a new snapshot; return the handle under which to write its chunks."""
+        self._last_handle += 1
+        return self._last_handle
+
+    async def write_chunk(self, handle: int, number: int, chunk: bytes) -> None:
+        """Store a chunk of a staged snapshot."""
+        await self._run(partial(self._file.write_chunk, handle, number, chunk))
+        self._checkpoint_if_due()
+
+    async def delete_chunks(self, handle: int) -> None:
+        """Delete the chunks of a snapshot, in small batches so that appends are not blocked."""
+        while await self._run(partial(self._file.delete_chunks, handle, _DELETE_BATCH_SIZE)):
+            pass
+
+    async def save_snapshot(self, snapshot: StoredSnapshot) -> bool:
+        """Commit the staged snapshot; return False if a newer one has already replaced the log."""
+        return await self._run(partial(self._file.save_snapshot, snapshot))
+
+    async def compact(self, start: EntryId) -> None:
+        """Delete the entries up to `start`, in batches so that appends are not blocked."""
+        while (compacted_index := self._file.start_index()) < start.index:
+            batch_end = min(compacted_index + _COMPACT_BATCH_SIZE, start.index)
+            await self._run(partial(self._file.compact, batch_end))
+
+    async def reseal(self) -> None:
+        """Re-encrypt all records with the newest key, in batches."""
+        last_index: int | None = 0
+        while last_index is not None:
+            last_index = await self._run(
+                partial(self._file.reseal_entries, last_index, _RESEAL_BATCH_SIZE)
+            )
+            self._checkpoint_if_due()
+        await self._run(self._file.reseal_snapshot)
+        chunk_key: tuple[int, int] | None = (0, 0)
+        while chunk_key is not None:
+            chunk_key = await self._run(partial(self._file.reseal_chunk, chunk_key))
+            self._checkpoint_if_due()
+        await self._run(self._file.truncate_wal)
+
+    async def read_chunk(self, handle: int, number: int) -> bytes:
+        """Return a snapshot chunk."""
+        loop = asyncio.get_running_loop()
+        try:
+            return await loop.run_in_executor(
+                self._read_executor, self._file.read_chunk, handle, number
+            )
+        except (CorruptRecord, DecryptionFailed, SqliteError) as error:
+            raise LogDamaged(f"the raft log {self._path}: {error}") from error
+
+    async def close(self) -> None:
+        """Finish pending writes and close the log."""
+        if not self._is_closed:
+            self._is_closed = True
+            await asyncio.to_thread(self._close)
+
+    def _checkpoint_if_due(self) -> None:
+        """Start a checkpoint if one is due, without delaying any write."""
+        if self._file.is_checkpoint_due and not self._is_checkpointing and not self._is_closed:
+            self._is_checkpointing = True
+            self._read_executor.submit(self._run_checkpoint)
+
+    def _run_checkpoint(self) -> None:
+        """Copy pages while writes continue; then copy the rest on the writer thread."""
+        if self._try_checkpoint(self._file.checkpoint):
+            self._write_executor.submit(self._finish_checkpoint)
+
+    def _finish_checkpoint(self) -> None:
+        self._try_checkpoint(self._file.finish_checkpoint)
+        self._is_checkpointing = False
+
+    def _try_checkpoint(self, work: Callable[[], None]) -> bool:
+        try:
+            self._call_guarded(work)
+        except LogFailed:
+            return False  # the next write reports the failure
+        return True
+
+    async def _run(self, work: Callable[[], _T]) -> _T:
+        """Run `work` on the writer thread.
+
+        Errors:  LogFailed if this call or any earlier call has failed.
+        """
+        return await self._write_executor.run(partial(self._call_guarded, work))
+
+    def _call_guarded(self, work: Callable[[], _T]) -> _T:
+        if self._failure is not None:
+            raise self._failure
+        try:
+            return work()
+        except (SqliteError, OSError, CorruptRecord, DecryptionFailed) as error:
+            self._failure = LogFailed(f"the raft log {self._path} failed: {error}")
+            raise self._failure from error
+
+    def _close(self) -> None:
+        self._read_executor.shutdown(wait=True)
+        self._write_executor.close()
+        self._file.close()
+
+
+async def create_log(path: Path, cipher: Cipher, raft_id: int) -> None:
+    """Create an empty log for a new member.
+
+    Errors:  LogDamaged if there is one already, LogFailed if it cannot be written.
+    """
+    await finish_in_thread(create_file, path, RecordCodec(cipher), raft_id)
+
+
+async def has_log(path: Path) -> bool:
+    """Return whether there is a log, intact or damaged; ignore an interrupted creation.
+
+    Use this only when creating a member: for an existing member, a missing log is an error.
+    """
+    return await asyncio.to_thread(has_file, path)
+
+
+async def open_log(path: Path, cipher: Cipher) -> tuple[SqliteRaftStorage, StoredLog]:
+    """Open a log and return its content. A missing log is an error, never an empty one.
+
+    Errors:  LogDamaged, with the file's name and advice.
+    """
+    executor = SerialExecutor("raft-log")
+    try:
+        file, stored = await executor.run(partial(open_file, path, RecordCodec(cipher)))
+    except BaseException:
+        await asyncio.to_thread(executor.close)
+        raise
+    return SqliteRaftStorage(path, file, executor, stored.snapshot.handle), stored

@@ -1,0 +1,1 @@
+"""The findings, events and gauges by which features report to monitoring."""

@@ -1,0 +1,1 @@
+"""The statistics and criteria of canary analysis, free of I/O."""

@@ -1,0 +1,208 @@
+"""Canary analysis: evaluate one rollout from the request counts that the gateways report.
+
+The analyzer compares the canary (new) tasks with the stable (old) tasks, and enforces absolute
+limits. Requests are counted by period: a new period starts whenever the canary weight
+(`Rollout.share`) changes or the rollout is resumed. The `chosen_*` counts are requests that were
+routed by a header, cookie or preview host instead of by weight.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Final
+
+from manager.gateway.core.split import current_period, is_period_of, is_sticky
+from manager.rollouts.analysis.core.comparison import ErrorComparison, LatencyComparison
+from manager.rollouts.analysis.core.criteria import ERRORS, LATENCY, STATUSES, read_criteria
+from manager.rollouts.analysis.core.histogram import count_responses
+from manager.rollouts.analysis.core.limits import RequestLimit, build_limits
+from manager.rollouts.analysis.core.request_counts import RequestCounter, RolloutRequestCounts
+from manager.rollouts.analysis.core.statuses import StatusComparison
+from manager.rollouts.core.machine import Verdict
+from manager.rollouts.core.results import CheckResult, CheckState
+from manager.state.objects.rollout import Rollout
+from skep.api.types.gateway import SideRequestCount
+
+_FULL_WEIGHT: Final = 100
+_LATENCY_BATCH_NS: Final = 10**9
+
+_Check = ErrorComparison | StatusComparison | LatencyComparison | RequestLimit
+
+
+class RequestAnalyzer:
+    """Runs the checks of one rollout. Call `sync` before any other method.
+
+    Only requests of the current period are evaluated, so an earlier failure does not count again
+    after a user resumes the rollout. A new leader starts from the counts of the current period.
+
+    on_increase: called after each report with the node's id and its increase in each period.
+    """
+
+    def __init__(self, rollout: Rollout, labels: Mapping[str, str]) -> None:
+        self.counter = RequestCounter()
+        self.rollout = rollout
+        self.on_increase: Callable[[str, Iterable[RolloutRequestCounts]], None] = lambda *_: None
+        self._labels = labels
+        self._criteria = read_criteria(labels)
+        self._first_request_ns: int | None = None
+        self._reset_comparisons()
+        self._start_period()
+
+    def sync(self, rollout: Rollout, labels: Mapping[str, str]) -> None:
+        """Update the analyzer with the current rollout state and service labels."""
+        previous, self.rollout = self.rollout, rollout
+        if labels != self._labels:
+            self._apply_labels(labels)
+        is_resumed = rollout.attempt_started_ns != previous.attempt_started_ns
+        if self._list_failing_checks():
+            if not is_resumed:
+                return  # keep the failure's metrics for inspection
+            self._reset_comparisons()
+        if current_period(rollout) != current_period(previous) or is_resumed:
+            self._start_period()
+
+    def add(
+        self, node_id: str, instance: str, counts: Iterable[SideRequestCount], now_ns: int
+    ) -> None:
+        """Record the cumulative counts that a node reported for the service.
+
+        `instance` identifies one run of the node's proxy, whose counters start at zero.
+        """
+        rollout_counts = [entry for entry in counts if is_period_of(self.rollout, entry.period)]
+        batches = self.counter.add(node_id, instance, rollout_counts)
+        self.on_increase(node_id, batches.values())
+        batch = batches.get(current_period(self.rollout))
+        if batch is None or self._list_failing_checks():
+            return
+        canary = batch.canary + batch.matched_canary
+        if canary.requests and self._first_request_ns is None:
+            self._first_request_ns = now_ns
+        first_ns = self._first_request_ns
+        is_warmed_up = first_ns is not None and now_ns >= first_ns + self._criteria.warm_up_ns
+        for limit in self._limits:
+            if is_warmed_up or not limit.latency_ms:
+                limit.add(canary)
+        self._compare_responses(node_id, batch, now_ns)
+        if is_warmed_up:
+            self._compare_latency(batch, now_ns)
+
+    def describe_failure(self) -> str:
+        """Return the reason why the canary has failed; "" if it has not."""
+        results = (check.result() for check in self._list_failing_checks())
+        return next((f"{result.name}: {result.message}" for result in results), "")
+
+    def end_step(self) -> Verdict:
+        """Return the verdict for a step whose duration has elapsed."""
+        if not self.describe_failure() and self._count_requests() < self._min_requests():
+            return Verdict(inconclusive=f"{self._min_requests()} requests to the new tasks")
+        # With sticky sessions or a high canary weight, a node may never see stable requests.
+        while self._unpaired_batches:
+            _, unpaired = self._unpaired_batches.popitem()
+            self._errors.add_canary_only(unpaired.canary, self.counter.total.stable)
+        for limit in self._limits:
+            limit.end_step()
+        return Verdict(failure=self.describe_failure())
+
+    def results(self) -> list[CheckResult]:
+        """Return the state and the metrics of each check."""
+        results = [check.result() for check in self._iter_checks()]
+        if minimum := self._min_requests():
+            count = self._count_requests()
+            results.append(
+                CheckResult(
+                    name="min-requests",
+                    state=CheckState.PASSING if count >= minimum else CheckState.PENDING,
+                    message=f"{count} requests to the new tasks in this step; it needs {minimum}",
+                    values={"requests": count, "min_requests": minimum},
+                )
+            )
+        return results
+
+    def _reset_comparisons(self) -> None:
+        self._errors = ErrorComparison(is_sticky=is_sticky(self._labels))
+        self._statuses = StatusComparison(is_sticky=is_sticky(self._labels))
+        self._latency = LatencyComparison()
+
+    def _start_period(self) -> None:
+        self._limits = build_limits(self._criteria)
+        # Each node's requests accumulate here until it has seen both canary and stable requests.
+        self._unpaired_batches: dict[str, RolloutRequestCounts] = {}
+        self._latency_batch = RolloutRequestCounts()
+        self._latency_due_ns = 0
+        self._first_request_ns = None
+
+    def _apply_labels(self, labels: Mapping[str, str]) -> None:
+        """Apply changed labels. Only the checks whose settings have changed are reset."""
+        previously_compared = self._criteria.compared
+        has_stickiness_changed = is_sticky(labels) != is_sticky(self._labels)
+        self._labels, self._criteria = labels, read_criteria(labels)
+        if has_stickiness_changed or previously_compared != self._criteria.compared:
+            self._reset_comparisons()
+        existing = {(old.name, old.percent, old.latency_ms): old for old in self._limits}
+        self._limits = [
+            existing.get((new.name, new.percent, new.latency_ms), new)
+            for new in build_limits(self._criteria)
+        ]
+
+    def _compare_responses(self, node_id: str, batch: RolloutRequestCounts, now_ns: int) -> None:
+        """Compare responses per node, so that a faulty node affects both sides equally."""
+        if self._is_canary_only(batch):
+            self._errors.add_canary_only(batch.canary, self.counter.total.stable)
+            self._statuses.add_canary_only(batch.canary, self.counter.total.stable, now_ns)
+            return
+        pending = self._unpaired_batches.setdefault(node_id, RolloutRequestCounts())
+        pending.add(batch)
+        if all(side.requests or side.abandoned for side in (pending.canary, pending.stable)):
+            self._errors.add(pending.canary, pending.stable)
+            self._statuses.add(pending.canary, pending.stable)
+            del self._unpaired_batches[node_id]
+
+    def _compare_latency(self, batch: RolloutRequestCounts, now_ns: int) -> None:
+        """Compare latency across all nodes, in at most one batch per second."""
+        pending = self._latency_batch
+        pending.add(batch)
+        if now_ns < self._latency_due_ns or not count_responses(pending.canary):
+            return
+        if self._is_canary_only(pending):
+            self._latency.add_canary_only(pending.canary, self.counter.total.stable)
+        elif count_responses(pending.stable):
+            self._latency.add(pending.canary, pending.stable)
+        else:
+            return
+        self._latency_batch, self._latency_due_ns = (
+            RolloutRequestCounts(),
+            now_ns + _LATENCY_BATCH_NS,
+        )
+
+    def _is_canary_only(self, batch: RolloutRequestCounts) -> bool:
+        """Return whether the canary gets all traffic: at 100 %, or in a single-node rollout."""
+        has_replaced_stable = self.rollout.is_single_node and not batch.stable.requests
+        return has_replaced_stable or self.rollout.share == _FULL_WEIGHT
+
+    def _iter_checks(self) -> Iterator[_Check]:
+        if ERRORS in self._criteria.compared:
+            yield self._errors
+        if LATENCY in self._criteria.compared:
+            yield self._latency
+        if STATUSES in self._criteria.compared and self._statuses.has_data:
+            yield self._statuses
+        yield from self._limits
+
+    def _list_failing_checks(self) -> list[_Check]:
+        return [check for check in self._iter_checks() if check.is_failing]
+
+    def _min_requests(self) -> int:
+        return self._criteria.min_requests if self.rollout.share else 0
+
+    def _count_requests(self) -> int:
+        """Return the number of canary requests in this step that every check has evaluated."""
+        step_counts = self.counter.periods[current_period(self.rollout)]
+        matched_requests = (
+            step_counts.matched_canary.requests if self.rollout.share == _FULL_WEIGHT else 0
+        )
+        return min(
+            [
+                step_counts.canary.requests + matched_requests,
+                *(limit.requests for limit in self._limits),
+            ]
+        )

@@ -1,0 +1,89 @@
+"""Absolute limits on a canary's error rate and latency (`max-errors`, `max-latency`).
+
+A limit fails as soon as the sequential test shows that it is exceeded. It also fails at the end of
+a step if the observed ratio for that step exceeds it.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from manager.rollouts.analysis.core.comparison import to_check_state, to_evidence_values
+from manager.rollouts.analysis.core.criteria import Criteria
+from manager.rollouts.analysis.core.evidence import Evidence
+from manager.rollouts.analysis.core.histogram import count_responses, count_slower
+from manager.rollouts.core.results import CheckResult
+from skep.api.types.gateway import RequestCount
+
+_PERCENT: Final = 100
+_MIN_BAD_REQUESTS: Final = 3
+
+
+class RequestLimit:
+    """A limit on the percentage of bad requests in one rollout step.
+
+    A request is bad if it takes longer than `latency_ms` or, if `latency_ms` is 0, if it fails.
+    """
+
+    def __init__(self, name: str, percent: float, latency_ms: int = 0) -> None:
+        self.name = name
+        self.percent = percent
+        self.latency_ms = latency_ms
+        self.requests = 0
+        self._bad_requests = 0
+        self._evidence = Evidence()
+        self._is_exceeded_at_step_end = False
+
+    @property
+    def is_failing(self) -> bool:
+        """Whether the limit is exceeded."""
+        is_significant = self._evidence.is_conclusive and self._bad_requests >= _MIN_BAD_REQUESTS
+        return is_significant or self._is_exceeded_at_step_end
+
+    def add(self, batch: RequestCount) -> None:
+        """Add a batch of canary requests."""
+        bad_requests, requests = batch.errors, batch.requests
+        if self.latency_ms:
+            bad_requests, requests = count_slower(batch, self.latency_ms), count_responses(batch)
+        self._evidence.add(bad_requests, requests, self.percent / _PERCENT)
+        self._bad_requests += bad_requests
+        self.requests += requests
+
+    def end_step(self) -> None:
+        """Compare the step's observed ratio with the limit, without a significance test."""
+        is_exceeded = self._bad_requests * _PERCENT > self.percent * self.requests
+        self._is_exceeded_at_step_end = is_exceeded and self._bad_requests >= _MIN_BAD_REQUESTS
+
+    def result(self) -> CheckResult:
+        """Return the state and the metrics of the limit."""
+        percent = _PERCENT * self._bad_requests / max(self.requests, 1)
+        violation = f"took over {self.latency_ms} ms" if self.latency_ms else "failed"
+        return CheckResult(
+            name=self.name,
+            state=to_check_state(is_failing=self.is_failing, has_data=bool(self.requests)),
+            message=(
+                f"{self._bad_requests} of {self.requests} requests ({percent:.3g} %) "
+                f"to the new tasks {violation}: at most {self.percent:g} % may"
+            ),
+            values={
+                "requests": self.requests,
+                "percent": round(percent, 4),
+                "max_percent": self.percent,
+                **to_evidence_values(self._evidence.value),
+            },
+        )
+
+
+def build_limits(criteria: Criteria) -> list[RequestLimit]:
+    """Create the limits that the criteria define, with their counters at zero."""
+    limits = [
+        RequestLimit(
+            f"max-latency.p{limit.percentile:g}",
+            round(_PERCENT - limit.percentile, 3),
+            limit.limit_ms,
+        )
+        for limit in criteria.latency_limits
+    ]
+    if criteria.max_error_percent is not None:
+        limits.insert(0, RequestLimit("max-errors", criteria.max_error_percent))
+    return limits

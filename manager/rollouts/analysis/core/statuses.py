@@ -1,0 +1,137 @@
+"""Canary analysis: compare the classes of status that are no errors of the server.
+
+A version that has lost its files, rejects every login or redirects to itself never answers with
+5xx. Each class has its own sequential test, as in `comparison.py`. Requests that are wrong in
+themselves, such as a scanner's, reach both sides by their weights, and so count for neither.
+"""
+
+from __future__ import annotations
+
+from math import inf
+from typing import Final
+
+from manager.rollouts.analysis.core.comparison import to_check_state
+from manager.rollouts.analysis.core.criteria import STATUSES
+from manager.rollouts.analysis.core.evidence import Evidence
+from manager.rollouts.core.results import CheckResult
+from skep.api.types.gateway import RequestCount, StatusClass
+
+_MARGINS: Final = {
+    StatusClass.REDIRECT: 0.05,
+    StatusClass.DENIED: 0.01,
+    StatusClass.NOT_FOUND: 0.02,
+    StatusClass.CLIENT_ERROR: 0.02,
+}
+"""By how much a class may be more frequent among the canary's responses."""
+_NAMES: Final = {
+    StatusClass.SUCCESS: "2xx",
+    StatusClass.REDIRECT: "3xx",
+    StatusClass.DENIED: "401/403",
+    StatusClass.NOT_FOUND: "404",
+    StatusClass.CLIENT_ERROR: "other 4xx",
+    StatusClass.SERVER_ERROR: "5xx",
+}
+_THRESHOLD: Final = 10_000.0
+"""Together, the four tests abort at most 0.04 % of good versions."""
+_MIN_HITS: Final = 10
+# With sticky sessions, one scanner or one user with a wrong password stays on one side.
+_STICKY_MARGIN: Final = 0.2
+_STICKY_MAX_GAIN: Final = 1.0
+_MIN_BASELINE_RESPONSES: Final = 20
+_MIN_OUTAGE_NS: Final = 3 * 10**9
+
+
+class StatusComparison:
+    """Tests whether a class of status is more frequent among the canary's responses.
+
+    Nodes before release 0.4.0 report no classes, and their requests are left out.
+    """
+
+    def __init__(self, *, is_sticky: bool) -> None:
+        self._is_sticky = is_sticky
+        max_gain = _STICKY_MAX_GAIN if is_sticky else inf
+        self._tests = {kind: Evidence(max_gain, _THRESHOLD) for kind in _MARGINS}
+        self._canary = self._stable = RequestCount()
+        self._alone_since_ns: int | None = None
+        self._is_outage = False
+
+    @property
+    def has_data(self) -> bool:
+        """Whether a node has reported classes for the canary."""
+        return any(self._canary.statuses)
+
+    @property
+    def is_failing(self) -> bool:
+        """Whether the canary answers with some class significantly more often."""
+        return self._is_outage or bool(self._list_failing_classes())
+
+    def add(self, canary: RequestCount, stable: RequestCount) -> None:
+        """Add a batch in which both sides have requests."""
+        responses, stable_responses = sum(canary.statuses), sum(stable.statuses)
+        if not responses or not stable_responses:
+            return
+        for kind, test in self._tests.items():
+            margin = _STICKY_MARGIN if self._is_sticky else _MARGINS[kind]
+            hits = canary.count_status(kind)
+            trials = hits + stable.count_status(kind) + margin * stable_responses
+            test.add(hits, trials, responses / (responses + stable_responses))
+        self._canary += RequestCount(statuses=canary.statuses)
+        self._stable += RequestCount(statuses=stable.statuses)
+
+    def add_canary_only(self, canary: RequestCount, baseline: RequestCount, now_ns: int) -> None:
+        """Add a batch without stable requests. `baseline` counts all earlier stable requests.
+
+        A scanner now reaches only the canary, so a changed ratio proves nothing. The canary fails
+        only if it has never succeeded, for some seconds, where the stable side mostly did.
+        """
+        if not any(canary.statuses):
+            return
+        self._canary += RequestCount(statuses=canary.statuses)
+        self._stable = RequestCount(statuses=baseline.statuses)
+        if self._alone_since_ns is None:
+            self._alone_since_ns = now_ns
+        refusals = sum(map(self._canary.count_status, _MARGINS))
+        responses = sum(baseline.statuses)
+        self._is_outage = (
+            not self._canary.count_status(StatusClass.SUCCESS)
+            and min(refusals, responses) >= _MIN_BASELINE_RESPONSES
+            and 2 * baseline.count_status(StatusClass.SUCCESS) > responses
+            and now_ns >= self._alone_since_ns + _MIN_OUTAGE_NS
+        )
+
+    def result(self) -> CheckResult:
+        """Return the state of the comparison, and each side's responses by class."""
+        message = f"the new tasks answer {_describe(self._canary)}"
+        if any(self._stable.statuses):
+            message += f"; the old tasks {_describe(self._stable)}"
+        if failing := self._list_failing_classes():
+            message = f"too many {' and '.join(_NAMES[kind] for kind in failing)}: {message}"
+        evidence = max(test.value for test in self._tests.values()) / _THRESHOLD
+        values: dict[str, float] = {
+            f"{side}_{kind.name.lower()}": count.count_status(kind)
+            for side, count in (("canary", self._canary), ("stable", self._stable))
+            for kind in StatusClass
+        }
+        return CheckResult(
+            name=STATUSES,
+            state=to_check_state(is_failing=self.is_failing, has_data=self.has_data),
+            message=message,
+            values=values | {"evidence": 1.0 if self._is_outage else round(min(evidence, 1.0), 4)},
+        )
+
+    def _list_failing_classes(self) -> list[StatusClass]:
+        return [
+            kind
+            for kind, test in self._tests.items()
+            if test.is_conclusive and self._canary.count_status(kind) >= _MIN_HITS
+        ]
+
+
+def _describe(count: RequestCount) -> str:
+    """Format a side's classes, such as `2xx (97 %), 404 (3 %)`."""
+    total = sum(count.statuses)
+    return ", ".join(
+        f"{name} ({100 * count.count_status(kind) / total:.3g} %)"
+        for kind, name in _NAMES.items()
+        if count.count_status(kind)
+    )

@@ -1,0 +1,358 @@
+"""Start and end rollouts, changing specs, tasks and traffic atomically in one transaction.
+
+The two *sides* of a rollout are its stable (old) tasks and its canary (new) tasks. Its *share* is
+the canary weight in percent.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from msgspec.structs import replace
+
+from manager.access.core.placement import restrict_nodes
+from manager.orchestrator.core.dirty import SideClassifier, differs_beyond_versions, is_dirty
+from manager.rollouts.core.history import with_result
+from manager.rollouts.core.machine import Verdict, apply_analysis
+from manager.rollouts.core.nodes import is_canary_minority, list_rollout_nodes
+from manager.rollouts.core.policy import RolloutPolicy, Strategy, parse_rollout_policy
+from manager.rollouts.core.reasons import is_halted
+from manager.rollouts.notifications.core.queue import with_notification
+from manager.secrets.core.kept_versions import keeps_secrets, with_rotations_of
+from manager.secrets.core.references import describe_older_versions
+from manager.secrets.reload.core.eligibility import is_reload
+from manager.state.core.additions import KINDS
+from manager.state.core.compatibility import is_withheld
+from manager.state.core.errors import NeedsNewerManagers
+from manager.state.core.query import View
+from manager.state.core.revisions import record_revision, revisions_of
+from manager.state.core.tables import ROLLOUTS, SERVICES
+from manager.state.core.transaction import Transaction
+from manager.state.objects.revision import Revision
+from manager.state.objects.rollout import Analysis, Rollout, RolloutState
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
+from skep.api.compatibility import ROLLOUT_STATES
+from skep.api.task_labels import has_same_tasks, with_task_labels
+from skep.api.types.nodes import NodeAvailability
+from skep.api.types.services import UpdateState, UpdateStatus
+from skep.api.types.tasks import TaskState
+from skep.process.times import to_api_time
+
+_FULL_SHARE = 100
+# An entry of the log has room for about 12,000 stops. The orchestrator stops the remaining tasks.
+_MAX_STOPS_PER_ENTRY = 5000
+_STACK_IMAGE_LABEL = "com.docker.stack.image"
+
+
+def active_rollout(view: View | Transaction, service_id: str) -> Rollout | None:
+    """Return a service's rollout if it is in progress, else None."""
+    rollout = view.rollouts.get(service_id)
+    return None if rollout is None or rollout.is_finished else rollout
+
+
+def stable_service(view: View | Transaction, service: Service, rollout: Rollout) -> Service:
+    """Return the service with the task template of the stable revision.
+
+    The number of replicas and the labels, other than task labels, remain those of the current spec.
+    """
+    return as_revision(service, _get_revision(view, service, rollout.stable))
+
+
+def as_revision(service: Service, revision: Revision) -> Service:
+    """Return a service with the task template, task labels and endpoint spec of a revision."""
+    return replace(
+        service,
+        spec=replace(
+            service.spec,
+            TaskTemplate=revision.spec.TaskTemplate,
+            EndpointSpec=revision.spec.EndpointSpec,
+            Labels=with_revision_labels(service, revision),
+        ),
+        spec_version=revision.spec_version,
+        registry_auth=revision.registry_auth,
+    )
+
+
+def with_revision_labels(service: Service, revision: Revision) -> dict[str, str]:
+    """Return a service's labels, with the task labels and `com.docker.stack.image` of a revision.
+
+    `docker stack deploy` keeps a service's image if the latter equals the image in the file.
+    """
+    labels = with_task_labels(service.spec.Labels, revision.spec.Labels)
+    image = revision.spec.Labels.get(_STACK_IMAGE_LABEL)
+    if image == labels.get(_STACK_IMAGE_LABEL):
+        return labels
+    other_labels = {name: text for name, text in labels.items() if name != _STACK_IMAGE_LABEL}
+    return other_labels if image is None else {**other_labels, _STACK_IMAGE_LABEL: image}
+
+
+def _get_revision(view: View | Transaction, service: Service, number: int) -> Revision:
+    return next(
+        revision for revision in revisions_of(view, service.id) if revision.number == number
+    )
+
+
+def record_service_change(
+    tx: Transaction, before: Service, after: Service, author: str, *, skips_rollout: bool = False
+) -> None:
+    """Record a user's change of a service: update its history, and start or end a rollout."""
+    policy = parse_rollout_policy(after.spec)
+    if policy.strategy is not Strategy.ROLLING and tx.schema < KINDS[ROLLOUTS.kind]:
+        raise NeedsNewerManagers(SERVICES.kind)
+    rollout = active_rollout(tx, after.id)
+    old_revisions = revisions_of(tx, after.id)
+    record_revision(tx, before, after, author)
+    if skips_rollout:  # the updater then replaces the tasks
+        if rollout is not None:
+            supersede_rollout(tx, after, rollout)
+        return
+    revisions = revisions_of(tx, after.id)
+    if not revisions or (old_revisions and revisions[-1].number == old_revisions[-1].number):
+        if rollout is not None:  # no new revision: the rollout continues
+            _publish_update_status(tx, after, _update_analysis(tx, rollout, policy))
+        return
+    if rollout is None and is_reload(before.spec, after.spec):
+        return  # a canary would need new tasks, which the service's change mode declines
+    stable = revisions[-2].number if rollout is None else supersede_rollout(tx, after, rollout)
+    if policy.strategy is not Strategy.ROLLING and stable:
+        if rollout is not None and stable == rollout.stable and keeps_secrets(tx, after):
+            _pass_rotation_to_stable(tx, before, after, stable)
+        _start_rollout(tx, after, stable, revisions[-1].number)
+
+
+def _pass_rotation_to_stable(tx: Transaction, before: Service, after: Service, stable: int) -> None:
+    """Give the stable side a rotation whose rollout another change replaces: an abort keeps it."""
+    revision = _get_revision(tx, after, stable)
+    spec = with_rotations_of(tx, before.spec, revision.spec)
+    if spec != revision.spec and differs_beyond_versions(after.spec, spec):
+        # A negative version cannot collide with those of the service's own specs.
+        tx.revisions.update(replace(revision, spec=spec, spec_version=-after.spec_version))
+
+
+def _update_analysis(tx: Transaction, rollout: Rollout, policy: RolloutPolicy) -> Rollout:
+    """Update a rollout's checks from its service's current labels.
+
+    The smoke test is kept, because the list of steps depends on it.
+    """
+    old_analysis, new_analysis = rollout.analysis, policy.analysis
+    smoke = "" if old_analysis is None else old_analysis.smoke
+    if new_analysis is not None:
+        new_analysis = replace(new_analysis, smoke=smoke)
+    elif old_analysis is not None and smoke:
+        new_analysis = Analysis(smoke=smoke, interval_ns=old_analysis.interval_ns)
+    if policy.strategy is Strategy.ROLLING or new_analysis == old_analysis:
+        return rollout
+    has_same_checks = (
+        old_analysis is not None
+        and new_analysis is not None
+        and replace(new_analysis, max_failed_checks=old_analysis.max_failed_checks) == old_analysis
+    )
+    failed_checks = rollout.failed_checks if has_same_checks else {}
+    return tx.rollouts.update(replace(rollout, analysis=new_analysis, failed_checks=failed_checks))
+
+
+def supersede_rollout(tx: Transaction, service: Service, rollout: Rollout) -> int:
+    """End a rollout because its service was changed.
+
+    Returns the stable revision for the next rollout: the canary revision if it had all traffic,
+    otherwise the old stable revision. Returns 0 if the service was reverted to its stable spec.
+    """
+    if has_same_tasks(service.spec, _get_revision(tx, service, rollout.stable).spec):
+        _end_rollout(tx, service, rollout, RolloutState.ABORTED, "the service was changed back")
+        _report_rollback_completed(tx, service.id)
+        return 0
+    has_all_traffic = rollout.share == _FULL_SHARE
+    state = RolloutState.COMPLETED if has_all_traffic else RolloutState.ABORTED
+    _stop_discarded_tasks(tx, service, rollout, state)
+    _save(tx, service, _mark_ended(tx, rollout, state, "another update replaced it"))
+    return rollout.canary if has_all_traffic else rollout.stable
+
+
+def _start_rollout(tx: Transaction, service: Service, stable: int, canary: int) -> None:
+    policy = parse_rollout_policy(service.spec)
+    is_global = service.spec.Mode.Global is not None
+    rollout = Rollout(
+        id=service.id,
+        stable=stable,
+        canary=canary,
+        is_blue_green=policy.strategy is Strategy.BLUE_GREEN,
+        is_global=is_global,
+        is_single_node=is_global
+        and len(list_rollout_nodes(service, restrict_nodes(tx, service, tx.nodes))) <= 1,
+        steps=[*policy.steps],
+        canaries=policy.canaries,
+        bake_ns=policy.bake_ns,
+        deadline_ns=policy.deadline_ns,
+        pauses_on_failure=policy.pauses_on_failure,
+        analysis=policy.analysis,
+        since_ns=tx.now_ns,
+        attempt_started_ns=tx.now_ns,
+    )
+    old = tx.rollouts.get(service.id)
+    if old is not None:
+        rollout = replace(rollout, meta=old.meta, history=old.history)
+    _publish_update_status(tx, service, _save(tx, service, rollout))
+
+
+def _save(tx: Transaction, service: Service, rollout: Rollout) -> Rollout:
+    rollout = with_notification(tx, service, rollout)
+    return tx.rollouts.update(rollout) if rollout.id in tx.rollouts else tx.rollouts.create(rollout)
+
+
+def store_rollout(tx: Transaction, rollout: Rollout) -> None:
+    """Store a rollout. If it has ended, stop either its stable or its canary tasks."""
+    service = tx.services.get(rollout.id)
+    before = tx.rollouts.get(rollout.id)
+    if service is None or before is None or before.meta != rollout.meta:
+        return  # stale: the rollout has changed since it was read, and will be evaluated again
+    if rollout.is_finished:
+        _end_rollout(tx, service, rollout, rollout.state, rollout.reason)
+    else:
+        _publish_update_status(tx, service, _save(tx, service, rollout))
+
+
+def apply_verdict(tx: Transaction, rollout: Rollout, verdict: Verdict) -> None:
+    """Apply the result of an analysis, unless the rollout's state or checks have changed since."""
+    current = tx.rollouts.get(rollout.id)
+    if current and (current.since_ns, current.analysis) == (rollout.since_ns, rollout.analysis):
+        updated = apply_analysis(current, verdict, tx.now_ns)
+        if updated is not current:
+            store_rollout(tx, updated)
+
+
+def abort(tx: Transaction, service: Service, rollout: Rollout, reason: str) -> None:
+    """Abort a rollout for `docker service rollback`, keeping the stable tasks."""
+    _end_rollout(tx, service, rollout, RolloutState.ABORTED, reason)
+    _report_rollback_completed(tx, service.id)
+
+
+def _report_rollback_completed(tx: Transaction, service_id: str) -> None:
+    """Set `rollback_completed`, the state that `docker service rollback` waits for."""
+    service = tx.services.require(service_id)
+    assert service.update_status is not None
+    status = replace(service.update_status, State=UpdateState.ROLLBACK_COMPLETED)
+    tx.services.update(replace(service, update_status=status))
+
+
+def _end_rollout(
+    tx: Transaction, service: Service, rollout: Rollout, state: RolloutState, reason: str
+) -> None:
+    """End a rollout. The discarded tasks stop receiving traffic with the same log entry."""
+    _stop_discarded_tasks(tx, service, rollout, state)
+    if state is RolloutState.ABORTED:
+        restored = replace(stable_service(tx, service, rollout), previous_spec=None)
+        record_revision(tx, service, restored, "aborted rollout")
+        service = restored
+        reason = "; ".join([reason, *describe_older_versions(tx, restored.spec.TaskTemplate)])
+    _publish_update_status(tx, service, _save(tx, service, _mark_ended(tx, rollout, state, reason)))
+
+
+def _mark_ended(tx: Transaction, rollout: Rollout, state: RolloutState, reason: str) -> Rollout:
+    ended = replace(rollout, state=state, reason=reason, share=0, since_ns=tx.now_ns)
+    return with_result(tx, ended)
+
+
+def _stop_discarded_tasks(
+    tx: Transaction, service: Service, rollout: Rollout, state: RolloutState
+) -> None:
+    """Stop the stable tasks of a completed rollout, or the canary tasks of an aborted one."""
+    canary = as_revision(service, _get_revision(tx, service, rollout.canary))
+    canary_tasks, stable_tasks = split_canary_and_stable(tx, canary)
+    tasks = stable_tasks if state is RolloutState.COMPLETED else canary_tasks
+    if rollout.is_global:
+        # The orchestrator replaces the other tasks in batches, so that every node keeps a task.
+        is_immediate = state is RolloutState.ABORTED and is_canary_minority(
+            canary_tasks, stable_tasks
+        )
+        stable = stable_service(tx, service, rollout)
+        tasks = (
+            [task for task in canary_tasks if _is_replaceable(tx, stable, task)]
+            if is_immediate
+            else []
+        )
+    runnable = [task for task in tasks if task.desired_state < TaskState.SHUTDOWN]
+    for task in runnable[:_MAX_STOPS_PER_ENTRY]:
+        tx.tasks.update(replace(task, desired_state=TaskState.SHUTDOWN))
+
+
+def _is_replaceable(tx: Transaction, stable: Service, task: Task) -> bool:
+    """Return whether a task of a global service is outdated, and its node is not paused."""
+    node = tx.nodes.get(task.node_id)
+    is_paused = node is not None and node.spec.Availability == NodeAvailability.PAUSE
+    return not is_paused and is_dirty(stable, task, node)
+
+
+def split_canary_and_stable(
+    view: View | Transaction, service: Service, tasks: Iterable[Task] | None = None
+) -> tuple[list[Task], list[Task]]:
+    """Return the canary tasks and the stable tasks, among `tasks` or all of the service's."""
+    canary_tasks: list[Task] = []
+    stable_tasks: list[Task] = []
+    rollout = active_rollout(view, service.id)
+    stable = None if rollout is None else _get_revision(view, service, rollout.stable).spec
+    is_canary = SideClassifier(service, stable, view.nodes.get).is_canary
+    for task in view.tasks.by(service=service.id) if tasks is None else tasks:
+        (canary_tasks if is_canary(task) else stable_tasks).append(task)
+    return canary_tasks, stable_tasks
+
+
+def _publish_update_status(tx: Transaction, service: Service, rollout: Rollout) -> None:
+    """Mirror a rollout's state in the service's UpdateStatus, for Docker's clients."""
+    before = service.update_status
+    now = to_api_time(tx.now_ns)
+    started_at = before.StartedAt if before is not None and rollout.step else now
+    status = UpdateStatus(
+        State=_to_update_state(tx, rollout),
+        StartedAt=started_at,
+        CompletedAt=now if rollout.is_finished else None,
+        Message=describe(rollout),
+    )
+    tx.services.update(replace(service, update_status=status))
+
+
+def refresh_update_states(tx: Transaction) -> None:
+    """Show the rollouts in progress as the cluster's compatibility level demands."""
+    for rollout in tx.rollouts:
+        service = tx.services.get(rollout.id)
+        if rollout.is_finished or service is None or service.update_status is None:
+            continue
+        status = replace(service.update_status, State=_to_update_state(tx, rollout))
+        if status != service.update_status:
+            tx.services.update(replace(service, update_status=status))
+
+
+def _to_update_state(tx: Transaction, rollout: Rollout) -> UpdateState:
+    """Return the UpdateState that makes a waiting Docker CLI exit with the right code.
+
+    The CLI fails only on `paused` and `rollback_paused`, and succeeds on `rollback_completed`.
+    """
+    if rollout.state is RolloutState.COMPLETED:
+        return UpdateState.COMPLETED
+    has_old_states = is_withheld(tx, ROLLOUT_STATES)
+    if rollout.state is RolloutState.ABORTED:
+        return UpdateState.ROLLBACK_COMPLETED if has_old_states else UpdateState.ROLLBACK_PAUSED
+    is_paused = rollout.state is RolloutState.PAUSED if has_old_states else is_halted(rollout)
+    return UpdateState.PAUSED if is_paused else UpdateState.UPDATING
+
+
+def is_latest_update(service: Service, rollout: Rollout) -> bool:
+    """Return whether a rollout belongs to the most recent update of its service."""
+    status = service.update_status
+    return not rollout.is_finished or (status is not None and status.Message == describe(rollout))
+
+
+def describe(rollout: Rollout) -> str:
+    """Return a rollout's state as text."""
+    return " ".join(_description_parts(rollout))
+
+
+def _description_parts(rollout: Rollout) -> Iterator[str]:
+    if rollout.is_finished:
+        yield f"rollout {rollout.state}" + (f": {rollout.reason}" if rollout.reason else "")
+        return
+    yield f"step {rollout.step + 1}/{len(rollout.steps)}"
+    yield f"({rollout.steps[rollout.step].share} %),"
+    yield f"{rollout.share} % of traffic is on revision {rollout.canary}: {rollout.state}"
+    if rollout.reason:
+        yield f"({rollout.reason})"

@@ -1,0 +1,31 @@
+"""Identify the state of a rollout that a user has seen, so that a command can depend on it."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable
+from typing import Final
+
+from manager.state.objects.rollout import Rollout
+from skep.api.types.rollouts import RolloutCheck
+
+STATE_ID_SCHEMA: Final = 4
+"""An older leader would ignore the condition, so older schemas give out no ids."""
+
+_LENGTH: Final = 16
+
+
+def is_failing(check: RolloutCheck) -> bool:
+    """Return whether a check's latest result is a failure."""
+    return check.State == "failing"
+
+
+def compute_state_id(rollout: Rollout, checks: Iterable[RolloutCheck]) -> str:
+    """Return an id that each transition and each failure changes, but no measurement.
+
+    A check that fails has not always changed the rollout yet, and a tolerated one never does.
+    """
+    failing = sorted(check.Name for check in checks if is_failing(check))
+    failures = sorted(rollout.failed_checks.items())
+    parts = rollout.canary, rollout.step, rollout.state.value, rollout.since_ns, failures, failing
+    return hashlib.sha256(repr(parts).encode()).hexdigest()[:_LENGTH]

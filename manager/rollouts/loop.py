@@ -1,0 +1,177 @@
+"""Advance canary and blue-green rollouts through their steps; abort them if canary tasks fail."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+import structlog
+from msgspec.structs import replace
+
+from manager.access.core.placement import restrict_nodes
+from manager.dispatcher.core.network_members import is_target
+from manager.loops.controller import NEVER, run_controller
+from manager.loops.delay_queue import DelayQueue
+from manager.orchestrator.core.defaults import update_policy
+from manager.orchestrator.core.draft import get_slot_key
+from manager.orchestrator.core.enforcer import CONSTRAINTS_NOT_MET
+from manager.orchestrator.core.replicated import get_replicas
+from manager.orchestrator.orchestrate import is_equivalent_for_tasks
+from manager.rollouts.analysis.core.reports import GatewayReports
+from manager.rollouts.core.changes import describe, split_canary_and_stable, store_rollout
+from manager.rollouts.core.failures import find_failed_tasks
+from manager.rollouts.core.machine import TaskCounts, advance, desired_canaries
+from manager.rollouts.core.nodes import list_rollout_nodes
+from manager.state.core.apply import StoreEvent
+from manager.state.core.command import Action
+from manager.state.core.query import View
+from manager.state.core.tables import ACCESS_SETTINGS, NODES, ROLLOUTS, SERVICES, TASKS
+from manager.state.core.watch import WatchFilter
+from manager.state.objects.node import Node
+from manager.state.objects.rollout import Rollout
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
+from manager.state.replicated_store import ReplicatedStore
+from skep.api.errors import Unavailable
+from skep.api.types.tasks import TaskState
+from skep.process.clock import Clock
+
+log = structlog.get_logger(__name__)
+
+_RETRY_S = 5.0
+_NS_PER_S = 1e9
+
+
+class RolloutLoop:
+    """Drives each rollout's state machine. `now_ns` returns the wall-clock time."""
+
+    def __init__(
+        self,
+        store: ReplicatedStore,
+        clock: Clock,
+        now_ns: Callable[[], int],
+        reports: GatewayReports,
+    ) -> None:
+        self._store = store
+        self._clock = clock
+        self._now_ns = now_ns
+        self._reports = reports
+        self._active_service_ids: dict[str, None] = {}
+        self._queue = DelayQueue()
+
+    async def run(self) -> None:
+        """Advance rollouts until cancelled."""
+        filters = (
+            WatchFilter(ROLLOUTS),
+            WatchFilter(SERVICES),
+            WatchFilter(TASKS),
+            WatchFilter(NODES),
+            WatchFilter(ACCESS_SETTINGS),
+        )
+        await run_controller(self, self._store, self._clock, *filters)
+
+    def resync(self, view: View) -> None:
+        """Find the rollouts in progress."""
+        self._active_service_ids = {
+            rollout.id: None for rollout in view.rollouts if not rollout.is_finished
+        }
+        for service_id in self._active_service_ids:
+            self._queue.add(service_id)
+
+    def on_event(self, event: StoreEvent) -> None:
+        """Enqueue the rollouts that a change may affect."""
+        match event.object:
+            case Task(service_id=service_id) as task:
+                if service_id in self._active_service_ids and _may_change_counts(event, task):
+                    self._queue.add(service_id)
+            case Service(id=service_id):
+                if service_id in self._active_service_ids:
+                    self._queue.add(service_id)
+            case Rollout(id=service_id) as rollout:
+                if rollout.is_finished or event.action is Action.REMOVE:
+                    self._active_service_ids.pop(service_id, None)
+                else:
+                    self._active_service_ids[service_id] = None
+                    self._queue.add(service_id)
+            case Node() if _is_equivalent(event):
+                pass
+            case _:
+                for service_id in self._active_service_ids:
+                    self._queue.add(service_id)
+
+    async def reconcile(self) -> float:
+        """Advance the rollouts that are due."""
+        for service_id in self._queue.pop_due(self._clock.now_s()):
+            try:
+                delay_s = await self._advance(service_id)
+            except Unavailable:
+                raise
+            except Exception:  # one rollout must not stop the others
+                log.exception("rollout.failed", service_id=service_id)
+                delay_s = _RETRY_S
+            self._queue.add(service_id, self._clock.now_s() + delay_s)
+        return self._queue.delay_s(self._clock.now_s())
+
+    async def _advance(self, service_id: str) -> float:
+        """Take one rollout's next step if it is due; return the seconds until the next check."""
+        view = self._store.view()
+        rollout = view.rollouts.get(service_id)
+        if rollout is None or rollout.is_finished or service_id not in view.services:
+            return NEVER
+        now_ns, started_s = self._now_ns(), self._clock.now_s()
+        request_verdict = self._reports.evaluate_step(view, rollout, now_ns)
+        advanced, due_ns = advance(
+            rollout, replace(count_tasks(view, rollout), requests=request_verdict), now_ns
+        )
+        self._queue.cool_down(service_id, started_s, self._clock.now_s())
+        if advanced is rollout:
+            return max(due_ns - now_ns, 0) / _NS_PER_S if due_ns else NEVER
+        log.info("rollout.changed", service_id=service_id, state=describe(advanced))
+        await self._store.update(partial(store_rollout, rollout=advanced))
+        return 0.0
+
+
+def _may_change_counts(event: StoreEvent, task: Task) -> bool:
+    """Return whether a task's change may matter to `count_tasks`; the steps of a start do not."""
+    return event.action is not Action.UPDATE or task.status.State >= TaskState.RUNNING
+
+
+def _is_equivalent(event: StoreEvent) -> bool:
+    """Return whether a node's change, such as its return to a new leader, leaves counts alone."""
+    old = event.old if event.action is Action.UPDATE else None
+    return old is not None and is_equivalent_for_tasks(old, event.object)
+
+
+def count_tasks(view: View, rollout: Rollout) -> TaskCounts:
+    """Count a rollout's replicas and ready canary tasks; report a failure if too many failed.
+
+    The update policy's MaxFailureRatio sets how many may fail; by default, none.
+    """
+    service = view.services.require(rollout.id)
+    canary_tasks, _ = split_canary_and_stable(view, service)
+    failed = find_failed_tasks(canary_tasks, rollout.attempt_started_ns)
+    replicas, ready = get_replicas(service.spec), sum(map(is_target, canary_tasks))
+    if rollout.is_global:
+        node_ids = {
+            node.id
+            for node in list_rollout_nodes(service, restrict_nodes(view, service, view.nodes))
+        }
+        replicas = len(node_ids)
+        ready = len(node_ids & {task.node_id for task in canary_tasks if is_target(task)})
+        # A task that was stopped by the constraint enforcer does not count as a failure.
+        failed = [task for task in failed if task.status.Err != CONSTRAINTS_NOT_MET]
+    ratio = update_policy(service.spec, is_rollback=False).max_failure_ratio
+    exceeds_failure_ratio = len({get_slot_key(task) for task in failed}) > ratio * desired_canaries(
+        rollout, replicas
+    )
+    return TaskCounts(
+        replicas=replicas,
+        ready=ready,
+        failure=_describe_failure(min(failed, key=lambda task: task.ended_ns))
+        if exceeds_failure_ratio
+        else "",
+    )
+
+
+def _describe_failure(task: Task) -> str:
+    return f"{task.name} failed: {task.status.Err or task.status.Message}"

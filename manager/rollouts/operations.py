@@ -1,0 +1,228 @@
+"""Inspect and control a service's canary or blue-green rollout: promote, pause, abort, retry.
+
+A rollout has two sides, the stable and the canary tasks. Each step sends a share (a percentage) of
+the traffic to the canary, and holds it for a set time.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from manager.gateway.core.labels import PORT
+from manager.rollouts.analysis.core.monitor import get_rollout_metrics
+from manager.rollouts.core.admission import admit_rollout
+from manager.rollouts.core.changes import (
+    describe,
+    is_latest_update,
+    record_service_change,
+    split_canary_and_stable,
+    store_rollout,
+)
+from manager.rollouts.core.history import get_strategy_name
+from manager.rollouts.core.machine import RolloutCommand, apply_command
+from manager.rollouts.core.reasons import is_halted
+from manager.rollouts.core.smoke import check_smoke_test_passed
+from manager.rollouts.core.state_id import STATE_ID_SCHEMA, compute_state_id, is_failing
+from manager.routing.env import ClusterEnv
+from manager.services.refs import resolve_service
+from manager.services.revisions import admit_revision, with_revision
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.rollout import Rollout, RolloutState
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
+from skep.api.access.principal import Principal
+from skep.api.errors import Conflict, NotFound
+from skep.api.types.rollouts import (
+    RolloutCheck,
+    RolloutResult,
+    RolloutSeries,
+    RolloutStatus,
+    RolloutStep,
+    SideSeries,
+)
+from skep.api.types.tasks import TaskState
+from skep.process.times import to_api_time
+
+
+class NoRollout(NotFound):
+    """The service has never had a canary or blue-green rollout."""
+
+    def __init__(self, name: str) -> None:
+        super().__init__(
+            f"service {name} has no rollout: set the label skep.rollout.strategy, then update it"
+        )
+
+
+def inspect_rollout(env: ClusterEnv, ref: str) -> RolloutStatus:
+    """Return the status of a service's last rollout. Errors: NoSuchService, NoRollout."""
+    view = env.store.view()
+    return _to_api(env, view, _resolve_rollout(view, ref))
+
+
+def list_rollouts(env: ClusterEnv) -> list[RolloutStatus]:
+    """Return the rollouts in progress."""
+    view = env.store.view()
+    return [_to_api(env, view, rollout) for rollout in view.rollouts if not rollout.is_finished]
+
+
+def list_rollout_results(env: ClusterEnv, ref: str) -> list[RolloutResult]:
+    """Return the results of a service's past rollouts, newest first. Errors: NoSuchService."""
+    view = env.store.view()
+    rollout = view.rollouts.get(resolve_service(view.services, ref).id)
+    results = [] if rollout is None else rollout.history[::-1]
+    if rollout is not None and results and results[0].NewRevision == rollout.canary:
+        # The final statistics are stored a moment after the rollout ends.
+        metrics = get_rollout_metrics(view, rollout, env.rollout_monitor())
+        results[0] = replace(results[0], Sides=metrics.sides, Checks=metrics.checks)
+    return results
+
+
+def get_rollout_series(env: ClusterEnv, ref: str) -> RolloutSeries:
+    """Return the traffic of a service's last rollout; no points if this manager has recorded none.
+
+    Errors:  NoSuchService.
+    """
+    view, monitor = env.store.view(), env.rollout_monitor()
+    service = resolve_service(view.services, ref)
+    rollout = view.rollouts.get(service.id)
+    recorder = None if monitor is None else monitor.series.get(service.id)
+    if rollout is not None and recorder is not None and recorder.revision == rollout.canary:
+        return recorder.to_api()
+    unit = "requests" if PORT in service.spec.Labels else "connections"
+    side = SideSeries(PerSecond=[], ErrorPercent=[], P50Ms=[], P99Ms=[])
+    return RolloutSeries(
+        Unit=unit, Times=[], WantedShare=[], MeasuredShare=[], Stable=side, Canary=side
+    )
+
+
+async def control_rollout(
+    env: ClusterEnv,
+    ref: str,
+    command: RolloutCommand,
+    revision: int = 0,
+    step: int = 0,
+    *,
+    state_id: str = "",
+) -> RolloutStatus:
+    """Apply a user's command to a rollout.
+
+    revision, step: the expected current values, 0 for any. If two users promote concurrently,
+    only one of them succeeds.
+    state_id: the `StateID` that the user saw, "" for any. Unlike these, it covers failures.
+    Errors:  NoSuchService, NoRollout, InvalidTransition, StaleRollout, UnseenRolloutState,
+             SmokeTestIncomplete.
+    """
+
+    def change(tx: Transaction) -> None:
+        rollout = _resolve_rollout(tx, ref)
+        if revision not in (0, rollout.canary):
+            raise StaleRollout("revision", revision, rollout.canary)
+        if step not in (0, rollout.step + 1):
+            raise StaleRollout("step", step, rollout.step + 1)
+        if state_id:
+            checks = get_rollout_metrics(env.store.view(), rollout, env.rollout_monitor()).checks
+            if state_id != compute_state_id(rollout, checks):
+                raise UnseenRolloutState(rollout, checks)
+        updated = apply_command(rollout, command, tx.now_ns)
+        if updated.step > rollout.step:
+            check_smoke_test_passed(tx, rollout)
+        store_rollout(tx, updated)
+
+    await env.store.update(change)
+    return inspect_rollout(env, ref)
+
+
+async def retry_rollout(env: ClusterEnv, ref: str, principal: Principal) -> RolloutStatus:
+    """Restart the last aborted rollout from its first step.
+
+    Errors:  NoSuchService, NoRollout, NothingToRetry, InvalidSpec, UntrustedImage; any error of
+             `with_revision`.
+    """
+
+    def resolve_aborted(tx: Transaction) -> tuple[Service, Rollout]:
+        rollout = _resolve_rollout(tx, ref)
+        if rollout.state is not RolloutState.ABORTED:
+            raise NothingToRetry(rollout.state)
+        return tx.services.require(rollout.id), rollout
+
+    current, aborted = await env.store.update(resolve_aborted)
+    image = await admit_revision(env, current, aborted.canary)
+
+    def change(tx: Transaction) -> None:
+        service, rollout = resolve_aborted(tx)
+        if rollout.canary != aborted.canary:
+            raise StaleRollout("revision", aborted.canary, rollout.canary)
+        updated = with_revision(tx, service, rollout.canary, image, use_latest_secrets=True)
+        stored = tx.services.update(updated)
+        record_service_change(tx, service, stored, principal.author)
+        # The service may since have gained a port or a network that the old revision lacks.
+        admit_rollout(tx, stored, rollout)
+        image.record(tx, service.id)
+
+    await env.store.update(change)
+    return inspect_rollout(env, ref)
+
+
+class NothingToRetry(Conflict):
+    """Only an aborted rollout can be retried."""
+
+    def __init__(self, state: RolloutState) -> None:
+        super().__init__(f"cannot retry a rollout that is {state}")
+
+
+class StaleRollout(Conflict):
+    """The rollout has changed since the user saw it."""
+
+    def __init__(self, field: str, expected: int, actual: int) -> None:
+        super().__init__(f"the rollout is at {field} {actual}, not {expected}")
+
+
+class UnseenRolloutState(Conflict):
+    """The rollout has another state than the one that the user saw."""
+
+    def __init__(self, rollout: Rollout, checks: list[RolloutCheck]) -> None:
+        failures = "".join(f"; {check.Name} is failing" for check in checks if is_failing(check))
+        super().__init__(
+            f"the rollout has changed since you looked at it: {describe(rollout)}{failures}"
+        )
+
+
+def _resolve_rollout(view: View | Transaction, ref: str) -> Rollout:
+    service = resolve_service(view.services, ref)
+    rollout = view.rollouts.get(service.id)
+    if rollout is None:
+        raise NoRollout(service.spec.Name)
+    return rollout
+
+
+def _to_api(env: ClusterEnv, view: View, rollout: Rollout) -> RolloutStatus:
+    service = view.services.require(rollout.id)
+    canary_tasks, stable_tasks = split_canary_and_stable(view, service)
+    if rollout.state is RolloutState.ABORTED:  # the service has its old spec again
+        canary_tasks, stable_tasks = stable_tasks, canary_tasks
+    metrics = get_rollout_metrics(view, rollout, env.rollout_monitor())
+    return RolloutStatus(
+        Service=service.spec.Name,
+        Strategy=get_strategy_name(rollout),
+        State=rollout.state,
+        Message=describe(rollout),
+        Step=rollout.step + 1,
+        Steps=[RolloutStep(Share=s.share, Hold=s.hold_ns) for s in rollout.steps],
+        Share=rollout.share,
+        StableRevision=rollout.stable,
+        NewRevision=rollout.canary,
+        Since=to_api_time(rollout.since_ns),
+        StableTasks=sum(map(_is_running, stable_tasks)),
+        NewTasks=sum(map(_is_running, canary_tasks)),
+        IsHalted=is_halted(rollout),
+        IsOutdated=not is_latest_update(service, rollout),
+        StateID=compute_state_id(rollout, metrics.checks) if view.schema >= STATE_ID_SCHEMA else "",
+        NotificationError=rollout.notify_error,
+        Sides=metrics.sides,
+        Checks=metrics.checks,
+    )
+
+
+def _is_running(task: Task) -> bool:
+    return task.status.State is TaskState.RUNNING and task.desired_state <= TaskState.RUNNING

@@ -1,0 +1,141 @@
+"""Record one rollout's traffic from the increases that nodes report.
+
+Reports do not arrive in step with samples, so sampling their sum would draw a saw-tooth. Each
+increase is instead spread over the time that it covers, and an interval is shown only when every
+node has had the time to report it.
+"""
+
+from __future__ import annotations
+
+from math import inf
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from manager.rollouts.series.core.intervals import Interval, Traffic, build_series
+from skep.api.types.rollouts import RolloutSeries
+
+SAMPLE_INTERVAL_S: Final = 2.0
+MAX_POINTS: Final = 300
+# The newest points are never merged, so the errors that abort a long rollout stay visible.
+_RECENT_POINTS: Final = 60
+_MIN_DURATION_S: Final = 0.002
+_GATEWAY_PERIOD_S: Final = 0.5
+
+
+class ReportSource(NamedTuple):
+    """How nodes report traffic.
+
+    max_gap_s: the longest usual time between two reports of a node that has traffic.
+    rate_window_s: see `build_series`.
+    """
+
+    unit: str
+    max_gap_s: float
+    rate_window_s: float | None
+
+
+REQUESTS: Final = ReportSource("requests", 1.5, 0)
+UNCOUNTED: Final = ReportSource("connections", 0, None)
+
+
+def build_connection_source(heartbeat_period_s: float) -> ReportSource:
+    """Describe the counts in heartbeats. Their age varies by 2 s, which a window evens out."""
+    return ReportSource("connections", heartbeat_period_s + 1, 20)
+
+
+class SeriesRecorder:
+    """The series of the rollout of `revision`. Times never go backwards.
+
+    is_inherited: the rollout began under another leader, so the first report of each node covers
+    an unknown time.
+    """
+
+    def __init__(
+        self, revision: int, source: ReportSource, now_s: float, *, is_inherited: bool = False
+    ) -> None:
+        self.revision = revision
+        self.source = source
+        self._is_inherited = is_inherited
+        # Nodes need time to find a new leader, and a heartbeat to start counting connections.
+        gaps = 2 if is_inherited else 0 if source is REQUESTS else 1
+        self._open = Interval(now_s + gaps * source.max_gap_s, inf)
+        self._intervals = [self._open]
+        self._settled_s = now_s
+        self._last_reports: dict[str, Interval] = {}
+        self._steady_rates: dict[str, float] = {}
+
+    def add(self, node_id: str, stable: Traffic, canary: Traffic, now_s: float) -> None:
+        """Record the increase of a node's counts since its last report."""
+        if self._is_inherited and node_id not in self._last_reports:
+            stable = canary = Traffic()
+        duration_s = self._estimate_duration_s(node_id, stable.total + canary.total, now_s)
+        report = self._last_reports[node_id] = Interval(now_s - duration_s, now_s, stable, canary)
+        self._spread(report, now_s)
+
+    def sample(self, share: int, now_s: float) -> float:
+        """End the open interval if it is due or the share changes; return the time to the next."""
+        if share != self._open.share or now_s >= self._open.start_s + SAMPLE_INTERVAL_S:
+            self._close_interval(now_s)
+        self._open.share = share
+        self._settled_s = now_s - self.source.max_gap_s
+        return min(self._open.start_s + SAMPLE_INTERVAL_S - now_s, SAMPLE_INTERVAL_S)
+
+    def finish(self, now_s: float) -> None:
+        """End the series. Each node's last report stands in for the one that it has yet to send."""
+        for report in self._last_reports.values():
+            if now_s - report.end_s <= self.source.max_gap_s:
+                end_s = report.end_s + report.duration_s
+                self._spread(replace(report, start_s=report.end_s, end_s=end_s), now_s)
+        self._close_interval(now_s)
+        self._settled_s = now_s
+        self._last_reports.clear()
+        self._steady_rates.clear()
+
+    def to_api(self) -> RolloutSeries:
+        """Return the points that all nodes have reported."""
+        settled = [interval for interval in self._intervals if interval.end_s <= self._settled_s]
+        return build_series(self.source.unit, settled, self.source.rate_window_s)
+
+    def _estimate_duration_s(self, node_id: str, count: float, now_s: float) -> float:
+        """Return the time in which a node has counted an increase."""
+        last = self._last_reports.get(node_id)
+        if last is None:
+            return _GATEWAY_PERIOD_S if self.source is REQUESTS else self.source.max_gap_s
+        gap_s = max(now_s - last.end_s, _MIN_DURATION_S)
+        if self.source is not REQUESTS:
+            return gap_s
+        if gap_s <= self.source.max_gap_s:
+            self._steady_rates[node_id] = count / gap_s
+            return gap_s
+        # A gateway is silent while it is idle, or cut off. In the latter case it has a backlog.
+        rate = self._steady_rates.pop(node_id, 0)
+        return min(max(count / rate if rate else 0, _GATEWAY_PERIOD_S), gap_s)
+
+    def _spread(self, report: Interval, now_s: float) -> None:
+        for interval in reversed(self._intervals):
+            if interval.end_s <= report.start_s:
+                break
+            start_s = max(interval.start_s, report.start_s)
+            overlap_s = min(interval.end_s, report.end_s, now_s) - start_s
+            if overlap_s > 0:
+                interval.add(report, overlap_s / report.duration_s)
+
+    def _close_interval(self, now_s: float) -> None:
+        if now_s < self._open.start_s + _MIN_DURATION_S:
+            return
+        self._open.end_s = now_s
+        if len(self._intervals) > MAX_POINTS:
+            self._merge_shortest_pair()
+        self._open = Interval(now_s, inf)
+        self._intervals.append(self._open)
+
+    def _merge_shortest_pair(self) -> None:
+        def rank(index: int) -> tuple[bool, float]:
+            first, second = self._intervals[index : index + 2]
+            return first.share != second.share, second.end_s - first.start_s
+
+        index = min(range(MAX_POINTS - _RECENT_POINTS), key=rank)
+        earlier = self._intervals.pop(index)
+        self._intervals[index].start_s = earlier.start_s
+        self._intervals[index].add(earlier)

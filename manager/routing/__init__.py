@@ -1,0 +1,1 @@
+"""FastAPI dependencies that the routes of all features use."""

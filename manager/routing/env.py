@@ -1,0 +1,52 @@
+"""The dependencies of the operations on cluster objects."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from manager.access.confirmations import NodeConfirmations
+from manager.access.oidc.interface import IdTokenVerifier
+from manager.autoscale.core.autoscaler import Evaluation
+from manager.ca.issuer_interface import ExternalIssuer, Issuer
+from manager.health.core.reports import HealthReports
+from manager.logs.interface import ClusterLogs
+from manager.monitoring.stats.core.store import StatsStore
+from manager.ports.autolock import Autolock
+from manager.raft.members_interface import RaftMembers
+from manager.rollouts.analysis.core.monitor import RolloutMonitor
+from manager.secrets.vault.interface import FieldSource
+from manager.state.interface import Store
+from manager.trust.interface import ImageVerifier
+from skep.api.access.unrestricted import Unrestricted
+
+if TYPE_CHECKING:
+    from skep.api.access.rights import Rights
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterEnv:
+    """The replicated store, Raft members, CAs and logs. `node_id` is this manager's own node.
+
+    The getters from `rollout_monitor` on return None except on the leader.
+    A restricted user's request has its own `store` and `rights`: see access/store.py.
+    """
+
+    node_id: str
+    store: Store
+    rights: Rights | Unrestricted
+    members: RaftMembers
+    issuer: Issuer
+    external_issuer: ExternalIssuer
+    logs: ClusterLogs
+    autolock: Autolock
+    id_tokens: IdTokenVerifier
+    open_image_verifier: Callable[[], Awaitable[ImageVerifier]]
+    rollout_monitor: Callable[[], RolloutMonitor | None] = lambda: None
+    access_feed: Callable[[], NodeConfirmations | None] = lambda: None
+    health: Callable[[], HealthReports | None] = lambda: None
+    stats: Callable[[], StatsStore | None] = lambda: None
+    vault: Callable[[], FieldSource | None] = lambda: None
+    renew_one_off: Callable[[], Callable[[str], None] | None] = lambda: None
+    scaling_evaluations: Callable[[], Mapping[str, Evaluation] | None] = lambda: None

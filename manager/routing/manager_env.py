@@ -1,0 +1,28 @@
+"""The dependencies of operations on this manager itself, such as status, backup and metrics."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from manager.ports.backups import BackupCodec
+from manager.ports.manager_status import StatusSource
+from manager.raft.leader_interface import Leadership
+from manager.raft.members_interface import RaftMembers
+from manager.reporting.metrics import Gauge, Metrics
+from manager.state.replicated_store import ReplicatedStore
+from skep.process.clock import Clock
+
+
+@dataclass(frozen=True, slots=True)
+class ManagerEnv:
+    """The local manager's components, and access to the status of the other managers."""
+
+    leadership: Leadership
+    members: RaftMembers
+    statuses: StatusSource
+    store: ReplicatedStore
+    backups: BackupCodec
+    metrics: Metrics
+    clock: Clock
+    read_disk_gauges: Callable[[], list[Gauge]] = list

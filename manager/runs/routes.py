@@ -1,0 +1,64 @@
+"""The routes behind `skep run`. Not in Docker's API."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from fastapi import APIRouter
+
+from manager.routing.arguments import Query, body
+from manager.routing.envs import Cluster
+from manager.runs import operations
+from skep.api.http.bodies import EmptyResponse, JsonResponse
+from skep.api.http.openapi import describe
+from skep.api.types.runs import JobRunResponse, JobRunStatus, OneOffRequest, RunTask
+
+router = APIRouter()
+
+
+@router.post(
+    "/services/{ref}/one-off", openapi_extra=describe(RunTask, status=201, request=OneOffRequest)
+)
+async def post_one_off(
+    ref: str, env: Cluster, request: Annotated[OneOffRequest, body(OneOffRequest)]
+) -> JsonResponse:
+    """Create a one-off task. Attach to its container once it is ready, and then start it."""
+    return JsonResponse(await operations.create_one_off(env, ref, request), 201)
+
+
+@router.post("/tasks/{ref}/start", openapi_extra=describe(None, status=204))
+async def post_start(ref: str, env: Cluster) -> EmptyResponse:
+    """Start a one-off task."""
+    await operations.start_one_off(env, ref)
+    return EmptyResponse(204)
+
+
+@router.post("/tasks/{ref}/renew", openapi_extra=describe(RunTask))
+async def post_renew(ref: str, env: Cluster) -> JsonResponse:
+    """Keep a one-off task for another 20 seconds, and show its state."""
+    return JsonResponse(await operations.renew_one_off(env, ref))
+
+
+@router.post("/tasks/{ref}/remove", openapi_extra=describe(None, status=204))
+async def post_remove(ref: str, env: Cluster) -> EmptyResponse:
+    """Stop and delete a one-off task."""
+    await operations.remove_one_off(env, ref)
+    return EmptyResponse(204)
+
+
+@router.post("/services/{ref}/job-run", openapi_extra=describe(JobRunResponse))
+async def post_job_run(ref: str, env: Cluster) -> JsonResponse:
+    """Start a run of a job now."""
+    return JsonResponse(await operations.run_job(env, ref))
+
+
+@router.get(
+    "/services/{ref}/job-run",
+    openapi_extra=describe(
+        JobRunStatus, query={"iteration": (int, "The run; by default the current one.")}
+    ),
+)
+async def get_job_run(ref: str, env: Cluster, query: Query) -> JsonResponse:
+    """Show the state and the tasks of a job's run."""
+    iteration = query.integer("iteration") if query.text("iteration") else None
+    return JsonResponse(operations.inspect_job_run(env, ref, iteration))

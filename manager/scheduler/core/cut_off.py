@@ -1,0 +1,61 @@
+"""Keep new tasks away from nodes that are cut off from their networks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from msgspec import Struct
+
+from manager.state.objects.task import Task
+from skep.api.types.tasks import TaskState
+
+
+class CutOffNodes(Struct, frozen=True, kw_only=True):
+    """The ids of the nodes whose tunnels are broken; `manager.health` decides which they are.
+
+    encrypted_node_ids:  the nodes that are cut off from the `encrypted_network_ids`.
+    """
+
+    node_ids: frozenset[str] = frozenset()
+    encrypted_node_ids: frozenset[str] = frozenset()
+    encrypted_network_ids: frozenset[str] = frozenset()
+
+    def __bool__(self) -> bool:
+        return bool(self.node_ids or self.encrypted_node_ids)
+
+    def select(self, task: Task) -> frozenset[str]:
+        """Return the nodes that are cut off from the networks of a task."""
+        if any(network.network_id in self.encrypted_network_ids for network in task.networks):
+            return self.encrypted_node_ids
+        return self.node_ids if has_overlay_address(task) else frozenset()
+
+
+NONE_CUT_OFF: Final = CutOffNodes()
+
+
+def select_avoided_nodes(
+    cut_off_ids: frozenset[str],
+    eligible_ids: Iterable[str],
+    slot_tasks: Iterable[Task],
+    data_node_ids: Iterable[str],
+) -> frozenset[str]:
+    """Return the cut-off nodes that new tasks must not get.
+
+    A task stays with its data. It also takes a cut-off node if no other could ever run it, unless
+    it would replace a task of its slot that is still reached.
+    """
+    has_alternative = not cut_off_ids.issuperset(eligible_ids)
+    if has_alternative or any(
+        task.status.State is TaskState.RUNNING
+        and task.desired_state is TaskState.RUNNING
+        and task.node_id not in cut_off_ids
+        for task in slot_tasks
+    ):
+        return cut_off_ids.difference(data_node_ids)
+    return frozenset()
+
+
+def has_overlay_address(task: Task) -> bool:
+    """Return whether a task depends on the tunnels between nodes."""
+    return any(network.addresses for network in task.networks)

@@ -1,0 +1,64 @@
+"""Choose the nodes for a task whose predecessor could not reach its registry.
+
+Managers do not know the nodes' images. A node probably has one if a task has had a container of it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable
+from typing import Final
+
+from manager.scheduler.core.filters import Filter
+from manager.state.core.query import View
+from manager.state.objects.task import Task
+from skep.api.types.tasks import TaskSpec, TaskState
+
+# Tasks report errors only as text.
+_REGISTRY_OUTAGE: Final = re.compile(r'Get "https?://|HTTP status 5|toomanyrequests')
+
+
+class PullRetryFilter(Filter):
+    """The node has not failed to pull the image, and is among `candidates`, if there are any."""
+
+    is_static = False
+    reason = "{nodes} may lack the image"
+
+    def __init__(self, failed: Collection[str], candidates: Collection[str] = ()) -> None:
+        super().__init__(
+            lambda info: (
+                info.node.id not in failed and (not candidates or info.node.id in candidates)
+            ),
+            is_enabled=True,
+        )
+
+
+def find_failed_pulls(task: Task, slot_tasks: Iterable[Task]) -> frozenset[str]:
+    """Return the nodes on which a slot's latest attempts failed for an outage of the registry."""
+    node_ids = set()
+    for other in sorted(slot_tasks, key=lambda other: -other.meta.created_ns):
+        if other.id == task.id or other.spec_version != task.spec_version:
+            continue
+        if other.status.State is not TaskState.REJECTED:
+            break
+        if _REGISTRY_OUTAGE.search(other.status.Err):
+            node_ids.add(other.node_id)
+    return frozenset(node_ids)
+
+
+def find_image_nodes(view: View, task: Task) -> set[str]:
+    """Return the nodes on which a task of any service has had a container of the task's image."""
+    image = _get_image(task.spec)
+    return {
+        other.node_id
+        for service in view.services.scan()
+        if _get_image(service.spec.TaskTemplate) == image
+        for other in view.tasks.by(service=service.id)
+        if _get_image(other.spec) == image
+        and other.status.ContainerStatus is not None
+        and other.status.ContainerStatus.ContainerID
+    }
+
+
+def _get_image(spec: TaskSpec) -> str:
+    return spec.ContainerSpec.Image if spec.ContainerSpec else ""

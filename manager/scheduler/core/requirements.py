@@ -1,0 +1,159 @@
+"""Scheduling requirements, which all tasks of one service and spec version have in common."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from msgspec import Struct, UnsetType
+
+from manager.scheduler.core.constraint import Constraint, parse_constraints
+from manager.scheduler.core.resources import Reservation, get_reservation
+from manager.state.objects.task import Task
+from skep.api.host_labels import list_privileges
+from skep.api.node_networks import NETWORK_DRIVERS_LABEL
+from skep.api.publish_address import list_host_mode_subnets
+from skep.api.task_labels import required_task_version
+from skep.api.types.claims import list_claimable_volumes
+from skep.api.types.cluster_networks import PortConfig, PublishMode
+from skep.api.types.containers import Mount
+from skep.api.types.nodes import Platform
+from skep.api.types.tasks import Placement, TaskSpec
+
+HostPort = tuple[str, int]
+"""Protocol and number."""
+
+ServiceVersion = tuple[str, int]
+"""A service's id and the version of the tasks' spec."""
+
+_NO_PLACEMENT = Placement()
+
+PREFERENCE_LIMIT = 64
+"""Each preference is a level of a tree that the scheduler walks recursively."""
+
+_LABEL_PREFIXES = ("node.labels.", "engine.labels.")
+
+
+class Requirements(Struct, frozen=True, kw_only=True):
+    """The requirements that a node must meet to run a task.
+
+    plugins:       the required plugins, as (type, name) pairs.
+    preferences:   the `--placement-pref` spread labels, most important first.
+    privileges:    the privileges that the node must allow.
+    wire_version:  the minimum agent protocol version that can run the task.
+    binds_address: a host-mode port is limited to some addresses, which older nodes would ignore.
+    writes_volume: it mounts a named volume for writing, and so prefers the nodes that have it.
+    scope_constraints: the nodes that the access policy allows for the service's scope.
+    """
+
+    service_id: str
+    spec_version: int
+    reservation: Reservation
+    ports: frozenset[HostPort]
+    max_replicas: int
+    constraints: tuple[Constraint, ...]
+    platforms: tuple[Platform, ...]
+    plugins: tuple[tuple[str, str], ...]
+    needs_cluster_volume: bool
+    preferences: tuple[str, ...]
+    privileges: tuple[str, ...] = ()
+    wire_version: int = 1
+    binds_address: bool = False
+    writes_volume: bool = False
+    scope_constraints: tuple[Constraint, ...] = ()
+
+    @property
+    def placement_key(self) -> tuple[object, ...]:
+        """Return a key that is equal for services whose tasks pass the same static filters."""
+        return (
+            self.constraints,
+            self.platforms,
+            self.plugins,
+            self.needs_cluster_volume,
+            self.privileges,
+            self.wire_version,
+            self.binds_address,
+            self.scope_constraints,
+        )
+
+
+def build_requirements(task: Task, scope_constraints: tuple[Constraint, ...] = ()) -> Requirements:
+    """Return a task's requirements."""
+    spec = task.spec
+    placement = spec.Placement or _NO_PLACEMENT
+    mounts = spec.ContainerSpec.Mounts if spec.ContainerSpec is not None else []
+    host_mode_subnets = list_host_mode_subnets(task.service_labels, task.endpoint.Spec.Ports)
+    return Requirements(
+        service_id=task.service_id if task.one_off is None else "",  # it counts as no replica
+        spec_version=task.spec_version,
+        reservation=get_reservation(spec),
+        ports=host_ports(task.endpoint.Ports),
+        max_replicas=placement.MaxReplicas,
+        constraints=tuple(parse_constraints(placement.Constraints)),
+        platforms=tuple(placement.Platforms),
+        plugins=tuple(_iter_required_plugins(task, mounts)),
+        needs_cluster_volume=any(mount.Type == "cluster" for mount in mounts),
+        preferences=list_spread_labels(placement),
+        privileges=list_privileges(task.service_labels),
+        wire_version=required_task_version(spec, task.service_labels),
+        binds_address=any(subnets is not None for subnets in host_mode_subnets),
+        writes_volume=bool(mounts and list_claimable_volumes(mounts)),
+        scope_constraints=scope_constraints,
+    )
+
+
+def list_cluster_mounts(spec: TaskSpec) -> list[Mount]:
+    """Return a task's mounts of cluster volumes."""
+    mounts = spec.ContainerSpec.Mounts if spec.ContainerSpec is not None else ()
+    return [mount for mount in mounts if mount.Type == "cluster"] if mounts else []
+
+
+def has_placeholders(mounts: Iterable[Mount]) -> bool:
+    """Return whether the sources of mounts may differ between the tasks of a service."""
+    return any("{{" in (mount.Source or "") for mount in mounts)
+
+
+def list_spread_labels(placement: Placement | None) -> tuple[str, ...]:
+    """Return the labels over which tasks are spread.
+
+    Omits node.id and node.hostname, since tasks are always spread over nodes.
+    """
+    preferences = () if placement is None else placement.Preferences
+    names = (
+        preference.Spread.SpreadDescriptor
+        for preference in preferences
+        if preference.Spread is not None
+    )
+    return tuple(name for name in names if name.lower().startswith(_LABEL_PREFIXES))[
+        :PREFERENCE_LIMIT
+    ]
+
+
+def host_ports(ports: Iterable[PortConfig]) -> frozenset[HostPort]:
+    """Return the ports that a task occupies on its host."""
+    return frozenset(
+        (port.Protocol or "tcp", port.PublishedPort)
+        for port in ports
+        if port.PublishMode == PublishMode.HOST and port.PublishedPort
+    )
+
+
+def _iter_required_plugins(task: Task, mounts: Iterable[Mount]) -> Iterable[tuple[str, str]]:
+    for mount in mounts:
+        driver = _volume_driver(mount)
+        if driver not in ("", "local"):
+            yield "Volume", driver
+    for driver in task.service_labels.get(NETWORK_DRIVERS_LABEL, "").split():
+        yield "Network", driver
+    log_driver = task.log_driver or task.spec.LogDriver
+    if log_driver is not None and log_driver.Name not in ("", "none"):
+        yield "Log", log_driver.Name
+
+
+def _volume_driver(mount: Mount) -> str:
+    options = mount.VolumeOptions
+    if mount.Type != "volume" or options is None or isinstance(options, UnsetType):
+        return ""
+    driver = options.DriverConfig
+    if driver is None or isinstance(driver, UnsetType) or isinstance(driver.Name, UnsetType):
+        return ""
+    return driver.Name

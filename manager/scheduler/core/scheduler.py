@@ -1,0 +1,496 @@
+"""The scheduler's state: nodes, their tasks, and pending tasks.
+
+The scheduler receives every change of a node or task, and returns decisions on request. It applies
+a decision immediately, as if it were committed; `undo_decision` reverts a decision whose commit
+failed. It has no clock or store: its loop commits decisions in batches, and revalidates each one.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from functools import partial
+
+from manager.scheduler.core.cluster_view import ClusterView
+from manager.scheduler.core.constraint import Constraint
+from manager.scheduler.core.cut_off import NONE_CUT_OFF, CutOffNodes, select_avoided_nodes
+from manager.scheduler.core.filters import CutOffFilter, Filter, VolumeStateFilter
+from manager.scheduler.core.node_info import NodeInfo
+from manager.scheduler.core.pending import PendingTasks
+from manager.scheduler.core.pipeline import FilterPipeline
+from manager.scheduler.core.place import (
+    Assignment,
+    Decision,
+    Unschedulable,
+    confirm_preassigned,
+    place_tasks,
+)
+from manager.scheduler.core.pull_retries import PullRetryFilter, find_failed_pulls
+from manager.scheduler.core.requirements import (
+    Requirements,
+    ServiceVersion,
+    build_requirements,
+    has_placeholders,
+    list_cluster_mounts,
+)
+from manager.scheduler.core.spread import ServiceLoad
+from manager.state.core.node_status import LEADER_CHANGED_MESSAGE, is_disconnected
+from manager.state.objects.node import Node
+from manager.state.objects.task import Task
+from skep.api.types.nodes import NodeAvailability
+from skep.api.types.tasks import TaskState
+
+_MIN_BATCH_SIZE = 512
+"""The minimum number of a service's tasks to place before other services have their turn."""
+
+_MAX_REPLACEMENTS = 100
+"""Larger batches are not searched for replaced tasks: updates rarely replace so many at once."""
+
+_MAX_CACHED_SPECS = 20_000
+_MAX_REASON_LENGTH = 500
+_FAILED_STATES = (TaskState.FAILED, TaskState.REJECTED)
+
+
+def holds_same_resources(old: Task | None, task: Task) -> bool:
+    """Return whether a changed task still holds the same resources on its node.
+
+    This is the common case, because agents report every state of a starting task.
+    """
+    if old is None or old.node_id != task.node_id or old.desired_state is not task.desired_state:
+        return False
+    lowest, highest = TaskState.PENDING.rank, TaskState.RUNNING.rank
+    return (
+        lowest < old.status.State.rank <= highest
+        and lowest < task.status.State.rank <= highest
+        and old.generic_resources is task.generic_resources
+    )
+
+
+def _is_replacement(new: Task, old: Task) -> bool:
+    """Return whether a task of a slot starts only after the other one has ended."""
+    if not new.replaced_task_id or new.desired_state is not TaskState.READY:
+        return False
+    is_restart = old.attempt > 0 and old.spec_version < new.spec_version
+    return old.id == new.replaced_task_id or is_restart
+
+
+class Scheduler:
+    """Nodes with their tasks, and tasks that wait for a node.
+
+    `get_slot_tasks` returns all tasks in the slot of a task. When a replacement is placed, the
+    tasks that it replaces are not counted, since they will stop once it is running.
+    `get_scope_constraints` is asked once for each spec, until `forget_requirements`.
+    `explain_volumes` returns why a task cannot have its cluster volumes on a node, or "".
+    `list_data_nodes` returns the ids of the nodes that have a task's volumes, the best first.
+    `find_image_nodes` returns the ids of the nodes that probably have a task's image.
+    """
+
+    def __init__(
+        self,
+        get_slot_tasks: Callable[[Task], Iterable[Task]] = lambda _: (),
+        get_scope_constraints: Callable[[Task], tuple[Constraint, ...]] = lambda _: (),
+        explain_volumes: Callable[[Task, Node], str] = lambda _task, _node: "",
+        list_data_nodes: Callable[[Task], Sequence[str]] = lambda _: (),
+        find_image_nodes: Callable[[Task], Collection[str]] = lambda _: (),
+    ) -> None:
+        self._find_image_nodes = find_image_nodes
+        self._list_data_nodes = list_data_nodes
+        self._explain_volumes = explain_volumes
+        self._get_scope_constraints = get_scope_constraints
+        self._get_slot_tasks = get_slot_tasks
+        self._view = ClusterView()
+        self._pending = PendingTasks()
+        self._requirements: dict[ServiceVersion, Requirements] = {}
+        self._is_retry_due = False
+        self._cut_off = NONE_CUT_OFF
+        self._errors: dict[str, Exception] = {}
+
+    @property
+    def has_work(self) -> bool:
+        """Return whether `schedule` could make any new decision."""
+        return self.has_new_work or self._is_retry_due
+
+    @property
+    def has_new_work(self) -> bool:
+        """Return whether tasks wait that were not tried yet."""
+        return self._pending.has_schedulable
+
+    def pop_errors(self) -> dict[str, Exception]:
+        """Return the exceptions since the last call, by service id, for the caller to log."""
+        errors, self._errors = self._errors, {}
+        return errors
+
+    def estimate_retry_steps(self) -> int:
+        """Return about how many nodes and tasks a retry of the unschedulable tasks would visit."""
+        version_count, task_count = self._pending.count_unschedulable()
+        return version_count * len(self._view) + task_count
+
+    def forget_requirements(self) -> None:
+        """Compute the requirements of pending tasks again, after the access policy has changed."""
+        self._requirements.clear()
+        self._request_retry()
+
+    def note_volume_change(self) -> None:
+        """Try the unschedulable tasks again, after a cluster volume has changed."""
+        self._request_retry()
+
+    def set_cut_off(self, cut_off: CutOffNodes) -> None:
+        """Set the nodes that new tasks avoid, since nobody would reach them there."""
+        if cut_off is not self._cut_off and cut_off != self._cut_off:
+            self._request_retry()
+        self._cut_off = cut_off
+
+    def node(self, node_id: str) -> Node | None:
+        """Return a node in the state that decisions are based on."""
+        info = self._view.info(node_id)
+        return None if info is None else info.node
+
+    def set_node(self, node: Node) -> None:
+        """Add or update a node."""
+        if self._view.set_node(node):
+            self._request_retry()
+
+    def remove_node(self, node_id: str) -> None:
+        """Remove a node and its tasks."""
+        self._view.remove_node(node_id)
+        self._request_retry()  # the reasons of waiting tasks may name the node
+
+    def set_task(self, task: Task, now_ns: int) -> None:
+        """Add or update a task. A failure counts against its node.
+
+        A task waits for a node while it is pending and should run; before that, the allocator
+        processes it.
+        """
+        state, version = task.status.State, (task.service_id, task.spec_version)
+        if state is TaskState.PENDING and task.desired_state <= TaskState.COMPLETE:
+            self._release(task)
+            self._pending.add(task)
+            return
+        self._pending.remove(task.id)
+        if task.node_id and TaskState.PENDING.rank < state.rank <= TaskState.RUNNING.rank:
+            self._view.add_task(task, self._get_requirements(task))
+        elif self._release(task) and state in _FAILED_STATES:
+            self._view.record_failure(task.node_id, version, now_ns)
+
+    def remove_task(self, task: Task) -> None:
+        """Remove a deleted task."""
+        self._pending.remove(task.id)
+        self._release(task)
+
+    def undo_decision(self, task: Task) -> None:
+        """Undo a decision that was not committed; `task` is the current object."""
+        self.set_task(task, 0)
+
+    def schedule(self, now_ns: int, *, may_retry: bool = True) -> Iterator[list[Decision]]:
+        """Yield decisions in batches, with services taking turns, until no task can be placed.
+
+        A batch concerns one service and about 500 tasks, more on a large cluster. Services take
+        turns so that they share scarce resources. A task without a suitable node is returned once,
+        and tried again when a node changes or a task releases resources, unless `may_retry` is off.
+        """
+        if may_retry and self._is_retry_due:
+            self._is_retry_due = False
+            self._pending.retry_all()
+        versions = []
+        for version in self._pending.schedulable():
+            sample = self._pending.any_task(version)
+            if sample is not None and list_cluster_mounts(sample.spec):
+                yield from self._schedule_with_volumes(version, sample, now_ns)
+            else:
+                versions.append(version)
+        for version in versions:
+            if decisions := self._decide_or_report_error(
+                version, partial(self._confirm_preassigned, version)
+            ):
+                yield decisions
+        batch_size = max(_MIN_BATCH_SIZE, len(self._view) // 5)
+        current_round = versions
+        while current_round:
+            next_round = []
+            for version in current_round:
+                decisions = self._decide_or_report_error(
+                    version, partial(self._place_batch, version, batch_size, now_ns)
+                )
+                if decisions and not isinstance(decisions[-1], Unschedulable):
+                    next_round.append(version)
+                unreported = [
+                    decision for decision in decisions if not self._is_already_reported(decision)
+                ]
+                if unreported:
+                    yield unreported
+            current_round = next_round
+
+    def _schedule_with_volumes(
+        self, version: ServiceVersion, sample: Task, now_ns: int
+    ) -> Iterator[list[Decision]]:
+        """Try each task of a version with cluster volumes once.
+
+        Several tasks may be placed for one free volume. The commit reserves it for the first, and
+        undoes the other decisions.
+        """
+        # First, so that a task that is added between two batches clears the mark.
+        self._pending.mark_unschedulable(version)
+        task_ids = self._pending.unassigned(version)
+        size = 1 if has_placeholders(list_cluster_mounts(sample.spec)) else _MIN_BATCH_SIZE
+        batches = [[task.id] for task in self._pending.preassigned(version)]
+        batches += [task_ids[start : start + size] for start in range(0, len(task_ids), size)]
+        for batch in batches:
+            if tasks := [*filter(None, map(self._pending.task, batch))]:
+                place = partial(self._place_with_volumes, tasks, now_ns)
+                decisions = self._decide_or_report_error(version, place)
+                self._record_assignments(version, decisions)
+                yield [
+                    decision for decision in decisions if not self._is_already_reported(decision)
+                ]
+
+    def _place_with_volumes(self, tasks: list[Task], now_ns: int) -> list[Decision]:
+        task = tasks[0]
+        volumes = VolumeStateFilter(partial(self._explain_volumes, task))
+        if not task.node_id:
+            return self._place(task, [task.id for task in tasks], now_ns, volumes)
+        requirements = self._get_requirements(task)
+        pipeline = FilterPipeline(requirements, volumes)
+        return [confirm_preassigned(task.id, requirements, pipeline, self._view.info(task.node_id))]
+
+    def _place(
+        self, sample: Task, task_ids: list[str], now_ns: int, *extra: Filter
+    ) -> list[Decision]:
+        requirements, view = self._get_requirements(sample), self._view
+        load = ServiceLoad(
+            view.count_tasks(requirements.service_id),
+            self._count_tasks_being_replaced(task_ids),
+            view.count_failures((sample.service_id, sample.spec_version), now_ns),
+        )
+        tree = view.node_tree(requirements)
+        if avoided_ids := self._select_avoided_nodes(sample, task_ids, extra):
+            extra = (*extra, CutOffFilter(avoided_ids))
+        if not requirements.writes_volume:
+            return place_tasks(task_ids, requirements, tree, load, view.infos, {}, *extra)
+        preferred, waits = self._find_preferred_nodes(task_ids, FilterPipeline(requirements))
+        # Tasks with data go first, so that the others do not take their nodes.
+        task_ids = sorted(preferred, key=lambda task_id: not preferred[task_id])
+        decisions = place_tasks(task_ids, requirements, tree, load, view.infos, preferred, *extra)
+        return [*decisions, *waits]
+
+    def _select_avoided_nodes(
+        self, sample: Task, task_ids: Sequence[str], extra: Sequence[Filter]
+    ) -> frozenset[str]:
+        """Return the cut-off nodes that these tasks must not get."""
+        cut_off_ids = self._cut_off.select(sample) if self._cut_off else frozenset()
+        if not cut_off_ids:
+            return cut_off_ids
+        requirements = self._get_requirements(sample)
+        tasks = [*filter(None, map(self._pending.task, task_ids))]
+        pipeline = FilterPipeline(requirements)
+        eligible_ids = (
+            info.node.id
+            for info in self._view.infos
+            if pipeline.filter_static([info]) and all(other.fits(info) for other in extra)
+        )
+        slot_tasks = (other for task in tasks for other in self._get_slot_tasks(task))
+        data_ids = (id_ for task in tasks for id_ in self._list_data_nodes(task)[:1])
+        return select_avoided_nodes(
+            cut_off_ids, eligible_ids, slot_tasks, data_ids if requirements.writes_volume else ()
+        )
+
+    def _find_preferred_nodes(
+        self, task_ids: Sequence[str], pipeline: FilterPipeline
+    ) -> tuple[dict[str, list[NodeInfo]], list[Unschedulable]]:
+        """Return the preferred nodes by task id, and apart from these the tasks that must wait."""
+        preferred, waits = {}, []
+        for task in filter(None, map(self._pending.task, task_ids)):
+            infos = [*filter(None, map(self._view.info, self._list_data_nodes(task)))]
+            if reason := infos and self._explain_wait(task, infos[0], pipeline):
+                waits.append(Unschedulable(task.id, reason))
+            else:
+                preferred[task.id] = infos
+        return preferred, waits
+
+    def _explain_wait(self, task: Task, info: NodeInfo, pipeline: FilterPipeline) -> str:
+        """Return why the node with a task's data cannot take it now, but soon can; or ""."""
+        node = info.node
+        if node.spec.Availability != NodeAvailability.ACTIVE or pipeline.fits(info):
+            return ""
+        if node.status.Message == LEADER_CHANGED_MESSAGE:
+            return f"waits for {node.display_name}, which has its volume, to reach the new leader"
+        if is_disconnected(node):
+            return f"waits for {node.display_name}, which has its volume, to reconnect"
+        if pipeline.filter_static([info]) and any(
+            info.is_stopping(other.id) for other in self._get_slot_tasks(task)
+        ):
+            return f"waits for the old task to stop on {node.display_name}, which has its volume"
+        return ""
+
+    def _decide_or_report_error(
+        self, version: ServiceVersion, decide: Callable[[], list[Decision]]
+    ) -> list[Decision]:
+        """Call `decide`. If it raises, report the error on the pending tasks of this version.
+
+        Other services are not affected. `pop_errors` returns the exception.
+        """
+        try:
+            return decide()
+        except Exception as error:
+            self._errors[version[0]] = error
+            self._pending.mark_unschedulable(version)
+            reason = f"the task cannot be scheduled: {type(error).__name__}: {error}"[
+                :_MAX_REASON_LENGTH
+            ]
+            preassigned = [task.id for task in self._pending.preassigned(version)]
+            return [
+                Unschedulable(task_id, reason)
+                for task_id in (*preassigned, *self._pending.unassigned(version))
+            ]
+
+    def _confirm_preassigned(self, version: ServiceVersion) -> list[Decision]:
+        """Return the decisions for a version's preassigned tasks."""
+        tasks = self._pending.preassigned(version)
+        if not tasks:
+            return []
+        requirements = self._get_requirements(tasks[0])
+        pipeline = FilterPipeline(requirements)
+        decisions = [
+            confirm_preassigned(task.id, requirements, pipeline, self._view.info(task.node_id))
+            for task in tasks
+        ]
+        decisions = self._retry_in_place(decisions)
+        self._record_assignments(version, decisions)
+        if any(isinstance(decision, Unschedulable) for decision in decisions):
+            self._pending.mark_unschedulable(version)
+        return [decision for decision in decisions if not self._is_already_reported(decision)]
+
+    def _place_batch(self, version: ServiceVersion, batch_size: int, now_ns: int) -> list[Decision]:
+        """Place the next `batch_size` tasks of a spec version.
+
+        If a task finds no node, all remaining tasks are reported as unschedulable too.
+        """
+        sample = self._pending.any_unassigned(version)
+        if sample is None:
+            return []
+        task_ids = self._pending.unassigned(version, batch_size)
+        decisions = (
+            self._keep_in_place(sample, task_ids)
+            or self._place_pull_retries(sample, task_ids, now_ns)
+            or self._retry_in_place(self._place(sample, task_ids, now_ns))
+        )
+        self._record_assignments(version, decisions)
+        decisions.sort(key=lambda decision: isinstance(decision, Unschedulable))
+        last = decisions[-1]
+        if isinstance(last, Unschedulable):
+            self._pending.mark_unschedulable(version)
+            decided = {decision.task_id for decision in decisions}
+            remaining_ids = [
+                task_id for task_id in self._pending.unassigned(version) if task_id not in decided
+            ]
+            remaining = self._retry_in_place(
+                [Unschedulable(task_id, last.reason) for task_id in remaining_ids]
+            )
+            self._record_assignments(version, remaining)
+            decisions += remaining
+        return decisions
+
+    def _keep_in_place(self, sample: Task, task_ids: list[str]) -> list[Decision]:
+        """Place the tasks that would otherwise leave their volumes, or take another slot's room."""
+        if not self._get_requirements(sample).writes_volume:
+            tasks = filter(None, map(self._pending.task, task_ids))
+            task_ids = [task.id for task in tasks if task.attempt and not task.replaced_task_id]
+        return [*filter(None, map(self._place_in_place, task_ids))]
+
+    def _place_pull_retries(self, sample: Task, task_ids: list[str], now_ns: int) -> list[Decision]:
+        """Place tasks that follow a failed pull: on a node with the image, or else on another one.
+
+        Tasks that fit on neither are left to the usual placement, and so are tasks with data.
+        """
+        retry_ids: list[str] = []
+        failed: set[str] = set()
+        writes_volume = self._get_requirements(sample).writes_volume
+        for task in filter(None, map(self._pending.task, task_ids)):
+            node_ids = find_failed_pulls(task, self._get_slot_tasks(task)) if task.attempt else ()
+            if node_ids and not (writes_volume and self._list_data_nodes(task)):
+                retry_ids.append(task.id)
+                failed.update(node_ids)
+        for candidates in (self._find_image_nodes(sample), ()) if retry_ids else ():
+            decisions = self._place(sample, retry_ids, now_ns, PullRetryFilter(failed, candidates))
+            if any(isinstance(decision, Assignment) for decision in decisions):
+                return [decision for decision in decisions if isinstance(decision, Assignment)]
+        return []
+
+    def _retry_in_place(self, decisions: list[Decision]) -> list[Decision]:
+        return [
+            (isinstance(decision, Unschedulable) and self._place_in_place(decision.task_id))
+            or decision
+            for decision in decisions
+        ]
+
+    def _place_in_place(self, task_id: str) -> Assignment | None:
+        """Let a task and its stop-first replacement share their room, if they need to.
+
+        The task may come second, when it is restarted while the replacement waits.
+        """
+        task = self._pending.task(task_id)
+        if task is None or not (task.replaced_task_id or task.attempt):
+            return None
+        requirements = self._get_requirements(task)
+        pipeline = FilterPipeline(requirements)
+        for other in self._get_slot_tasks(task) if pipeline.has_dynamic_filters else ():
+            info = self._view.info(other.node_id)
+            is_pair = _is_replacement(task, other) or _is_replacement(other, task)
+            if info is None or not is_pair or task.node_id not in ("", other.node_id):
+                continue
+            if not pipeline.has_capacity(info):
+                resources = info.assign_in_place(task_id, requirements, other.id, pipeline.fits)
+                if resources is not None:
+                    node_id = other.node_id
+                    return Assignment(task_id=task_id, node_id=node_id, generic_resources=resources)
+        return None
+
+    def _count_tasks_being_replaced(self, task_ids: Sequence[str]) -> Counter[NodeInfo]:
+        """Return the number of tasks on each node that will stop once these tasks run."""
+        if len(task_ids) > _MAX_REPLACEMENTS:
+            return Counter()
+        waiting = filter(None, map(self._pending.task, task_ids))
+        return Counter(
+            info
+            for task in waiting
+            for other in self._get_slot_tasks(task)
+            if other.id != task.id
+            and other.desired_state <= TaskState.COMPLETE
+            and TaskState.PENDING < other.status.State <= TaskState.RUNNING
+            and (info := self._view.info(other.node_id)) is not None
+        )
+
+    def _record_assignments(self, version: ServiceVersion, decisions: list[Decision]) -> None:
+        for decision in decisions:
+            if not isinstance(decision, Unschedulable):
+                self._view.record_assignment(version[0], decision.task_id, decision.node_id)
+                self._pending.remove(decision.task_id)
+
+    def _is_already_reported(self, decision: Decision) -> bool:
+        """Return whether a task that stays pending already has this reason."""
+        if not isinstance(decision, Unschedulable):
+            return False
+        task = self._pending.task(decision.task_id)
+        return task is not None and task.status.Err == decision.reason
+
+    def _get_requirements(self, task: Task) -> Requirements:
+        """Return a task's requirements, which all tasks of a version share in memory."""
+        if not task.service_id:
+            return build_requirements(task)
+        version = (task.service_id, task.spec_version)
+        requirements = self._requirements.get(version)
+        if requirements is None:
+            if len(self._requirements) >= _MAX_CACHED_SPECS:
+                self._requirements.clear()
+            requirements = build_requirements(task, self._get_scope_constraints(task))
+            self._requirements[version] = requirements
+        return requirements
+
+    def _request_retry(self) -> None:
+        self._is_retry_due = self._pending.has_unschedulable
+
+    def _release(self, task: Task) -> bool:
+        """Release a task's resources; return False if it held none."""
+        if not self._view.release_task(task.id, task.node_id):
+            return False
+        self._request_retry()
+        return True

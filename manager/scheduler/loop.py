@@ -1,0 +1,347 @@
+"""The scheduler loop: assign pending tasks to nodes, or record why no node is suitable."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from itertools import chain, islice
+
+import structlog
+from msgspec.structs import replace
+
+from manager.access.core.placement import get_task_constraints
+from manager.access.core.state import get_access_policy
+from manager.inventory.core.preference import list_data_nodes
+from manager.loops.controller import NEVER, run_controller
+from manager.orchestrator.claims.core.binding import reserve_node
+from manager.orchestrator.claims.core.homes import may_have_claims
+from manager.orchestrator.claims.core.placement import NO_NODE, explain_pending, pin_or_hold
+from manager.scheduler.core.constraint import is_met
+from manager.scheduler.core.cut_off import CutOffNodes
+from manager.scheduler.core.place import (
+    ASSIGNED_MESSAGE,
+    CONFIRMED_MESSAGE,
+    Assignment,
+    Decision,
+    Unschedulable,
+)
+from manager.scheduler.core.pull_retries import find_image_nodes
+from manager.scheduler.core.recheck import DecisionValidator
+from manager.scheduler.core.requirements import list_cluster_mounts
+from manager.scheduler.core.scheduler import Scheduler, holds_same_resources
+from manager.state.core.apply import StoreEvent
+from manager.state.core.command import Action
+from manager.state.core.query import View
+from manager.state.core.tables import ACCESS_SETTINGS, CLAIMS, NODES, TASKS, VOLUMES, slot_key
+from manager.state.core.transaction import Transaction
+from manager.state.core.watch import WatchFilter
+from manager.state.objects.access import AccessSettings
+from manager.state.objects.claim import Claim
+from manager.state.objects.node import Node
+from manager.state.objects.task import Task
+from manager.state.objects.volume import Volume
+from manager.state.replicated_store import ReplicatedStore
+from skep.api.types.tasks import TaskState, TaskStatus
+from skep.process.clock import Clock
+from skep.process.lazy_imports import lazy_imports
+from skep.process.time_slice import TimeSlice
+from skep.process.times import to_api_time
+
+with lazy_imports():
+    from manager.volumes.core import placement as volume_placement
+
+log = structlog.get_logger(__name__)
+
+_CHUNK_SIZE = 100
+# The decisions for small services are committed together, up to about this number.
+_DECISIONS_PER_COMMIT = 400
+# Unschedulable tasks are retried after each change of any node, which a large cluster cannot
+# afford. The next retry waits this long for each step of the last one, unless that is very short.
+_RETRY_PAUSE_PER_STEP_S = 20e-6
+_MIN_RETRY_PAUSE_S = 0.01
+_MAX_RETRY_PAUSE_S = 10.0
+# Paths are not in the store, so no event tells that a node is reached again.
+_CUT_OFF_POLL_S = 1.0
+
+
+class ScheduleLoop:
+    """Runs the scheduler on the store. `now_ns` returns the wall-clock time."""
+
+    def __init__(
+        self,
+        store: ReplicatedStore,
+        clock: Clock,
+        now_ns: Callable[[], int],
+        get_cut_off: Callable[[], CutOffNodes] = CutOffNodes,
+    ) -> None:
+        self._get_cut_off = get_cut_off
+        self._store = store
+        self._clock = clock
+        self._logged_errors: dict[str, str] = {}
+        self._now_ns = now_ns
+        self._scheduler = Scheduler()
+        self._decision_batches: Iterator[list[Decision]] = iter(())
+        self._unread: Iterator[Node | Task] | None = None
+        self._has_more_batches = False
+        self._next_retry_s = 0.0
+        # The node to which each pending task with data is pinned, or "".
+        self._pins: dict[str, str] = {}
+        self._may_have_stale_pins = False
+
+    async def run(self) -> None:
+        """Schedule until cancelled."""
+        filters = (
+            WatchFilter(NODES),
+            WatchFilter(TASKS),
+            WatchFilter(CLAIMS),
+            WatchFilter(VOLUMES),
+            WatchFilter(ACCESS_SETTINGS),
+        )
+        await run_controller(self, self._store, self._clock, *filters)
+
+    def resync(self, view: View) -> None:
+        """Start again. `reconcile` reads all nodes and tasks before it schedules."""
+        self._scheduler = create_scheduler(self._store.view)
+        self._decision_batches = iter(())
+        self._unread = chain(view.nodes, view.tasks.scan())
+
+    def on_event(self, event: StoreEvent) -> None:
+        """Update the scheduler's cache of nodes and tasks."""
+        is_deleted = event.action is Action.REMOVE
+        self._may_have_stale_pins |= bool(self._pins) and _may_move_pins(event)
+        if self._pins and _may_change_serving(self._store.view(), event):
+            self._retry_pinned_tasks()
+        match event.object:
+            case Task() as task:
+                if is_deleted:
+                    self._pins.pop(task.id, None)
+                    self._scheduler.remove_task(task)
+                elif not holds_same_resources(event.old, task):
+                    self._set_task(task, event.time_ns)
+            case Node() as node if is_deleted:
+                self._scheduler.remove_node(node.id)
+            case Node() as node:
+                self._scheduler.set_node(node)
+            case Claim() as claim:
+                self._note_claim(claim)
+            case Volume():
+                self._scheduler.note_volume_change()
+            case AccessSettings():
+                self._scheduler.forget_requirements()
+
+    async def reconcile(self) -> float:
+        """Commit the next batch of decisions. Store events are processed between batches."""
+        if self._unread is not None:
+            self._read(self._unread)
+            return 0.0
+        if self._may_have_stale_pins:
+            self._refresh_pins()
+        self._scheduler.set_cut_off(cut_off := self._get_cut_off())
+        if decisions := self._take_decisions() or self._start_round():
+            await self._commit(decisions)
+            return 0.0
+        if self._has_more_batches or self._scheduler.has_new_work:
+            return 0.0
+        if self._scheduler.has_work:
+            return self._next_retry_s - self._clock.now_s()
+        return _CUT_OFF_POLL_S if cut_off else NEVER
+
+    def _read(self, unread: Iterator[Node | Task]) -> None:
+        """Read objects for one time slice. Each is looked up again, since it may have changed."""
+        view, now_ns = self._store.view(), self._now_ns()
+        tasks, time_slice = view.tasks, TimeSlice(now_s=self._clock.now_s)
+        while batch := list(islice(unread, _CHUNK_SIZE)):
+            for item in batch:
+                if isinstance(item, Task):
+                    if (task := tasks.get(item.id)) is not None:
+                        self._set_task(task, now_ns)
+                elif (node := view.nodes.get(item.id)) is not None:
+                    self._scheduler.set_node(node)
+            if time_slice.is_over():
+                return
+        self._unread = None
+
+    def _set_task(self, task: Task, now_ns: int) -> None:
+        self._scheduler.set_task(self._pin(task), now_ns)
+
+    def _pin(self, task: Task) -> Task:
+        """Return a task as the scheduler must see it, and remember the home of a pending one."""
+        view = self._store.view()
+        if task.status.State is not TaskState.PENDING or not (task.slot or task.one_off):
+            self._pins.pop(task.id, None)
+        elif may_have_claims(view, task):
+            task = pin_or_hold(view, task)
+            self._pins[task.id] = task.node_id
+        return task
+
+    def _refresh_pins(self) -> None:
+        """Schedule the pending tasks again whose home has changed."""
+        self._may_have_stale_pins = False
+        tasks = self._store.view().tasks
+        for task_id, node_id in [*self._pins.items()]:
+            task = tasks.get(task_id)
+            if task is None or task.status.State is not TaskState.PENDING:
+                del self._pins[task_id]
+            elif (pinned := self._pin(task)).node_id != node_id or node_id == NO_NODE:
+                self._scheduler.remove_task(task)
+                self._scheduler.set_task(pinned, self._now_ns())
+
+    def _start_round(self) -> list[Decision]:
+        """Give each service with pending tasks its turns; return the first decisions."""
+        if self._has_more_batches or not self._scheduler.has_work:
+            return []
+        now_s = self._clock.now_s()
+        may_retry = now_s >= self._next_retry_s
+        pause_s = (
+            self._scheduler.estimate_retry_steps() * _RETRY_PAUSE_PER_STEP_S if may_retry else 0
+        )
+        if pause_s >= _MIN_RETRY_PAUSE_S:
+            self._next_retry_s = now_s + min(pause_s, _MAX_RETRY_PAUSE_S)
+        self._decision_batches = self._scheduler.schedule(self._now_ns(), may_retry=may_retry)
+        return self._take_decisions()
+
+    def _take_decisions(self) -> list[Decision]:
+        decisions: list[Decision] = []
+        self._has_more_batches = False
+        time_slice = TimeSlice(now_s=self._clock.now_s)
+        for batch in self._decision_batches:
+            decisions += batch
+            if len(decisions) >= _DECISIONS_PER_COMMIT or time_slice.is_over():
+                self._has_more_batches = True
+                break
+        for service_id, error in self._scheduler.pop_errors().items():
+            # Each change of a node repeats the attempt, and the error.
+            if self._logged_errors.get(service_id) != repr(error):
+                self._logged_errors[service_id] = repr(error)
+                log.error("scheduler.failed", service_id=service_id, exc_info=error)
+        return decisions
+
+    def _retry_pinned_tasks(self) -> None:
+        self._pins.update((id_, NO_NODE) for id_, node_id in [*self._pins.items()] if node_id)
+        self._may_have_stale_pins |= bool(self._pins)
+
+    def _note_claim(self, claim: Claim) -> None:
+        """Have all pinned tasks tried again, since their reasons name claims.
+
+        A slot without mounts gets its first pin here, if its image has volumes.
+        """
+        self._retry_pinned_tasks()
+        view = self._store.view()
+        service = view.services.find(name=claim.service_name) if claim.slot else None
+        for task in view.tasks.by(slot=slot_key(service.id, claim.slot)) if service else ():
+            if task.status.State is TaskState.PENDING:
+                self._pins.setdefault(task.id, "")
+                self._may_have_stale_pins = True
+
+    async def _commit(self, decisions: list[Decision]) -> None:
+        chunks = [
+            decisions[start : start + _CHUNK_SIZE]
+            for start in range(0, len(decisions), _CHUNK_SIZE)
+        ]
+        stale_ids = await self._store.batch(
+            build_decisions_change(chunk, self._scheduler.node) for chunk in chunks
+        )
+        view = self._store.view()
+        for task_id in (stale_id for chunk in stale_ids for stale_id in chunk):
+            if (task := view.tasks.get(task_id)) is not None:  # else its event releases it
+                self._scheduler.undo_decision(self._pin(task))
+
+
+def _may_move_pins(event: StoreEvent) -> bool:
+    """Return whether an event can change a task's home, or end its wait for a former writer."""
+    if isinstance(event.object, Task):
+        return event.action is Action.REMOVE or event.object.status.State > TaskState.RUNNING
+    return True
+
+
+def _may_change_serving(view: View, event: StoreEvent) -> bool:
+    """Return whether an event can change if a down node's task serves, which reasons mention."""
+    if isinstance(event.object, Task):
+        node = view.nodes.get(event.object.node_id)
+        return node is not None and node.is_serving
+    old, new = event.old, event.object
+    return isinstance(old, Node) and isinstance(new, Node) and old.is_serving != new.is_serving
+
+
+def create_scheduler(get_view: Callable[[], View]) -> Scheduler:
+    """Return a scheduler without nodes and tasks, which reads other objects from a store."""
+
+    def list_slot_tasks(task: Task) -> list[Task]:
+        if not task.service_id:
+            return []
+        if not task.slot:
+            return get_view().tasks.by(service=task.service_id, node=task.node_id)
+        return get_view().tasks.by(slot=slot_key(task.service_id, task.slot))
+
+    return Scheduler(
+        list_slot_tasks,
+        lambda task: get_task_constraints(get_view(), task),
+        lambda task, node: volume_placement.explain_unfit(get_view(), task, node),
+        lambda task: list_data_nodes(get_view(), task),
+        find_image_nodes=lambda task: find_image_nodes(get_view(), task),
+    )
+
+
+def build_decisions_change(
+    decisions: list[Decision], cached_node: Callable[[str], Node | None]
+) -> Callable[[Transaction], list[str]]:
+    """Return a change that commits decisions, and returns the task ids of stale decisions.
+
+    cached_node: returns the scheduler's cached copy of a node.
+    """
+
+    def change(tx: Transaction) -> list[str]:
+        stale_ids = []
+        validator = DecisionValidator(cached_node)
+        tasks, nodes, timestamp = tx.tasks, tx.nodes, to_api_time(tx.now_ns)
+        has_policy = get_access_policy(tx) is not None
+        statuses = {
+            message: TaskStatus(Timestamp=timestamp, State=TaskState.ASSIGNED, Message=message)
+            for message in (ASSIGNED_MESSAGE, CONFIRMED_MESSAGE)
+        }
+        for decision in decisions:
+            task = tasks.get(decision.task_id)
+            if isinstance(decision, Unschedulable):
+                if task is not None and task.status.State is TaskState.PENDING:
+                    _record_reason(tx, task, explain_pending(tx, task, decision.reason))
+            elif (
+                task is not None
+                and validator.is_still_valid(task, nodes.get(decision.node_id))
+                and (not has_policy or _is_allowed_by_scope(tx, task, decision.node_id))
+                and (assigned := _reserve(tx, _assign(task, decision, statuses)))
+            ):
+                tasks.update(assigned)
+            else:
+                stale_ids.append(decision.task_id)
+        return stale_ids
+
+    return change
+
+
+def _reserve(tx: Transaction, task: Task) -> Task | None:
+    """Reserve an assigned task's claim and cluster volumes; write nothing if either is taken."""
+    if not list_cluster_mounts(task.spec):
+        return reserve_node(tx, task)
+    if volume_placement.explain_unfit(tx, task, tx.nodes.require(task.node_id)):
+        return None
+    claimed = reserve_node(tx, task)
+    return claimed and volume_placement.reserve_volumes(tx, claimed)
+
+
+def _is_allowed_by_scope(tx: Transaction, task: Task, node_id: str) -> bool:
+    """Check a decision against the access policy, which may have changed since."""
+    constraints = get_task_constraints(tx, task)
+    return not constraints or is_met(constraints, tx.nodes.require(node_id))
+
+
+def _record_reason(tx: Transaction, task: Task, reason: str) -> None:
+    if task.status.Err != reason:
+        tx.tasks.update(replace(task, status=replace(task.status, Err=reason)))
+
+
+def _assign(task: Task, decision: Assignment, statuses: Mapping[str, TaskStatus]) -> Task:
+    return replace(
+        task,
+        node_id=decision.node_id,
+        generic_resources=decision.generic_resources,
+        status=statuses[decision.message],
+    )

@@ -1,0 +1,148 @@
+"""Labels that refer to secrets which the managers read, such as credentials for Prometheus.
+
+A label refers to a secret by name, so it always resolves to the newest version. A referenced secret
+cannot be removed, and cannot be rotated to data that is invalid for the label.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from typing import Final, TypeAlias
+
+from manager.outbound.credentials import NO_CREDENTIALS, HttpCredentials, parse_credentials
+from manager.rollouts.notifications.core.labels import parse_webhook_secret
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.secret import NO_DATA_REASON, Secret
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.errors import InvalidArgument
+from skep.api.label_values import unquote
+
+Labels: TypeAlias = Mapping[str, str]
+Validator: TypeAlias = Callable[[bytes, Labels], object]
+"""Validates the data of a secret, given the labels of the service or swarm that refers to it.
+
+Raises a ValueError, which never quotes the data.
+"""
+
+SECRET_LABELS: Final[Mapping[str, Validator]] = {
+    "skep.autoscale.prometheus.secret": lambda data, _: parse_credentials(data),
+    "skep.rollout.notify.secret": parse_webhook_secret,
+    "skep.rollout.prometheus.secret": lambda data, _: parse_credentials(data),
+    "skep.rollout.webhook.secret": lambda data, _: parse_credentials(data),
+}
+"""The labels whose value is a secret's name, or a comma-separated list of names."""
+
+SWARM_REFERRER: Final = "(the swarm)"
+
+_MAX_VOLUME_SECRET_BYTES: Final = 16 << 10
+_STACK_LABEL: Final = "com.docker.stack.namespace"
+
+
+def find_secret(view: View | Transaction, labels: Labels, name: str) -> Secret | None:
+    """Return the secret with this name. If `labels` name a stack, its secrets take precedence."""
+    stack = labels.get(_STACK_LABEL, "")
+    for full_name in (f"{stack}_{name}", name) if stack else (name,):
+        secret = view.unfiltered.secrets.find(name=full_name)
+        if secret is not None and not secret.is_internal:
+            return secret
+    return None
+
+
+def read_credentials(
+    view: View,
+    labels: Labels,
+    name: str,
+    parse: Callable[[bytes], HttpCredentials] = parse_credentials,
+) -> HttpCredentials:
+    """Return the credentials in a secret, empty if `name` is "". Errors: InvalidArgument."""
+    if not name:
+        return NO_CREDENTIALS
+    secret = find_secret(view, labels, name)
+    if secret is None:
+        raise InvalidArgument(f"secret not found: {name}")
+    try:
+        return parse(secret.spec.Data)
+    except ValueError as error:
+        raise InvalidArgument(f"cannot use secret {name}: {error}") from None
+
+
+def parse_secret_names(labels: Labels, label: str) -> list[str]:
+    """Return the names of secrets in one label."""
+    return [name for part in unquote(labels.get(label, "")).split(",") if (name := part.strip())]
+
+
+def check_named_secrets(view: View | Transaction, labels: Labels, stored: Labels) -> None:
+    """Reject a label that names a missing or unusable secret.
+
+    stored: the object's current labels. Unchanged labels are skipped, since an older release may
+    have stored them without validation.
+    Errors:  InvalidSpec.
+    """
+    for label, name in _iter_references(labels):
+        if _related_values(labels, label) == _related_values(stored, label):
+            continue
+        secret = find_secret(view, labels, name)
+        if secret is None:
+            raise InvalidSpec(f"label {label}: secret not found: {name}")
+        _validate(label, secret, labels)
+
+
+def find_label_referrers(view: View | Transaction, secret: Secret) -> list[str]:
+    """Return the names of services whose labels refer to a secret, or "(the swarm)"."""
+    return sorted({referrer for referrer, _, _ in _iter_uses(view, secret)})
+
+
+def check_new_version(view: View | Transaction, secret: Secret) -> None:
+    """Reject secret data that is invalid for a referring label. Errors: InvalidSpec."""
+    for referrer, label, labels in _iter_uses(view, secret):
+        _validate(label, secret, labels, f" of {referrer}")
+    for volume in view.volumes.by(secret=secret.spec.Name):
+        check_volume_secret(volume.name, secret)
+
+
+def check_volume_secret(volume_name: str, secret: Secret) -> None:
+    """Reject a secret that cannot be passed to a CSI plugin. Errors: InvalidSpec."""
+    subject, data = f"volume {volume_name}: secret {secret.spec.Name}", secret.spec.Data
+    if not data or secret.spec.Templating:
+        raise InvalidSpec(f"{subject} {NO_DATA_REASON}")
+    if len(data) > _MAX_VOLUME_SECRET_BYTES or data.decode(errors="ignore").encode() != data:
+        raise InvalidSpec(f"{subject} must be UTF-8 text of at most 16 KiB")
+
+
+def _validate(label: str, secret: Secret, labels: Labels, owner: str = "") -> None:
+    if not secret.spec.Data:
+        raise InvalidSpec(f"label {label}{owner}: secret {secret.spec.Name} {NO_DATA_REASON}")
+    try:
+        SECRET_LABELS[label](secret.spec.Data, labels)
+    except ValueError as error:
+        raise InvalidSpec(
+            f"label {label}{owner}: cannot use secret {secret.spec.Name}: {error}"
+        ) from None
+
+
+def _related_values(labels: Labels, label: str) -> tuple[str | None, ...]:
+    """Return the values of a label such as `a.b.secret`, and of its parent label `a.b`."""
+    return labels.get(label), labels.get(label.rpartition(".")[0])
+
+
+def _iter_references(labels: Labels) -> Iterator[tuple[str, str]]:
+    for label in SECRET_LABELS:
+        if label in labels:
+            yield from ((label, name) for name in parse_secret_names(labels, label))
+
+
+def _iter_uses(view: View | Transaction, secret: Secret) -> Iterator[tuple[str, str, Labels]]:
+    """Yield (referrer name, label, all labels of the referrer) for each use of a secret."""
+    return (use[1:] for use in iter_label_uses(view) if use[0].id == secret.id)
+
+
+def iter_label_uses(view: View | Transaction) -> Iterator[tuple[Secret, str, str, Labels]]:
+    """Yield (secret, referrer name, label, all labels of the referrer) for all secrets."""
+    services = {s.id: s for label in SECRET_LABELS for s in view.services.by(label=label)}
+    referrers = [(s.spec.Name, s.spec.Labels) for s in services.values() if not s.is_removed]
+    referrers += [(SWARM_REFERRER, cluster.spec.Labels) for cluster in view.clusters]
+    for referrer, labels in referrers:
+        for label, name in _iter_references(labels):
+            if (secret := find_secret(view, labels, name)) is not None:
+                yield secret, referrer, label, labels

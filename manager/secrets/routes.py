@@ -1,0 +1,104 @@
+"""Routes under /secrets and /configs."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any
+
+from fastapi import APIRouter, Request
+from starlette.responses import Response
+
+from manager.routing.arguments import Query, body
+from manager.routing.envs import Cluster
+from manager.routing.object_version import parse_object_version
+from manager.secrets.configs import CONFIG
+from manager.secrets.rotate import rotate_secret_or_config
+from manager.secrets.secrets import SECRET
+from manager.secrets.secrets_and_configs import (
+    SecretOrConfigKind,
+    create_object,
+    inspect_object,
+    list_objects,
+    remove_object,
+)
+from manager.secrets.update import update_secret_or_config
+from manager.state.core.compatibility import get_level
+from skep.api.errors import InvalidArgument
+from skep.api.http.bodies import EmptyResponse, JsonResponse
+from skep.api.http.lists import PageResponse, describe_list, parse_page
+from skep.api.http.openapi import describe
+from skep.api.http.principals import get_principal
+from skep.api.label_log import check_and_log_labels
+from skep.api.labels import LabelScope
+from skep.api.types.configs import Config
+from skep.api.types.contents import ContentVersion, RotateResponse
+from skep.api.types.secrets import Secret
+from skep.api.versions import format_version, get_api_version
+
+_TEMPLATING_SINCE = (1, 37)
+
+router = APIRouter()
+
+
+def _add_routes(kind: SecretOrConfigKind[Any], item_type: type[Any]) -> None:
+    resource = kind.table.kind
+    prefix = f"/{resource}s"
+    spec_body = body(kind.spec)
+
+    @router.get(prefix, openapi_extra=describe_list(item_type))
+    async def get_all(env: Cluster, query: Query) -> Response:
+        """List the objects."""
+        page = parse_page(query, resource)
+        return PageResponse(await list_objects(env, kind, query.filters(), page))
+
+    @router.post(f"{prefix}/create")
+    async def post(env: Cluster, request: Request, spec: Any = spec_body) -> JsonResponse:
+        """Create an object: 409 if its name is taken."""
+        check_and_log_labels(spec.Labels, LabelScope.SECRET, level=get_level(env.store.view()))
+        if spec.Templating is not None and get_api_version(request) < _TEMPLATING_SINCE:
+            raise InvalidArgument(
+                f"{resource} templating is not supported on the specified API version: "
+                f"{format_version(get_api_version(request))}"
+            )
+        author = get_principal(request.scope).author
+        return JsonResponse(await create_object(env, kind, spec, author), status=201)
+
+    @router.get(f"{prefix}/{{ref}}")
+    async def get_one(ref: str, env: Cluster) -> JsonResponse:
+        """Show an object."""
+        return JsonResponse(await inspect_object(env, kind, ref))
+
+    @router.delete(f"{prefix}/{{ref}}")
+    async def delete(ref: str, env: Cluster) -> EmptyResponse:
+        """Remove an object: 400 while services use it."""
+        await remove_object(env, kind, ref)
+        return EmptyResponse()
+
+    @router.post(f"{prefix}/{{ref}}/update")
+    async def post_update(
+        ref: str, env: Cluster, query: Query, request: Request, spec: Any = spec_body
+    ) -> EmptyResponse:
+        """Update the labels. With automatic rotation enabled, new data creates a new version."""
+        version = parse_object_version(resource, query)
+        stored_labels = [old.spec.Labels for old in env.store.view().rows(kind.table).lookup(ref)]
+        check_and_log_labels(
+            spec.Labels, LabelScope.SECRET, stored_labels, level=get_level(env.store.view())
+        )
+        await update_secret_or_config(env, kind, ref, version, spec, get_principal(request.scope))
+        return EmptyResponse(200)
+
+    @router.post(f"{prefix}/{{ref}}/rotate", openapi_extra=describe(RotateResponse))
+    async def post_rotate(
+        ref: str,
+        env: Cluster,
+        request: Request,
+        version: Annotated[ContentVersion, body(ContentVersion)],
+    ) -> JsonResponse:
+        """Create a new version under the same name."""
+        rotation = await rotate_secret_or_config(
+            env, kind, ref, version.Data, get_principal(request.scope), expires=version.Expires
+        )
+        return JsonResponse(rotation)
+
+
+_add_routes(SECRET, Secret)
+_add_routes(CONFIG, Config)

@@ -1,0 +1,199 @@
+"""Operations that secrets and configs share: create, list, inspect, update labels, remove.
+
+A rotation (manager/secrets) creates a new version of an object under the same name. The older
+versions are renamed, and carry the original name in their `VERSION_OF_LABEL` label.
+"""
+
+from __future__ import annotations
+
+import hmac
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Any, Generic, TypeAlias
+
+from msgspec.structs import replace
+
+from manager.gateway.core.ca_labels import check_ca_labels
+from manager.gateway.core.certificate_admission import (
+    check_certificate_secret,
+    list_services_using_certificate,
+)
+from manager.routing.env import ClusterEnv
+from manager.secrets.core.history import T, list_older_versions
+from manager.secrets.core.names import VERSION_OF_LABEL
+from manager.secrets.core.references import secret_and_config_ids
+from manager.secrets.core.references_in_labels import find_label_referrers
+from manager.secrets.core.takeover import check_older_versions
+from manager.secrets.core.validate import check_changed_labels
+from manager.secrets.core.versions import create_first_version, remove_version
+from manager.secrets.source_specs import complete_spec
+from manager.stacks.core.history import list_referring_revisions
+from manager.state.core.specs_in_use import task_specs_in_use
+from manager.state.core.tables import Table
+from manager.state.core.transaction import Transaction
+from manager.state.object_filters import NameFilters
+from manager.state.objects.config import Config
+from manager.state.objects.secret import Secret
+from manager.state.objects.service import Service
+from manager.state.paging import select_rows
+from manager.state.refs import resolve
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.cluster_errors import OnlyLabelsChange, UsedByServices
+from skep.api.filters import Filters
+from skep.api.ids import new_object_id
+from skep.api.paging import Page, PageRequest
+from skep.api.types.configs import ConfigSpec
+from skep.api.types.objects import ClusterObject, IDResponse
+from skep.api.types.secrets import SecretSpec
+
+Spec: TypeAlias = SecretSpec | ConfigSpec
+
+
+@dataclass(frozen=True, slots=True)
+class SecretOrConfigKind(Generic[T]):
+    """The differences between secrets and configs.
+
+    factory:   returns a new object with an id and a spec.
+    check:     refuses an invalid spec. Errors: InvalidSpec.
+    to_api:    returns an object in the API's form.
+    is_hidden: returns whether an object is internal, and left out of listings.
+    """
+
+    table: Table[T]
+    spec: type[Spec]
+    factory: Callable[[str, Any], T]
+    check: Callable[[Any], None]
+    to_api: Callable[[T], ClusterObject]
+    is_hidden: Callable[[T], bool]
+
+
+async def create_object(
+    env: ClusterEnv, kind: SecretOrConfigKind[T], spec: Spec, author: str = ""
+) -> IDResponse:
+    """Create a secret or config. Errors: InvalidSpec, a NameConflict subclass, a source's."""
+    check_changed_labels(spec, {})
+    if isinstance(spec, SecretSpec):
+        spec = await complete_spec(env, spec, None)
+    kind.check(spec)
+    created = kind.factory(new_object_id(), spec)
+
+    def change(tx: Transaction) -> None:
+        if env.rights is UNRESTRICTED:
+            check_older_versions(tx, spec)
+        check_gateway_tls_use(tx, create_first_version(tx, kind.table, created, author))
+
+    await env.store.update(change)
+    return IDResponse(created.id)
+
+
+def check_gateway_tls_use(tx: Transaction, stored: Secret | Config) -> tuple[list[str], list[str]]:
+    """Reject a secret or config that would break the HTTP gateway's TLS certificates.
+
+    Returns two lists: the names of the services that use it as a certificate, and any warnings.
+
+    Errors:  InvalidArgument.
+    """
+    check_ca_labels(tx, stored.spec.Name)
+    return check_certificate_secret(tx, stored) if isinstance(stored, Secret) else ([], [])
+
+
+async def list_objects(
+    env: ClusterEnv, kind: SecretOrConfigKind[T], filters: Filters, request: PageRequest
+) -> Page[ClusterObject]:
+    """Return the matching objects. Errors: InvalidFilter."""
+    name_filters = NameFilters(filters)
+
+    def matches(stored: T) -> bool:
+        spec = stored.spec
+        return not kind.is_hidden(stored) and name_filters.matches(
+            stored.id, spec.Name, spec.Labels
+        )
+
+    page = await select_rows(env.store.view(), kind.table, matches, request)
+    return page.render(kind.to_api)
+
+
+async def inspect_object(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) -> ClusterObject:
+    """Return an object. Errors: a NotFound subclass, AmbiguousRef."""
+    return kind.to_api(resolve(kind.table, env.store.view().rows(kind.table), ref))
+
+
+async def update_object(
+    env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str, version: int, spec: Spec
+) -> None:
+    """Replace an object's labels.
+
+    Errors:  a NotFound subclass, AmbiguousRef, StaleVersion, InvalidSpec; OnlyLabelsChange.
+    """
+
+    def change(tx: Transaction) -> None:
+        rows = tx.rows(kind.table)
+        current = resolve(kind.table, rows, ref)
+        if spec.Name != current.spec.Name or not _is_data_unchanged(current, spec.Data):
+            raise OnlyLabelsChange
+        labels = dict(spec.Labels)
+        if VERSION_OF_LABEL in current.spec.Labels:  # services find an older version by this label
+            labels[VERSION_OF_LABEL] = current.spec.Labels[VERSION_OF_LABEL]
+        new_spec = replace(current.spec, Labels=labels)
+        kind.check(new_spec)
+        rows.update(replace(current, spec=new_spec), version=version)
+
+    await env.store.update(change)
+
+
+async def remove_object(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) -> None:
+    """Remove an object that no service, label, running task, unfinished update or stack needs.
+
+    The newest version cannot be removed while an older version is in use, because it holds the
+    name that the services refer to and that the next rotation needs.
+    Errors:  a NotFound subclass, AmbiguousRef, UsedByServices.
+    """
+
+    def change(tx: Transaction) -> None:
+        rows = tx.rows(kind.table)
+        stored: T = resolve(kind.table, rows, ref)
+        ids = {stored.id, *_find_older_version_ids(tx, kind, stored.spec.Name)}
+        check_unused(tx, kind, stored, list_referring_revisions(tx, ids))
+        remove_version(tx, kind.table, stored)
+        check_ca_labels(tx, stored.spec.Name)
+
+    await env.store.update(change)
+
+
+def check_unused(
+    tx: Transaction, kind: SecretOrConfigKind[T], stored: T, other_referrers: Sequence[str] = ()
+) -> None:
+    """Reject the removal of an object that is in use. Errors: UsedByServices."""
+    ids = {stored.id, *_find_older_version_ids(tx, kind, stored.spec.Name)}
+    referrers = [service.spec.Name for service in tx.services if _uses_any(tx, service, ids)]
+    referrers += sorted(_find_referrer_names(tx, stored).difference(referrers))
+    if referrers or other_referrers:
+        raise UsedByServices(kind.table.kind, stored.spec.Name, referrers or other_referrers)
+
+
+def _find_older_version_ids(tx: Transaction, kind: SecretOrConfigKind[T], name: str) -> list[str]:
+    """Return the ids of the versions of a secret or config that rotations have replaced."""
+    return [version.id for version in list_older_versions(tx.rows(kind.table), name)]
+
+
+def _find_referrer_names(tx: Transaction, stored: Secret | Config) -> set[str]:
+    """Return the names of the objects that refer to a secret by its name."""
+    if isinstance(stored, Config):
+        return set()
+    volumes = (f"volume {volume.name}" for volume in tx.volumes.by(secret=stored.spec.Name))
+    return {
+        *volumes,
+        *find_label_referrers(tx, stored),
+        *list_services_using_certificate(tx, stored),
+    }
+
+
+def _uses_any(tx: Transaction, service: Service, ids: set[str]) -> bool:
+    return any(
+        not ids.isdisjoint(secret_and_config_ids(spec)) for spec in task_specs_in_use(tx, service)
+    )
+
+
+def _is_data_unchanged(current: Secret | Config, data: bytes) -> bool:
+    """Return whether an update leaves the content unchanged, in constant time."""
+    return not data or hmac.compare_digest(data, current.spec.Data)

@@ -1,0 +1,46 @@
+"""The HTTP application of a locked manager, which waits for `docker swarm unlock`."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Annotated
+
+from fastapi import APIRouter, Request
+
+from manager.routing.arguments import body
+from skep.api.access.control import AccessControl
+from skep.api.http.app import Api
+from skep.api.http.bodies import EmptyResponse, JsonResponse
+from skep.api.http.fastapi_app import FastApiApp
+from skep.api.swarm_errors import ManagerNotReady, SwarmLocked
+from skep.api.types.swarm import SwarmUnlockRequest
+
+Unlock = Callable[[str], Awaitable[None]]
+
+_METHODS = ["GET", "HEAD", "POST", "PUT", "DELETE"]
+
+
+def create_locked_api(
+    unlock: Unlock, is_unlocked: Callable[[], bool], access: AccessControl
+) -> Api:
+    """Return an application that accepts the unlock key and refuses everything else."""
+    router = APIRouter()
+
+    @router.post("/swarm/unlock")
+    async def post_unlock(
+        unlock_request: Annotated[SwarmUnlockRequest, body(SwarmUnlockRequest)],
+    ) -> EmptyResponse:
+        await unlock(unlock_request.UnlockKey)
+        return EmptyResponse(200)
+
+    @router.get("/health/live")
+    async def live() -> JsonResponse:
+        return JsonResponse({"status": "live"})
+
+    @router.api_route("/{rest:path}", methods=_METHODS)
+    async def refuse(rest: str, request: Request) -> JsonResponse:
+        raise ManagerNotReady if is_unlocked() else SwarmLocked
+
+    app = FastApiApp(access)
+    app.include_router(router)
+    return app

@@ -1,0 +1,1 @@
+"""Validation of service specs, free of I/O."""

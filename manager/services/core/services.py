@@ -1,0 +1,120 @@
+"""Validate specs of services: name, tasks, mode, updates, endpoint."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from msgspec.structs import replace
+
+from manager.services.core.containers import SAMPLE_CONTEXT
+from manager.services.core.endpoints import check_endpoint_spec
+from manager.services.core.ignored import list_ignored_service_fields
+from manager.services.core.labels import check_service_labels
+from manager.services.core.plugins import check_plugin_service
+from manager.services.core.tasks import check_task_spec
+from manager.state.core.names import check_dns_name
+from manager.state.core.service_spec import REPLICA_LIMIT
+from manager.state.core.storable import check_storable
+from manager.state.objects.node import Node
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
+from skep.api.data_root import DOCKER_PATHS_PLUGIN, data_root_hint, has_counterpart
+from skep.api.errors import InvalidArgument
+from skep.api.templates.limits import Budget
+from skep.api.types.nodes import PluginDescription
+from skep.api.types.services import (
+    FailureAction,
+    ServiceMode,
+    ServiceSpec,
+    UpdateConfig,
+    UpdateOrder,
+)
+
+
+def check_service_spec(
+    spec: ServiceSpec,
+    stored: Sequence[ServiceSpec] = (),
+    nodes: Iterable[Node] = (),
+    *,
+    level: CompatibilityLevel = NEWEST_LEVEL,
+) -> list[str]:
+    """Reject a service that could never run; return warnings.
+
+    stored: the service's stored specs, which an older release may have validated less strictly.
+    Errors:  InvalidArgument, Unimplemented.
+    """
+    check_dns_name(spec.Name)
+    check_storable(spec)  # limit the size before any field is parsed
+    context = replace(SAMPLE_CONTEXT, service_name=spec.Name, service_labels=spec.Labels)
+    is_stored = any(_get_templated_fields(old) == _get_templated_fields(spec) for old in stored)
+    check_task_spec(spec.TaskTemplate, context, Budget(is_stored=is_stored))
+    _check_mode(spec.Mode)
+    check_plugin_service(spec)
+    if spec.Mode.ReplicatedJob is not None or spec.Mode.GlobalJob is not None:
+        if spec.UpdateConfig is not None:
+            raise InvalidSpec("Jobs may not have an update config")
+    else:
+        _check_update(spec.UpdateConfig)
+    _check_update(spec.RollbackConfig)
+    check_endpoint_spec(spec.EndpointSpec)
+    return [
+        *check_service_labels(spec, stored, level),
+        *_mount_warnings(spec, nodes),
+        *list_ignored_service_fields(spec),
+    ]
+
+
+def _mount_warnings(spec: ServiceSpec, nodes: Iterable[Node]) -> list[str]:
+    """Warn about bind mounts of Docker's data root, unless all nodes redirect them.
+
+    The warning assumes that Skep's data root is at its default path.
+    """
+    container = spec.TaskTemplate.ContainerSpec
+    mounts = container.Mounts if container is not None else []
+    sources = [mount.Source or "" for mount in mounts if mount.Type == "bind"]
+    if any(map(has_counterpart, sources)) and _has_docker_paths_everywhere(nodes):
+        sources = [source for source in sources if not has_counterpart(source)]
+    return [hint for hint in map(data_root_hint, sources) if hint]
+
+
+def _has_docker_paths_everywhere(nodes: Iterable[Node]) -> bool:
+    plugin = PluginDescription(*DOCKER_PATHS_PLUGIN)
+    # Standalone managers have no engine, and so no plugins.
+    engines = [plugins for node in nodes if (plugins := node.description.Engine.Plugins)]
+    return bool(engines) and all(plugin in plugins for plugins in engines)
+
+
+def _get_templated_fields(spec: ServiceSpec) -> object:
+    container = spec.TaskTemplate.ContainerSpec
+    return container and (container.Hostname, container.Env, container.Mounts)
+
+
+def _check_mode(mode: ServiceMode) -> None:
+    modes = (mode.Replicated, mode.Global, mode.ReplicatedJob, mode.GlobalJob)
+    if sum(map(bool, modes)) > 1:
+        raise InvalidArgument("must specify only one service mode")
+    if mode.Replicated is not None:
+        _check_count("replicas", mode.Replicated.Replicas)
+    if mode.ReplicatedJob is not None:
+        _check_count("concurrent tasks", mode.ReplicatedJob.MaxConcurrent)
+        _check_count("completions", mode.ReplicatedJob.TotalCompletions)
+
+
+def _check_count(noun: str, count: int | None) -> None:
+    if count is not None and count > REPLICA_LIMIT:
+        raise InvalidSpec(f"Number of {noun} must be at most {REPLICA_LIMIT}, not {count}")
+
+
+def _check_update(config: UpdateConfig | None) -> None:
+    if config is None:
+        return
+    if config.FailureAction and config.FailureAction not in set(FailureAction):
+        raise InvalidArgument(f"unrecognized update failure action {config.FailureAction}")
+    if config.Order and config.Order not in set(UpdateOrder):
+        raise InvalidArgument(f"unrecognized update order {config.Order}")
+    if config.Delay < 0:
+        raise InvalidSpec("TaskSpec: update-delay cannot be negative")
+    if config.Monitor < 0:
+        raise InvalidSpec("TaskSpec: update-monitor cannot be negative")
+    if not 0 <= config.MaxFailureRatio <= 1:
+        raise InvalidSpec("TaskSpec: update-maxfailureratio cannot be less than 0 or bigger than 1")

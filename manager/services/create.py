@@ -1,0 +1,98 @@
+"""Create a service."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from manager.allocator.core.port_addresses import list_address_warnings, list_ingress_warnings
+from manager.autoscale.core.count import describe_ignored_count, keep_count
+from manager.gateway.core.certificate_admission import check_certificate
+from manager.orchestrator.claims.core.warnings import list_create_warnings
+from manager.orchestrator.core.cron_schedule import parse_schedule
+from manager.orchestrator.core.dependencies import check_cycles
+from manager.routing.env import ClusterEnv
+from manager.secrets.core.references import describe_older_versions
+from manager.secrets.expiry.core.expiry import describe_expired_references
+from manager.services.core.services import check_service_spec
+from manager.services.references import (
+    check_content_rights,
+    check_ports,
+    check_references,
+    list_mount_type_warnings,
+    resolve_networks,
+)
+from manager.state.core.compatibility import get_level
+from manager.state.core.revisions import record_revision
+from manager.state.core.service_spec import normalize_spec
+from manager.state.core.transaction import Transaction
+from manager.state.objects.service import JobRun, Service
+from manager.trust.admission import ImageChange, admit_image
+from skep.api.access.principal import SYSTEM, Principal
+from skep.api.ids import new_object_id
+from skep.api.types.services import ServiceCreateResponse, ServiceSpec
+
+_GENERATED_NAME_ID_LENGTH = 10
+
+
+async def create_service(
+    env: ClusterEnv, spec: ServiceSpec, registry_auth: str = "", principal: Principal = SYSTEM
+) -> ServiceCreateResponse:
+    """Store a new service, whose tasks the orchestrator then creates.
+
+    If the spec has no name, one is generated from the service id.
+
+    registry_auth:  registry credentials, encoded as in the X-Registry-Auth header.
+    principal:      the user to record in the service's revision history.
+    Errors:  InvalidArgument, ServiceExists, ReferencesMissing, PublishedPortTaken, NoSuchNetwork,
+             UntrustedImage.
+    """
+    service_id = new_object_id()
+    sent = spec
+    spec = normalize_spec(
+        replace(spec, Name=spec.Name or f"service-{service_id[:_GENERATED_NAME_ID_LENGTH]}")
+    )
+    warnings = check_service_spec(
+        spec, nodes=env.store.view().nodes, level=get_level(env.store.view())
+    )
+    check_content_rights(env, spec)
+    image = await admit_image(env, ImageChange(spec, registry_auth))
+    spec = image.pin(spec)
+
+    def change(tx: Transaction) -> list[str]:
+        admission_warnings = add_service(tx, service_id, spec, registry_auth, principal.author)
+        stored = tx.services.require(service_id).spec
+        return [
+            *admission_warnings,
+            *list_create_warnings(tx, tx.services.require(service_id)),
+            *image.record(tx, service_id),
+            *describe_ignored_count(sent, stored),
+        ]
+
+    warnings += await env.store.update(change)
+    return ServiceCreateResponse(ID=service_id, Warnings=warnings or None)
+
+
+def add_service(
+    tx: Transaction, service_id: str, spec: ServiceSpec, registry_auth: str, author: str
+) -> list[str]:
+    """Admit and create a service with a valid, normalized spec; return warnings.
+
+    Errors:  as `create_service`.
+    """
+    resolved = keep_count(None, resolve_networks(tx, spec))
+    check_references(tx, resolved)
+    check_ports(tx, resolved, service_id)
+    warnings = check_certificate(tx, resolved, None)
+    is_job = resolved.Mode.ReplicatedJob is not None or resolved.Mode.GlobalJob is not None
+    is_cron_job = parse_schedule(resolved) is not None
+    job = JobRun(started_ns=tx.now_ns, is_waiting=is_cron_job) if is_job else None
+    service = tx.services.create(
+        Service(id=service_id, spec=resolved, registry_auth=registry_auth, job=job)
+    )
+    check_cycles(tx, service)
+    record_revision(tx, None, service, author)
+    warnings += describe_older_versions(tx, resolved.TaskTemplate)
+    warnings += describe_expired_references(tx, resolved.TaskTemplate)
+    warnings += list_mount_type_warnings(tx, resolved.TaskTemplate)
+    warnings += list_ingress_warnings(resolved, tx.networks)
+    return [*warnings, *list_address_warnings(resolved, tx.nodes)]

@@ -1,0 +1,203 @@
+"""Check that a service's references exist, and that its published ports are free."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from msgspec.structs import astuple, replace
+
+from manager.access.core.sockets import check_socket_grant
+from manager.allocator.core.ingress_labels import health_ports
+from manager.gateway.core.admission import check_hosts
+from manager.networks.core.validate import NODE_LOCAL_DRIVERS
+from manager.routing.env import ClusterEnv
+from manager.secrets.core.names import get_original_name
+from manager.secrets.core.references_in_labels import check_named_secrets
+from manager.secrets.core.variables import check_variable_values
+from manager.secrets.reload.core.admission import check_variable_templates
+from manager.state.core.cluster_network import find_network
+from manager.state.core.endpoint_keys import list_port_keys
+from manager.state.core.query import View
+from manager.state.core.specs_in_use import find_endpoint_users, specs_in_use
+from manager.state.core.tables import NETWORKS
+from manager.state.core.transaction import Transaction
+from manager.state.objects.config import Config
+from manager.state.objects.secret import Secret
+from manager.state.objects.service import Service
+from manager.state.refs import resolve
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.cluster_errors import IngressAttachment, PublishedPortTaken, ReferencesMissing
+from skep.api.errors import Forbidden
+from skep.api.node_networks import find_predefined_network
+from skep.api.types.cluster_networks import NetworkAttachmentConfig, PortConfig, PublishMode
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskSpec
+
+_Port = tuple[str, int]
+"""A protocol and a published port number."""
+
+
+class LocalNetwork(Forbidden):
+    """The network is local-scoped, so it cannot connect tasks on different nodes."""
+
+    def __init__(self, name: str) -> None:
+        super().__init__(
+            f"The network {name} cannot be used with services. Only networks scoped to the swarm "
+            "can be used, such as those created with the overlay driver."
+        )
+
+
+def resolve_networks(tx: View | Transaction, spec: ServiceSpec) -> ServiceSpec:
+    """Return the spec with network ids instead of names.
+
+    Errors:  NoSuchNetwork, AmbiguousRef, LocalNetwork, IngressAttachment.
+    """
+    template = spec.TaskTemplate
+    if not spec.Networks and not template.Networks:
+        return spec
+    return replace(
+        spec,
+        Networks=_resolve_attachments(tx, spec.Networks),
+        TaskTemplate=replace(template, Networks=_resolve_attachments(tx, template.Networks)),
+    )
+
+
+def check_content_rights(env: ClusterEnv, spec: ServiceSpec) -> None:
+    """Refuse secrets and configs that the user may not use, before an error describes them."""
+    if env.rights is not UNRESTRICTED:
+        from manager.access.admission.core import references  # noqa: PLC0415 - off in most clusters
+
+        references.check_new_contents(env.store.view(), env.rights, spec)
+
+
+def check_references(tx: Transaction, spec: ServiceSpec) -> None:
+    """Reject references to missing networks, secrets or configs; both id and name must match.
+
+    Errors:  ReferencesMissing; InvalidSpec, for a label that names a secret, a role or a scope,
+             or for a secret variable.
+    """
+    stored = tx.services.find(name=spec.Name)
+    check_named_secrets(tx, spec.Labels, {} if stored is None else stored.spec.Labels)
+    check_socket_grant(tx, spec, stored)
+    if attachments := (*spec.TaskTemplate.Networks, *spec.Networks):
+        _check_networks_exist(tx, attachments)
+    container = spec.TaskTemplate.ContainerSpec
+    if container is None:
+        return
+    if container.Secrets or container.Configs:
+        _check_contents_exist(tx, container)
+    check_variable_values(tx, spec)
+    check_variable_templates(tx, spec)
+
+
+def _check_networks_exist(tx: Transaction, attachments: Iterable[NetworkAttachmentConfig]) -> None:
+    targets = [attachment.Target for attachment in attachments]
+    if missing := [id_ for id_ in targets if find_network(tx, id_) is None]:
+        raise ReferencesMissing("network", missing)
+
+
+def _check_contents_exist(tx: Transaction, container: ContainerSpec) -> None:
+    secrets = [(reference.SecretID, reference.SecretName) for reference in container.Secrets]
+    if missing := [
+        name for id_, name in secrets if _get_reference_name(tx.secrets.get(id_)) != name
+    ]:
+        raise ReferencesMissing("secret", missing)
+    configs = [(config.ConfigID, config.ConfigName) for config in container.Configs]
+    if missing := [
+        name for id_, name in configs if _get_reference_name(tx.configs.get(id_)) != name
+    ]:
+        raise ReferencesMissing("config", missing)
+
+
+def _get_reference_name(stored: Secret | Config | None) -> str | None:
+    return None if stored is None else get_original_name(stored)
+
+
+def list_mount_type_warnings(tx: Transaction, task: TaskSpec) -> list[str]:
+    """Warn of mounts that name a cluster volume, but would get a volume of the node."""
+    return [
+        f"the mount at {mount.Target} uses a volume of each node, not the cluster volume "
+        f"{mount.Source}: give the mount the type cluster"
+        for mount in (task.ContainerSpec.Mounts if task.ContainerSpec else ())
+        if mount.Type == "volume" and mount.Source and tx.volumes.find(name=mount.Source)
+    ]
+
+
+def check_ports(tx: Transaction, spec: ServiceSpec, service_id: str) -> None:
+    """Reject ingress ports and gateway host names that another service already uses.
+
+    Host-mode ports may be shared: the scheduler places their tasks on different nodes.
+    Errors:  PublishedPortTaken, HostTaken, GatewayPortTaken.
+    """
+    check_hosts(tx, spec, service_id)
+    ports = [] if spec.EndpointSpec is None else spec.EndpointSpec.Ports
+    if not (ports := [*ports, *health_ports(spec)]):
+        return
+    service = tx.services.get(service_id)
+    # The ports that the service holds were checked before.
+    held = set() if service is None else set(map(astuple, service.endpoint.Ports))
+    ports = [port for port in ports if astuple(port) not in held]
+    ingress_ports = {
+        _port_key(port) for port in ports if port.PublishedPort and not _is_host_mode(port)
+    }
+    host_ports = {_port_key(port) for port in ports if port.PublishedPort and _is_host_mode(port)}
+    if not ingress_ports and not host_ports:
+        return
+    keys = list_port_keys(number for _, number in ingress_ports | host_ports)
+    for other in find_endpoint_users(tx, keys, service_id):
+        _check_port_conflicts(tx, other, ingress_ports, host_ports)
+
+
+def _check_port_conflicts(
+    tx: Transaction, other: Service, ingress_ports: set[_Port], host_ports: set[_Port]
+) -> None:
+    for port in _list_published_ports(tx, other):
+        key = _port_key(port)
+        if _is_host_mode(port):
+            if key in ingress_ports:
+                raise PublishedPortTaken(
+                    port.PublishedPort, other.spec.Name, other.id, "a host-published"
+                )
+        elif key in ingress_ports or key in host_ports:
+            raise PublishedPortTaken(port.PublishedPort, other.spec.Name, other.id, "an ingress")
+
+
+def _list_published_ports(tx: Transaction, service: Service) -> Iterable[PortConfig]:
+    """Return the ports that a service publishes now, or would publish after a rollback."""
+    ports = [*service.endpoint.Ports]
+    for spec in specs_in_use(tx, service):
+        ports += [] if spec.EndpointSpec is None else spec.EndpointSpec.Ports
+        ports += health_ports(spec)
+    return (port for port in ports if port.PublishedPort)
+
+
+def _port_key(port: PortConfig) -> _Port:
+    return (port.Protocol or "tcp", port.PublishedPort)
+
+
+def _is_host_mode(port: PortConfig) -> bool:
+    return port.PublishMode == PublishMode.HOST
+
+
+def _resolve_attachments(
+    tx: View | Transaction, attachments: list[NetworkAttachmentConfig]
+) -> list[NetworkAttachmentConfig]:
+    return [
+        replace(
+            attachment,
+            Target=find_predefined_network(attachment.Target)
+            or _resolve_network_id(tx, attachment.Target),
+        )
+        for attachment in attachments
+    ]
+
+
+def _resolve_network_id(tx: View | Transaction, ref: str) -> str:
+    network = resolve(NETWORKS, tx.networks, ref)
+    if network.spec.Ingress:
+        raise IngressAttachment(network.spec.Name)
+    driver = network.spec.DriverConfiguration
+    if driver is not None and driver.Name in NODE_LOCAL_DRIVERS and network.spec.Scope == "local":
+        raise LocalNetwork(network.spec.Name)
+    return network.id

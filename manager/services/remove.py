@@ -1,0 +1,38 @@
+"""Remove a service."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from manager.routing.env import ClusterEnv
+from manager.services.refs import resolve_service
+from manager.stacks.core.history import delete_history_if_empty
+from manager.state.core.revisions import delete_revisions
+from manager.state.core.transaction import Transaction
+from manager.state.objects.service import Service
+from skep.api.types.stacks import NAMESPACE_LABEL
+
+
+async def remove_service(env: ClusterEnv, ref: str) -> None:
+    """Remove a service. Users no longer see it, and its name and ports are released immediately.
+
+    The orchestrator stops its tasks; the object is deleted after the last task. A stack's history
+    goes with its last service, since `docker stack rm` knows nothing of it.
+    Errors:  NoSuchService, AmbiguousRef.
+    """
+
+    def change(tx: Transaction) -> None:
+        service = resolve_service(tx.services, ref)
+        delete_service(tx, service)
+        delete_history_if_empty(tx, service.spec.Labels.get(NAMESPACE_LABEL, ""))
+
+    await env.store.update(change)
+
+
+def delete_service(tx: Transaction, service: Service) -> None:
+    """Mark a service as removed, or delete it if it has no tasks."""
+    if tx.tasks.count(service=service.id):
+        tx.services.update(replace(service, is_removed=True))
+    else:
+        tx.services.remove(service.id)
+        delete_revisions(tx, service.id)

@@ -1,0 +1,168 @@
+"""List a service's revision history, and roll back to an earlier revision."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from manager.gateway.core.certificate_admission import check_certificate
+from manager.orchestrator.core.immediate import make_immediate
+from manager.rollouts.core.changes import (
+    active_rollout,
+    as_revision,
+    supersede_rollout,
+    with_revision_labels,
+)
+from manager.routing.env import ClusterEnv
+from manager.secrets.core.kept_versions import (
+    describe_kept_secrets,
+    keeps_secrets,
+    with_present_secrets,
+)
+from manager.secrets.core.references import find_newest_versions, with_versions
+from manager.services.references import check_ports, check_references
+from manager.services.refs import resolve_service
+from manager.services.update import (
+    build_rollback_response,
+    find_current_service,
+    manual_rollback_status,
+    with_new_spec,
+)
+from manager.state.core.query import View
+from manager.state.core.revisions import record_revision, revisions_of
+from manager.state.core.transaction import Transaction
+from manager.state.objects.revision import Revision
+from manager.state.objects.service import Service
+from manager.trust.admission import ImageAdmission, ImageChange, admit_image
+from manager.upgrades.core.features import IMMEDIATE_ROLLBACKS, FeatureUnavailable
+from skep.api.access.principal import Principal
+from skep.api.errors import NotFound
+from skep.api.types.revisions import ServiceRevision
+from skep.api.types.services import ServiceUpdateResponse
+from skep.process.times import to_api_time
+
+
+class NoSuchRevision(NotFound):
+    """The service has no such revision, or it was deleted."""
+
+    def __init__(self, name: str, number: int) -> None:
+        super().__init__(
+            f"service {name} has no revision {number}: see skep service history {name}"
+        )
+
+
+async def list_revisions(env: ClusterEnv, ref: str) -> list[ServiceRevision]:
+    """Return the revisions of a service, newest first. Errors: NoSuchService."""
+    view = env.store.view()
+    service = resolve_service(view.services, ref)
+    return _render_revisions(view, service)
+
+
+def _render_revisions(view: View, service: Service) -> list[ServiceRevision]:
+    revisions = revisions_of(view, service.id)
+    if not revisions:  # stored by release 0.1.0; its next change records this spec as revision 1
+        created_at = to_api_time(service.meta.updated_ns)
+        return [
+            ServiceRevision(
+                Number=1, CreatedAt=created_at, Author="", IsCurrent=True, Spec=service.spec
+            )
+        ]
+    return [
+        ServiceRevision(
+            Number=revision.number,
+            CreatedAt=to_api_time(revision.meta.created_ns),
+            Author=revision.author,
+            IsCurrent=revision is revisions[-1],
+            Spec=revision.spec,
+        )
+        for revision in reversed(revisions)
+    ]
+
+
+async def roll_back_to_revision(
+    env: ClusterEnv,
+    ref: str,
+    number: int,
+    principal: Principal,
+    restores_secrets: bool | None = None,
+    *,
+    is_immediate: bool = False,
+) -> ServiceUpdateResponse:
+    """Roll a service back to an earlier revision, following its rollback config.
+
+    The replica count and the service's labels, other than task labels, are preserved.
+    restores_secrets: whether secrets return to the revision's versions; None for the default.
+    is_immediate: replace all tasks at once, and wait for no delay or stream of the old ones.
+    Errors:  NoSuchService, NoSuchRevision, ReferencesMissing, PublishedPortTaken, UntrustedImage.
+    """
+    image = await admit_revision(env, await find_current_service(env, ref), number)
+
+    def change(tx: Transaction) -> ServiceUpdateResponse:
+        service = resolve_service(tx.services, ref)
+        keeps = keeps_secrets(tx, service) if restores_secrets is None else not restores_secrets
+        updated = replace(
+            with_revision(tx, service, number, image, use_present_secrets=keeps),
+            update_status=manual_rollback_status(tx.now_ns),
+        )
+        if is_immediate:
+            if tx.schema < IMMEDIATE_ROLLBACKS.schema:
+                raise FeatureUnavailable(IMMEDIATE_ROLLBACKS)
+            updated = make_immediate(updated)
+        rollout = active_rollout(tx, service.id)
+        if rollout is not None and service.spec == updated.spec:
+            return ServiceUpdateResponse()  # already in progress
+        kept = describe_kept_secrets(tx, _get_revision(tx, service, number).spec, updated.spec)
+        updated = tx.services.update(updated)
+        record_revision(tx, service, updated, principal.author)
+        if rollout is not None:
+            supersede_rollout(tx, updated, rollout)
+        return build_rollback_response(tx, service.id, [*kept, *image.record(tx, service.id)])
+
+    return await env.store.update(change)
+
+
+async def admit_revision(env: ClusterEnv, service: Service, number: int) -> ImageAdmission:
+    """Check the image of a revision. Errors: NoSuchRevision, UntrustedImage."""
+    revision = _get_revision(env.store.view(), service, number)
+    spec = as_revision(service, revision).spec
+    return await admit_image(env, ImageChange(spec, revision.registry_auth, service))
+
+
+def _get_revision(view: View | Transaction, service: Service, number: int) -> Revision:
+    for revision in revisions_of(view, service.id):
+        if revision.number == number:
+            return revision
+    raise NoSuchRevision(service.spec.Name, number)
+
+
+def with_revision(
+    tx: Transaction,
+    service: Service,
+    number: int,
+    image: ImageAdmission,
+    *,
+    use_latest_secrets: bool = False,
+    use_present_secrets: bool = False,
+) -> Service:
+    """Return the service with the task template and endpoint spec of a revision.
+
+    use_latest_secrets: use the newest versions of the revision's secrets and configs.
+    use_present_secrets: leave the secrets, but not the configs, as the service has them.
+    Errors:  NoSuchRevision, ReferencesMissing, PublishedPortTaken.
+    """
+    revision = _get_revision(tx, service, number)
+    template = image.pin(revision.spec).TaskTemplate
+    if use_latest_secrets:
+        newest = find_newest_versions(tx, template)
+        template = with_versions(template, {old_id: new.id for old_id, new in newest.items()})
+    spec = replace(
+        service.spec,
+        TaskTemplate=template,
+        EndpointSpec=revision.spec.EndpointSpec,
+        Labels=with_revision_labels(service, revision),
+    )
+    if use_present_secrets:
+        spec = with_present_secrets(tx, service, spec)
+    check_references(tx, spec)
+    check_ports(tx, spec, service.id)
+    check_certificate(tx, spec, service)
+    return replace(with_new_spec(service, spec, tx.now_ns), registry_auth=revision.registry_auth)

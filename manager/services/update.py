@@ -1,0 +1,369 @@
+"""Update a service, or roll back its last update."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from enum import StrEnum
+
+from msgspec.structs import replace
+
+from manager.allocator.core.port_addresses import list_address_warnings, list_ingress_warnings
+from manager.allocator.core.vips import is_on_ingress
+from manager.autoscale.core.count import is_count_change, keep_count, resolve_count, without_count
+from manager.gateway.core.admission import admit_route_change
+from manager.gateway.core.certificate_admission import check_certificate
+from manager.gateway.core.warnings import iter_gateway_warnings, iter_outage_warnings
+from manager.orchestrator.claims.core.overlap import check_overlap, starts_first_by_default
+from manager.orchestrator.claims.core.warnings import list_update_warnings
+from manager.orchestrator.core.blocked_update import explain_blocked_update
+from manager.orchestrator.core.cron_schedule import LABEL as SCHEDULE_LABEL
+from manager.orchestrator.core.cron_schedule import run_if_forced
+from manager.orchestrator.core.dependencies import check_cycles
+from manager.rollouts.analysis.core.monitor import RolloutMonitor
+from manager.rollouts.core.admission import admit_rollout
+from manager.rollouts.core.changes import abort, active_rollout, record_service_change
+from manager.routing.env import ClusterEnv
+from manager.secrets.core.kept_versions import describe_kept_secrets, find_rollback_spec
+from manager.secrets.core.references import describe_older_versions, without_versions
+from manager.secrets.expiry.core.expiry import describe_expired_references
+from manager.services.core.services import check_service_spec
+from manager.services.references import (
+    check_content_rights,
+    check_ports,
+    check_references,
+    list_mount_type_warnings,
+    resolve_networks,
+)
+from manager.services.refs import resolve_service
+from manager.stacks.core.history import has_new_defaults
+from manager.stacks.core.order import keep_unset_order
+from manager.state.core.compatibility import get_level
+from manager.state.core.revisions import record_revision
+from manager.state.core.service_spec import normalize_spec
+from manager.state.core.tables import SERVICES
+from manager.state.core.transaction import Transaction
+from manager.state.objects.owners import get_owner
+from manager.state.objects.service import JobRun, Service
+from manager.state.versions import effective_version
+from manager.trust.admission import ImageChange, admit_image
+from skep.api.access.principal import SYSTEM, Principal
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.cluster_errors import (
+    ModeChange,
+    NoPreviousSpec,
+    OldNetworksChange,
+    ServiceRename,
+    StaleVersion,
+)
+from skep.api.task_labels import has_same_tasks
+from skep.api.types.services import (
+    ServiceMode,
+    ServiceSpec,
+    ServiceUpdateResponse,
+    UpdateState,
+    UpdateStatus,
+)
+from skep.process.times import to_api_time
+
+
+class AuthSource(StrEnum):
+    """`registryAuthFrom`: which stored credentials to use if an update includes none."""
+
+    SPEC = "spec"
+    PREVIOUS = "previous-spec"
+
+
+async def update_service(
+    env: ClusterEnv,
+    ref: str,
+    version: int,
+    spec: ServiceSpec,
+    registry_auth: str | AuthSource = AuthSource.SPEC,
+    principal: Principal = SYSTEM,
+) -> ServiceUpdateResponse:
+    """Replace a service's spec. The current spec becomes its `PreviousSpec`.
+
+    registry_auth:  new registry credentials, or the source of the stored credentials to use.
+    principal:      the user to record in the service's revision history.
+    Errors:  NoSuchService, AmbiguousRef, StaleVersion, InvalidArgument; ServiceRename, ModeChange,
+             OldNetworksChange; ReferencesMissing, PublishedPortTaken, NoSuchNetwork;
+             UntrustedImage.
+    """
+    sent = _restore_hidden_values(env, ref, version, spec)
+    spec = normalize_spec(sent)
+    if has_new_defaults(env.store.view(), spec):
+        spec = keep_unset_order(spec, sent)
+    matches = env.store.view().services.lookup(ref)
+    warnings = check_service_spec(
+        spec, _list_stored_specs(matches), env.store.view().nodes, level=get_level(env.store.view())
+    )
+    is_found = len(matches) == 1 and not matches[0].is_removed
+    current = matches[0] if is_found else await find_current_service(env, ref)
+    auth = _select_registry_auth(current, registry_auth)
+    check_content_rights(env, spec)
+    image = await admit_image(env, ImageChange(spec, auth, current))
+    spec = image.pin(spec)
+
+    def change(tx: Transaction) -> list[str]:
+        service = resolve_service(tx.services, ref)
+        read = next(iter(env.store.states_since(SERVICES, service.id, version)), service)
+        new_spec, count_warnings = resolve_count(
+            service, resolve_networks(tx, spec), sent, read.spec
+        )
+        updated = replace(
+            replace(_with_update_resumed(service), spec=new_spec)
+            if _is_repeat_of_rotation(service, new_spec) or is_count_change(service.spec, new_spec)
+            else with_new_spec(service, new_spec, tx.now_ns),
+            registry_auth=_select_registry_auth(service, registry_auth),
+        )
+        job_tasks = tx.tasks.by(service=service.id) if service.job else ()
+        updated, run_warnings = run_if_forced(service, updated, job_tasks, tx.now_ns)
+        read_meta = replace(service.meta, version_index=_effective_version(env, service, version))
+        updated = replace(updated, meta=read_meta)
+        monitor = env.rollout_monitor()
+        update_warnings = store_update(tx, service, updated, principal.author, monitor)
+        update_warnings += list_update_warnings(tx, service, updated)
+        return [*count_warnings, *run_warnings, *update_warnings, *image.record(tx, service.id)]
+
+    warnings += await env.store.update(change)
+    return ServiceUpdateResponse(Warnings=warnings or None)
+
+
+def _restore_hidden_values(
+    env: ClusterEnv, ref: str, version: int, spec: ServiceSpec
+) -> ServiceSpec:
+    """Undo the redaction of an inspected spec, which `docker service scale` sends back."""
+    if env.rights is UNRESTRICTED:
+        return spec
+    from manager.access.admission.trials import try_hidden_update  # noqa: PLC0415 - mostly off
+
+    service = resolve_service(env.store.view().services, ref)
+    if env.rights.allows("reveal", "service", get_owner(service)):
+        return spec
+    if _effective_version(env, service, version) != service.meta.version_index:
+        raise StaleVersion
+    return try_hidden_update(env.store.view(), env.rights, spec, service)
+
+
+def store_update(
+    tx: Transaction,
+    service: Service,
+    updated: Service,
+    author: str,
+    monitor: RolloutMonitor | None,
+    *,
+    skips_rollout: bool = False,
+) -> list[str]:
+    """Admit and store a service with a new spec, and start its rollout; return warnings.
+
+    Errors:  as `update_service`.
+    """
+    certificate_warnings = check_replacement(tx, service, updated.spec)
+    stored = tx.services.update(updated)
+    check_cycles(tx, stored)
+    previous_rollout = tx.rollouts.get(service.id)
+    record_service_change(tx, service, stored, author, skips_rollout=skips_rollout)
+    return [
+        *certificate_warnings,
+        *describe_older_versions(tx, stored.spec.TaskTemplate),
+        *describe_expired_references(tx, stored.spec.TaskTemplate),
+        *list_mount_type_warnings(tx, stored.spec.TaskTemplate),
+        *admit_route_change(tx, service.spec, stored),
+        *([] if has_same_tasks(service.spec, stored.spec) else check_overlap(tx, stored)),
+        *admit_rollout(tx, stored, previous_rollout),
+        *_warn_if_blocked(tx, stored),
+        *list_address_warnings(stored.spec, tx.nodes),
+        *([] if is_on_ingress(service.spec) else list_ingress_warnings(stored.spec, tx.networks)),
+        *(
+            []
+            if starts_first_by_default(tx, stored)
+            else iter_outage_warnings(service.spec, stored.spec)
+        ),
+        *iter_gateway_warnings(tx, stored, {} if monitor is None else monitor.reports.latest),
+    ]
+
+
+def check_replacement(tx: Transaction, service: Service, spec: ServiceSpec) -> list[str]:
+    """Reject a spec that cannot replace a service's spec in this cluster; return warnings."""
+    _check_immutable_fields(service.spec, spec)
+    check_references(tx, spec)
+    check_ports(tx, spec, service.id)
+    return check_certificate(tx, spec, service)
+
+
+def _warn_if_blocked(tx: Transaction, service: Service) -> list[str]:
+    reason = explain_blocked_update(tx, service)
+    return [f"the update is blocked: {reason}"] if reason else []
+
+
+async def find_current_service(env: ClusterEnv, ref: str) -> Service:
+    """Return a service before its transaction. Errors: NoSuchService, AmbiguousRef."""
+    if env.store.view().services.lookup(ref):
+        return resolve_service(env.store.view().services, ref)
+    # A new leader may not have applied the service's creation yet.
+    return await env.store.update(lambda tx: resolve_service(tx.services, ref))
+
+
+def _list_stored_specs(services: list[Service]) -> list[ServiceSpec]:
+    """Return a service's current and previous spec.
+
+    A client may roll back by sending the previous spec as an update.
+    """
+    return [spec for service in services for spec in (service.spec, service.previous_spec) if spec]
+
+
+async def roll_back_service(
+    env: ClusterEnv, ref: str, version: int, principal: Principal = SYSTEM
+) -> ServiceUpdateResponse:
+    """Swap a service's current and previous spec; if a rollout is in progress, abort it instead.
+
+    Errors:  NoSuchService, AmbiguousRef, StaleVersion, NoPreviousSpec, PublishedPortTaken,
+             ReferencesMissing, UntrustedImage.
+    """
+    current = await find_current_service(env, ref)
+    is_abort = active_rollout(env.store.view(), current.id) is not None
+    target = current.spec if is_abort else current.previous_spec or current.spec
+    image = await admit_image(env, ImageChange(target, current.previous_registry_auth, current))
+
+    def change(tx: Transaction) -> ServiceUpdateResponse:
+        service = resolve_service(tx.services, ref)
+        base_version = _effective_version(env, service, version)
+        rollout = active_rollout(tx, service.id)
+        if rollout is not None:
+            if base_version != service.meta.version_index:
+                raise StaleVersion
+            abort(tx, service, rollout, f"rolled back by {principal.author or 'a client'}")
+            return build_rollback_response(tx, service.id)
+        if service.previous_spec is None:
+            raise NoPreviousSpec(service.id)
+        previous = find_rollback_spec(tx, service)
+        check_references(tx, previous)
+        check_ports(tx, previous, service.id)
+        check_certificate(tx, previous, service)
+        rolled_back = _with_previous_spec(service, image.pin(previous), tx.now_ns)
+        if previous != service.previous_spec:  # no task has run with it
+            rolled_back = replace(rolled_back, spec_version=next_spec_version(service))
+        record_revision(
+            tx, service, tx.services.update(rolled_back, version=base_version), principal.author
+        )
+        kept = describe_kept_secrets(tx, service.previous_spec, previous)
+        return build_rollback_response(tx, service.id, [*kept, *image.record(tx, service.id)])
+
+    return await env.store.update(change)
+
+
+def build_rollback_response(
+    tx: Transaction, service_id: str, image_warnings: Sequence[str] = ()
+) -> ServiceUpdateResponse:
+    """Return the response to a rollback, with warnings, such as for each rotation it undid."""
+    service = tx.services.require(service_id)
+    warnings = describe_older_versions(tx, service.spec.TaskTemplate)
+    warnings += [*image_warnings, *_warn_if_blocked(tx, service)]
+    return ServiceUpdateResponse(Warnings=warnings) if warnings else ServiceUpdateResponse()
+
+
+def _effective_version(env: ClusterEnv, service: Service, version: int) -> int:
+    def get_user_fields(state: Service) -> object:
+        return without_count(state.spec), state.spec_version
+
+    return effective_version(env.store, SERVICES, service, version, get_user_fields)
+
+
+def _is_repeat_of_rotation(service: Service, new_spec: ServiceSpec) -> bool:
+    """Return whether an update only repeats the change that a secret rotation has made.
+
+    `docker stack deploy` updates a secret and then its services. If that counted as a second
+    update, a rollback would no longer restore the version from before the deploy.
+    """
+    previous = service.previous_spec
+    if previous is None or service.job is not None or new_spec != service.spec:
+        return False
+    old_template, new_template = previous.TaskTemplate, new_spec.TaskTemplate
+    return old_template != new_template and without_versions(old_template) == without_versions(
+        new_template
+    )
+
+
+def _with_update_resumed(service: Service) -> Service:
+    """Return the service with its update resumed, even if the update was paused."""
+    status = service.update_status
+    is_updating = status is not None and status.State == UpdateState.UPDATING
+    return service if is_updating else replace(service, update_status=None)
+
+
+def _select_registry_auth(service: Service, auth: str | AuthSource) -> str:
+    match auth:
+        case AuthSource.SPEC:
+            return service.registry_auth
+        case AuthSource.PREVIOUS if service.previous_spec is None:
+            raise NoPreviousSpec(service.id)
+        case AuthSource.PREVIOUS:
+            return service.previous_registry_auth
+        case _:
+            return auth
+
+
+def _check_immutable_fields(old_spec: ServiceSpec, new_spec: ServiceSpec) -> None:
+    if old_spec.Name != new_spec.Name:
+        raise ServiceRename
+    if _mode_flags(old_spec.Mode) != _mode_flags(new_spec.Mode):
+        raise ModeChange
+    if old_spec.Networks != new_spec.Networks and new_spec.Networks:
+        raise OldNetworksChange
+
+
+def _mode_flags(mode: ServiceMode) -> tuple[bool, ...]:
+    modes = (mode.Replicated, mode.Global, mode.ReplicatedJob, mode.GlobalJob)
+    return tuple(map(bool, modes))
+
+
+def with_new_spec(service: Service, spec: ServiceSpec, now_ns: int) -> Service:
+    """Return the service with a new spec; the current spec becomes the previous spec."""
+    return replace(
+        service,
+        spec=spec,
+        spec_version=next_spec_version(service),
+        previous_spec=service.spec,
+        previous_spec_version=service.spec_version,
+        previous_registry_auth=service.registry_auth,
+        update_status=None,
+        job=_next_job_run(service.job, spec, now_ns),
+    )
+
+
+def next_spec_version(service: Service) -> int:
+    """Return an unused version number for a service's next spec.
+
+    The object's version is not sufficient: it is provisional if one Raft entry has two updates.
+    """
+    return max(service.meta.version_index, service.spec_version + 1)
+
+
+def _with_previous_spec(service: Service, previous: ServiceSpec, now_ns: int) -> Service:
+    return replace(
+        service,
+        spec=keep_count(service, previous),
+        spec_version=service.previous_spec_version,
+        registry_auth=service.previous_registry_auth,
+        previous_spec=service.spec,
+        previous_spec_version=service.spec_version,
+        previous_registry_auth=service.registry_auth,
+        update_status=manual_rollback_status(now_ns),
+        job=_next_job_run(service.job, previous, now_ns),
+    )
+
+
+def manual_rollback_status(now_ns: int) -> UpdateStatus:
+    """Return the update status after a user requested a rollback."""
+    return UpdateStatus(
+        State=UpdateState.ROLLBACK_STARTED.value,
+        StartedAt=to_api_time(now_ns),
+        Message="manually requested rollback",
+    )
+
+
+def _next_job_run(job: JobRun | None, spec: ServiceSpec, now_ns: int) -> JobRun | None:
+    """Return the job run that an update starts; a cron job keeps its schedule."""
+    if job is None or SCHEDULE_LABEL in spec.Labels:
+        return job
+    return JobRun(iteration=job.iteration + 1, started_ns=now_ns)

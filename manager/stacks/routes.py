@@ -1,0 +1,111 @@
+"""Routes under /stacks."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from fastapi import APIRouter, Request
+
+from manager.monitoring.summaries.task_index import Indexes
+from manager.routing.arguments import DIFF_QUERY, Query, body
+from manager.routing.envs import Cluster
+from manager.stacks.compare import compare_stack_revisions
+from manager.stacks.core.history import get_settings
+from manager.stacks.deploy import deploy_stack, plan_stack
+from manager.stacks.rollback import plan_rollback, roll_back_stack
+from manager.stacks.status import list_history, list_stacks, report_stack
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import InvalidArgument
+from skep.api.http.bodies import JsonResponse
+from skep.api.http.openapi import describe
+from skep.api.http.principals import get_principal, get_rights
+from skep.api.types.revisions import RevisionDiff
+from skep.api.types.stacks import (
+    StackDeployRequest,
+    StackDeployResponse,
+    StackHistoryEntry,
+    StackPlan,
+    StackRollbackPlan,
+    StackRollbackRequest,
+    StackSettings,
+    StackStatus,
+)
+
+router = APIRouter()
+
+_DeployBody = Annotated[StackDeployRequest, body(StackDeployRequest)]
+_RollbackBody = Annotated[StackRollbackRequest, body(StackRollbackRequest, optional=True)]
+_REVISION_QUERY = {"revision": (int, "The revision to show, instead of the newest.")}
+
+
+@router.get("/stacks", openapi_extra=describe(list[StackStatus]))
+async def get_stacks(env: Cluster) -> JsonResponse:
+    """List stacks."""
+    return JsonResponse(list_stacks(env))
+
+
+@router.get("/stacks/{name}", openapi_extra=describe(StackStatus, query=_REVISION_QUERY))
+async def get_stack(name: str, env: Cluster, indexes: Indexes, query: Query) -> JsonResponse:
+    """Show a stack's services, and the progress or result of its deploy."""
+    number = query.integer("revision", 0)
+    return JsonResponse(await report_stack(env, name, number, indexes))
+
+
+@router.get("/stacks/{name}/revisions", openapi_extra=describe(list[StackHistoryEntry]))
+async def get_stack_revisions(name: str, env: Cluster) -> JsonResponse:
+    """List a stack's revisions, newest first."""
+    return JsonResponse(list_history(env, name))
+
+
+@router.get("/stacks/{name}/settings", openapi_extra=describe(StackSettings))
+async def get_stack_settings(name: str, env: Cluster) -> JsonResponse:
+    """Show the defaults and the project of a stack, or those that a new stack would get."""
+    return JsonResponse(get_settings(await env.store.read_current(), name))
+
+
+@router.get("/stacks/{name}/diff", openapi_extra=describe(RevisionDiff, query=DIFF_QUERY))
+async def get_stack_diff(name: str, env: Cluster, query: Query, request: Request) -> JsonResponse:
+    """Compare the services of two revisions of a stack."""
+    if (rights := get_rights(request.scope)) is not UNRESTRICTED:
+        rights.require("inspect", "service", name)
+    old, new = query.integer("from"), query.integer("to")
+    return JsonResponse(compare_stack_revisions(env, name, old, new))
+
+
+@router.post("/stacks/{name}/plan", openapi_extra=describe(StackPlan))
+async def post_stack_plan(name: str, env: Cluster, deploy: _DeployBody) -> JsonResponse:
+    """Show the changes and faults of a deploy, without changing anything."""
+    _check_name(name, deploy)
+    return JsonResponse(await plan_stack(env, deploy))
+
+
+@router.post("/stacks/{name}/deploy", openapi_extra=describe(StackDeployResponse))
+async def post_stack_deploy(
+    name: str, env: Cluster, request: Request, deploy: _DeployBody
+) -> JsonResponse:
+    """Start a deploy: 400 with all faults if there are any, 409 during another deploy."""
+    _check_name(name, deploy)
+    response = await deploy_stack(env, deploy, get_principal(request.scope))
+    return JsonResponse(response)
+
+
+@router.post("/stacks/{name}/rollback", openapi_extra=describe(StackDeployResponse))
+async def post_stack_rollback(
+    name: str, env: Cluster, request: Request, rollback: _RollbackBody
+) -> JsonResponse:
+    """Deploy an earlier revision again, or undo the deploy in progress."""
+    response = await roll_back_stack(env, name, rollback, get_principal(request.scope))
+    return JsonResponse(response)
+
+
+@router.post("/stacks/{name}/rollback/plan", openapi_extra=describe(StackRollbackPlan))
+async def post_stack_rollback_plan(
+    name: str, env: Cluster, rollback: _RollbackBody
+) -> JsonResponse:
+    """Show the changes, hazards and faults of a rollback, without changing anything."""
+    return JsonResponse(await plan_rollback(env, name, rollback))
+
+
+def _check_name(name: str, deploy: StackDeployRequest) -> None:
+    if deploy.Spec.Name != name:
+        raise InvalidArgument("the stack's name in the path differs from Spec.Name")

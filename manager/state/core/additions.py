@@ -1,0 +1,112 @@
+"""The fields and object kinds that were added after schema version 1.
+
+They are written only once all managers can read them. While an older manager is a member, a change
+that uses them is rejected, never silently stripped.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from msgspec import Struct
+
+from manager.state.core.tables import Table
+from manager.state.objects.claim import Claim
+from manager.state.objects.cluster import Cluster, RootCA
+from manager.state.objects.config import Config
+from manager.state.objects.network import Network
+from manager.state.objects.node import Node
+from manager.state.objects.rollout import Analysis, Rollout
+from manager.state.objects.secret import Secret
+from manager.state.objects.service import JobRun, Service
+from manager.state.objects.stack import SavedContent, StackRevision
+from manager.state.objects.task import Task
+from manager.state.objects.volume import Volume
+from skep.api.additions import Additions, compute_min_version
+from skep.api.types.tasks import TaskStatus
+
+FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
+    Analysis: {"prometheus_secret": 3, "webhook_secret": 3, "max_failed_checks": 3, "resumes": 3},
+    Rollout: {
+        "is_global": 3,
+        "is_single_node": 3,
+        "failed_checks": 3,
+        "notifications": 3,
+        "notify_error": 3,
+        "history": 3,
+    },
+    Cluster: {"trust_policy": 3, "compatibility_level": 4},
+    RootCA: {"expiring_tokens": 3},
+    JobRun: {"is_waiting": 2, "considered_ns": 2},
+    Service: {
+        "image_checks": 3,
+        "scaling_decisions": 3,
+        "owner": 3,
+        "confinement": 3,
+        "started_releases": 4,
+        "immediate_rollback_at": 4,
+    },
+    Secret: {"records": 3, "last_removed_number": 3, "owner": 3, "removed_values": 4},
+    Config: {"records": 3, "last_removed_number": 3, "owner": 3},
+    Network: {"owner": 3},
+    Node: {"gateway_networks": 3, "drain": 3, "host_networks": 4, "is_serving": 4},
+    SavedContent: {"replaced_ns": 4},
+    StackRevision: {
+        "step": 4,
+        "next_steps": 4,
+        "confinement": 4,
+        "failed_tasks": 4,
+        "inherited_names": 4,
+        "message": 4,
+        "commit": 4,
+        "defaults": 4,
+        "project": 4,
+    },
+    Volume: {"publications": 3, "open_call": 3, "error": 3},
+    Task: {
+        "drained_node_id": 3,
+        "reload": 3,
+        "ending_task_id": 3,
+        "crashes": 4,
+        "one_off": 4,
+        "pull_for": 4,
+        "replaced_task_id": 4,
+    },
+    Claim: {"source": 4, "reserved": 4},
+    TaskStatus: {"Reload": 3, "UnnamedVolumes": 4},
+}
+"""The added fields and their schemas, by Struct (stored objects and Structs inside them)."""
+
+KINDS: Final[dict[str, int]] = {
+    "revision": 2,
+    "rollout": 2,
+    "certificate": 3,
+    "claim": 3,
+    "signing_key": 3,
+    "sync_problem": 3,
+    "stack_revision": 3,
+    "acme_account": 3,
+    "access_settings": 3,
+    "user": 3,
+    "credential": 3,
+    "used_id_token": 3,
+    "node_volume": 4,
+    "volume_inventory": 4,
+}
+"""Added kinds of objects and their schemas."""
+
+
+def compute_required_schema(
+    table: Table[Any],
+    values: Mapping[str, Any],
+    *,
+    fields: Additions = FIELDS,
+    kinds: Mapping[str, int] = KINDS,
+) -> int:
+    """Return the oldest schema that can hold these fields of an object."""
+    added_fields = fields.get(table.type, {})
+    field_schemas = (added_fields.get(name, 1) for name in values)
+    return max(
+        kinds.get(table.kind, 1), *field_schemas, compute_min_version([*values.values()], fields)
+    )

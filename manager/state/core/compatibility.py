@@ -1,0 +1,49 @@
+"""The cluster's compatibility level: the release whose behaviour it keeps.
+
+Releases before 0.4.0 stored no level, but their state's schema tells which of them the cluster
+last ran, also in a backup. The entry that raises the schema past theirs stores the level.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from manager.state.core.additions import FIELDS
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.cluster import Cluster
+from skep.api.compatibility import (
+    NEWEST_LEVEL,
+    BehaviorChange,
+    CompatibilityLevel,
+    get_level_of_release,
+)
+from skep.api.formats import MIN_RELEASE_BY_SCHEMA
+
+LEVEL_SCHEMA: Final = FIELDS[Cluster]["compatibility_level"]
+
+
+def get_level(view: View | Transaction) -> CompatibilityLevel:
+    """Return the cluster's level."""
+    cluster = next(iter(view.clusters), None)
+    if cluster is None:
+        return NEWEST_LEVEL
+    if cluster.compatibility_level is not None:
+        return cluster.compatibility_level
+    return get_level_of_release(MIN_RELEASE_BY_SCHEMA[min(view.schema, LEVEL_SCHEMA)])
+
+
+def is_withheld(view: View | Transaction, change: BehaviorChange) -> bool:
+    """Return whether the cluster keeps the behaviour from before a change."""
+    return change.is_withheld_at(get_level(view))
+
+
+def raise_schema_and_keep_level(tx: Transaction, schema: int) -> None:
+    """Raise the state's schema, and store the level that the old schema stood for."""
+    level = get_level(tx)
+    tx.raise_schema(schema)
+    if tx.schema < LEVEL_SCHEMA <= schema:
+        for cluster in [*tx.clusters]:
+            tx.clusters.update(replace(cluster, compatibility_level=level))

@@ -1,0 +1,39 @@
+"""The keys of the index `endpoint`, which finds the services that may hold a port or a host name.
+
+The index narrows a search down; callers still check each service that it finds.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from manager.allocator.core.ingress_labels import health_ports
+from manager.gateway.core.certificate_label import list_host_names
+from skep.api.types.cluster_networks import PortConfig
+from skep.api.types.services import ServiceSpec
+
+ANY_HOST_KEY: Final = "host"
+
+# Neighbouring ports share a key, so that a wide range needs few.
+_PORTS_PER_KEY: Final = 16
+
+
+def format_host_key(name: str) -> str:
+    """Return the key of a host name."""
+    return f"host:{name}"
+
+
+def list_port_keys(ports: Iterable[int]) -> set[str]:
+    """Return the keys of published ports."""
+    return {f"port:{group}" for group in {port // _PORTS_PER_KEY for port in ports if port}}
+
+
+def list_endpoint_keys(specs: Iterable[ServiceSpec], held: Iterable[PortConfig] = ()) -> list[str]:
+    """Return the keys of a service's specs, and of the ports that are allocated to it."""
+    ports, names = [*held], set[str]()
+    for spec in specs:
+        ports += [*(spec.EndpointSpec.Ports if spec.EndpointSpec else ()), *health_ports(spec)]
+        names.update(list_host_names(spec.Labels))
+    keys = [*list_port_keys(port.PublishedPort for port in ports), *map(format_host_key, names)]
+    return [*keys, ANY_HOST_KEY] if names else keys

@@ -1,0 +1,52 @@
+"""Schema versions of commands and snapshots, and migrations between them.
+
+SCHEMA is the newest schema that this version reads and writes. Managers write in the state's
+schema, which the leader raises once all managers read the next one (`upgrades/raise_schema.py`).
+A new schema therefore only adds kinds of objects, and fields with defaults; `additions.py` lists
+them. To change a field's type, add a new field, and fill it with a migration step here when an
+older entry is read. tests/data/store keeps a snapshot of each schema.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any, Final, TypeAlias
+
+import msgspec
+from msgspec import Raw
+
+from skep.api.formats import CLUSTER_SCHEMA
+
+Fields: TypeAlias = dict[str, Any]
+Step: TypeAlias = Callable[[str, Fields], Fields]
+"""Converts a kind's fields, as plain values, to the next schema."""
+
+SCHEMA: Final = CLUSTER_SCHEMA
+
+COPIES_SCHEMA: Final = 3
+"""The first schema in which commands and snapshots may write an object as a copy of the last."""
+
+STEPS: Final[Mapping[int, Step]] = {}
+"""Steps by the schema that they convert from."""
+
+
+def needs_migration(schema: int, steps: Mapping[int, Step] = STEPS) -> bool:
+    """Return whether any migration step applies to content of this schema."""
+    return any(number >= schema for number in steps)
+
+
+def migrate_fields(
+    schema: int,
+    kind: str,
+    own: Mapping[str, Raw],
+    *,
+    steps: Mapping[int, Step] = STEPS,
+    target: int = SCHEMA,
+) -> dict[str, Raw]:
+    """Return an object's fields, converted to the target schema."""
+    fields: Fields = {name: msgspec.msgpack.decode(raw) for name, raw in own.items()}
+    for number in range(schema, target):
+        step = steps.get(number)
+        if step is not None:
+            fields = step(kind, fields)
+    return {name: Raw(msgspec.msgpack.encode(value)) for name, value in fields.items()}

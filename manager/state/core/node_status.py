@@ -1,0 +1,190 @@
+"""Update a node's status when its agent registers or disconnects.
+
+    ready ──session lost──► disconnected ──time-out──► down, serving
+                                 │ out of reach             │ out of reach
+                                 ▼                          ▼
+                   disconnected, unreachable ──time-out──► down
+
+A registration makes any of them ready. orchestrator/view.py says what each means for tasks.
+"""
+
+from __future__ import annotations
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from manager.state.objects.node import Node
+from skep.api.engineless import has_engine
+from skep.api.types.host_networks import HostNetworks
+from skep.api.types.nodes import NodeAvailability, NodeDescription, NodeState, NodeStatus
+
+HEARTBEAT_FAILURE = "heartbeat failure"
+HEARTBEAT_FAILURE_UNKNOWN = 'heartbeat failure for node in "unknown" state'
+PAUSED_MESSAGE = "the node takes no new tasks for now: its daemon restarts, or its disk is full"
+DISCONNECTED_MESSAGE = (
+    "the node has lost its connection to the leader: its tasks keep their traffic"
+)
+UNREACHABLE_MESSAGE = "the node does not answer: its tasks get no traffic, but are not replaced yet"
+LEADER_CHANGED_MESSAGE = 'Node moved to "unknown" state due to leadership change in cluster'
+LOST_MESSAGE = "heartbeat failure on many nodes at once: this node's tasks are not replaced yet"
+LOST_AND_UNREACHABLE_MESSAGE = f"{LOST_MESSAGE}, and get no traffic"
+OVERLOADED_MESSAGE = "the node's manager is the leader, and is overloaded"
+NO_MESH_PREFIX = "published ports do not reach other nodes: "
+_SEPARATOR = "; "
+
+
+class Registration(Struct, frozen=True, kw_only=True):
+    """An agent's description of itself when it registers; addresses are without ports."""
+
+    description: NodeDescription
+    address: str
+    data_path_address: str = ""
+    host_networks: HostNetworks | None = None
+
+
+def mark_ready(node: Node, registration: Registration) -> Node:
+    """Return the node as READY with the agent's description; the same object if unchanged.
+
+    A node without an engine is drained, since it cannot run tasks.
+    """
+    spec = node.spec
+    if not has_engine(registration.description):
+        spec = replace(spec, Availability=NodeAvailability.DRAIN.value)
+    return _replace_if_changed(
+        node,
+        spec=spec,
+        description=registration.description,
+        status=NodeStatus(State=NodeState.READY, Addr=registration.address),
+        data_path_address=registration.data_path_address or registration.address,
+        is_serving=False,
+    )
+
+
+def mark_disconnected(node: Node) -> Node:
+    """Return the node as DISCONNECTED because its session is lost, unless it shows a reason."""
+    if node.status.State != NodeState.READY and node.status.Message != LEADER_CHANGED_MESSAGE:
+        return node
+    status = replace(node.status, State=NodeState.DISCONNECTED, Message=DISCONNECTED_MESSAGE)
+    return replace(node, status=status)
+
+
+def mark_unreachable(node: Node) -> Node:
+    """Return the node with its tasks withdrawn from traffic."""
+    if not is_live(node):
+        return _replace_if_changed(node, is_serving=False)
+    status = replace(node.status, State=NodeState.DISCONNECTED, Message=UNREACHABLE_MESSAGE)
+    return _replace_if_changed(node, status=status)
+
+
+def is_unreachable(node: Node) -> bool:
+    """Return whether the node is not down yet, but no other node reaches it."""
+    return node.status.Message in (UNREACHABLE_MESSAGE, LOST_AND_UNREACHABLE_MESSAGE)
+
+
+def is_disconnected(node: Node) -> bool:
+    """Return whether the node has lost its session unannounced, and is not down yet."""
+    return node.status.Message in (DISCONNECTED_MESSAGE, UNREACHABLE_MESSAGE)
+
+
+def mark_down(node: Node, *, is_serving: bool = False) -> Node:
+    """Return the node as DOWN because of a heartbeat timeout.
+
+    is_serving:  other nodes still reach its containers.
+    """
+    if node.status.State == NodeState.DOWN:
+        return node
+    is_unknown = node.status.State == NodeState.UNKNOWN
+    status = replace(
+        node.status,
+        State=NodeState.DOWN,
+        Message=HEARTBEAT_FAILURE_UNKNOWN if is_unknown else HEARTBEAT_FAILURE,
+    )
+    return replace(node, status=status, is_serving=is_serving and not is_unreachable(node))
+
+
+def mark_left(node: Node) -> Node:
+    """Return the node as DOWN because it has left the swarm."""
+    status = replace(node.status, State=NodeState.DOWN, Message="node left")
+    return replace(node, status=status, is_serving=False)
+
+
+def mark_lost(node: Node) -> Node:
+    """Return the node as UNKNOWN while it waits to be marked down: it keeps its tasks."""
+    if not is_live(node):
+        return node
+    message = LOST_AND_UNREACHABLE_MESSAGE if is_unreachable(node) else LOST_MESSAGE
+    status = replace(node.status, State=NodeState.UNKNOWN, Message=message)
+    return _replace_if_changed(node, status=status)
+
+
+def is_lost(node: Node) -> bool:
+    """Return whether the node has timed out, and waits to be marked down."""
+    return node.status.Message.startswith(LOST_MESSAGE)
+
+
+def mark_overloaded(node: Node, is_overloaded: bool) -> Node:
+    """Return the leader's node with or without the message about overload, if it is ready."""
+    mesh_message = node.status.Message.removeprefix(OVERLOADED_MESSAGE).removeprefix(_SEPARATOR)
+    return _with_ready_message(node, mesh_message, is_overloaded=is_overloaded)
+
+
+def is_marked_overloaded(node: Node) -> bool:
+    """Return whether the node's message says that its manager is overloaded."""
+    return node.status.Message.startswith(OVERLOADED_MESSAGE)
+
+
+def mark_mesh_error(node: Node, reason: str) -> Node:
+    """Return the node with the reason why it has no ingress address, or none, if it is ready."""
+    mesh_message = reason and NO_MESH_PREFIX + reason
+    return _with_ready_message(node, mesh_message, is_overloaded=is_marked_overloaded(node))
+
+
+def _with_ready_message(node: Node, mesh_message: str, *, is_overloaded: bool) -> Node:
+    if node.status.State != NodeState.READY:
+        return node  # its message says why, which takes precedence
+    parts = OVERLOADED_MESSAGE if is_overloaded else "", mesh_message
+    message = _SEPARATOR.join(filter(None, parts))
+    return _replace_if_changed(node, status=replace(node.status, Message=message))
+
+
+def mark_paused(node: Node) -> Node:
+    """Return a ready node as DISCONNECTED ("paused"): its agent has announced a restart."""
+    if node.status.State != NodeState.READY:
+        return node
+    status = replace(node.status, State=NodeState.DISCONNECTED, Message=PAUSED_MESSAGE)
+    return replace(node, status=status)
+
+
+def is_paused(node: Node) -> bool:
+    """Return whether the node's agent has announced a restart."""
+    return node.status.State == NodeState.DISCONNECTED and not is_disconnected(node)
+
+
+def is_live(node: Node) -> bool:
+    """Return whether the node is not known to be down."""
+    return node.status.State in {NodeState.READY, NodeState.DISCONNECTED, NodeState.UNKNOWN}
+
+
+def mark_unknown(node: Node) -> Node:
+    """Return a ready node as UNKNOWN after a leader change, until it registers again.
+
+    A paused node stays paused: a change of leader does not undo its agent's announcement.
+    """
+    if node.status.State != NodeState.READY:
+        return node
+    status = replace(node.status, State=NodeState.UNKNOWN, Message=LEADER_CHANGED_MESSAGE)
+    return replace(node, status=status)
+
+
+def is_awaited(node: Node) -> bool:
+    """Return whether a node is expected to reconnect after a restart or a lost session."""
+    has_leader_changed = (
+        node.status.State == NodeState.UNKNOWN and node.status.Message == LEADER_CHANGED_MESSAGE
+    )
+    return has_leader_changed or is_paused(node) or node.status.Message == DISCONNECTED_MESSAGE
+
+
+def _replace_if_changed(node: Node, **changes: object) -> Node:
+    if all(getattr(node, name) == value for name, value in changes.items()):
+        return node
+    return replace(node, **changes)

@@ -1,0 +1,74 @@
+"""The revision history of a service: record new revisions and prune old revisions."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from manager.state.core.additions import KINDS
+from manager.state.core.query import View
+from manager.state.core.tables import REVISIONS
+from manager.state.core.transaction import Transaction
+from manager.state.objects.revision import Revision
+from manager.state.objects.service import Service
+from skep.api.task_labels import has_same_tasks
+
+MAX_REVISIONS: Final = 10
+
+
+def revisions_of(view: View | Transaction, service_id: str) -> list[Revision]:
+    """Return a service's revisions, oldest first."""
+    return sorted(view.revisions.by(service=service_id), key=lambda revision: revision.number)
+
+
+def record_revision(
+    tx: Transaction, before: Service | None, after: Service, author: str = ""
+) -> None:
+    """Store a changed spec as a revision if the change replaces tasks (scaling does not).
+
+    If the service has no history yet, its previous spec is recorded first. Nothing is stored until
+    all managers support revisions.
+    """
+    if tx.schema < KINDS[REVISIONS.kind]:
+        return
+    revisions = revisions_of(tx, after.id)
+    if not revisions and before is not None:
+        revisions.append(tx.revisions.create(_build_revision(before, 0, "")))
+    newest = revisions[-1] if revisions else None
+    if newest is not None and has_same_tasks(newest.spec, after.spec):
+        return
+    revisions.append(
+        tx.revisions.create(_build_revision(after, newest.number if newest else 0, author))
+    )
+    if len(revisions) > MAX_REVISIONS:
+        _prune_revisions(tx, after.id, revisions[:-MAX_REVISIONS])
+
+
+def _prune_revisions(tx: Transaction, service_id: str, oldest: list[Revision]) -> None:
+    """Remove old revisions, unless a task or the rollout still uses them."""
+    versions_in_use = {task.spec_version for task in tx.tasks.by(service=service_id)}
+    rollout = tx.rollouts.get(service_id)
+    stable_number = 0 if rollout is None else rollout.stable
+    for revision in oldest:
+        if revision.spec_version not in versions_in_use and revision.number != stable_number:
+            tx.revisions.remove(revision.id)
+
+
+def delete_revisions(tx: Transaction, service_id: str) -> None:
+    """Delete the history of a removed service."""
+    for revision in tx.revisions.by(service=service_id):
+        tx.revisions.remove(revision.id)
+    if service_id in tx.rollouts:
+        tx.rollouts.remove(service_id)
+
+
+def _build_revision(service: Service, last_number: int, author: str) -> Revision:
+    number = last_number + 1
+    return Revision(
+        id=f"{service.id}.{number}",
+        service_id=service.id,
+        number=number,
+        spec_version=service.spec_version,
+        spec=service.spec,
+        registry_auth=service.registry_auth,
+        author=author,
+    )

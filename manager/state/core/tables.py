@@ -1,0 +1,483 @@
+"""The stored kinds of objects and their indexes.
+
+To add a kind: write its Struct in `manager/state/objects`, add a `Table(...)` here and to TABLES,
+and add a line each to `query.View` and `transaction.Transaction`. Apply, watch, snapshot and
+restore need no change.
+
+The index `content` has the ids of the secrets and configs that an object refers to.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from operator import attrgetter
+from typing import Any, Generic, TypeVar
+from zlib import crc32
+
+from manager.gateway.core.certificate_label import get_certificate_settings, list_host_names
+from manager.secrets.core.references import secret_and_config_ids
+from manager.state.core.endpoint_keys import list_endpoint_keys
+from manager.state.core.errors import NoSuchObject
+from manager.state.core.node_local import NODE_LOCAL_NETWORKS
+from manager.state.objects.access import AccessSettings, StoredCredential, StoredUser, UsedIdToken
+from manager.state.objects.certificate import AcmeAccount, Certificate
+from manager.state.objects.claim import Claim
+from manager.state.objects.cluster import Cluster
+from manager.state.objects.config import Config
+from manager.state.objects.meta import StoredObject
+from manager.state.objects.network import Network
+from manager.state.objects.node import Node, intern_description
+from manager.state.objects.node_volume import NodeVolume, VolumeInventory
+from manager.state.objects.owners import get_owner
+from manager.state.objects.resource import Extension, Resource
+from manager.state.objects.revision import Revision
+from manager.state.objects.rollout import Rollout
+from manager.state.objects.secret import Secret
+from manager.state.objects.service import Service
+from manager.state.objects.signing_key import SigningKey
+from manager.state.objects.stack import StackRevision
+from manager.state.objects.sync_problem import SyncProblem
+from manager.state.objects.task import Task, intern_status
+from manager.state.objects.volume import Volume
+from skep.api.cluster_errors import (
+    ConfigExists,
+    NameConflict,
+    NoSuchConfig,
+    NoSuchNode,
+    NoSuchSecret,
+    NoSuchService,
+    NoSuchTask,
+    SecretExists,
+    ServiceExists,
+)
+from skep.api.errors import NoSuchNetwork, NotFound
+from skep.api.types.nodes import NodeState
+from skep.api.types.services import ServiceSpec
+
+T = TypeVar("T", bound=StoredObject)
+
+ID_BUCKET_CHARACTERS = 2
+
+
+@dataclass(frozen=True, slots=True)
+class TableIndex(Generic[T]):
+    """An index of a table; `keys` returns any number of keys for an object.
+
+    `fields` are the fields that the keys depend on: the object is reindexed only if they change.
+    With `ignores_case`, keys are compared case-insensitively, as Docker compares names.
+    """
+
+    keys: Callable[[T], Sequence[str]]
+    fields: tuple[str, ...]
+    ignores_case: bool = False
+    values: Callable[[T], object] = field(init=False)
+
+    def __post_init__(self) -> None:
+        """Derive the getter of `fields`."""
+        object.__setattr__(self, "values", attrgetter(*self.fields))
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Table(Generic[T]):
+    """The schema of one kind of object.
+
+    `name` returns an object's unique name; None for kinds without unique names. Fields in `shared`
+    have equal values in many objects, and are written and kept once. `interners` maps fields to
+    functions that intern their values, to save memory. Objects with the same `group` tend to have
+    the same values, so a snapshot keeps them together.
+    """
+
+    kind: str
+    type: type[T]
+    indexes: Mapping[str, TableIndex[T]]
+    name: Callable[[T], str] | None = None
+    shared: frozenset[str] = frozenset()
+    group: Callable[[T], str] = lambda _: ""
+    interners: Mapping[str, Callable[[Any], Any]] = field(default_factory=dict)
+    conflict_error: Callable[[str], NameConflict] = lambda _: NameConflict()
+    not_found_error: Callable[[str], NotFound] | None = None
+
+    def __post_init__(self) -> None:
+        """Add the index `bucket`."""
+        object.__setattr__(self, "indexes", {"bucket": _BUCKET, **self.indexes})
+
+    def is_alike(self, other: StoredObject, item: T) -> bool:
+        """Return whether another object, of any kind, is in the same group as one of this table."""
+        return type(other) is self.type and self.group(other) == self.group(item) != ""
+
+    def not_found(self, object_id: str) -> NotFound:
+        """Return the error for a missing object."""
+        if self.not_found_error is not None:
+            return self.not_found_error(object_id)
+        return NoSuchObject(self.kind, object_id)
+
+
+def _bucket(item: StoredObject) -> tuple[str]:
+    return (item.id[:ID_BUCKET_CHARACTERS],)
+
+
+_BUCKET: TableIndex[Any] = TableIndex(_bucket, ("id",))
+
+
+def _attribute_index(name: str) -> TableIndex[Any]:
+    """Return an index on a string field. Objects with an empty value are not indexed."""
+    get = attrgetter(name)
+
+    def keys(item: StoredObject) -> tuple[str, ...]:
+        value: str = get(item)
+        return (value,) if value else ()
+
+    return TableIndex(keys, (name,))
+
+
+def _name_index(get: Callable[[T], str], field_name: str) -> TableIndex[T]:
+    def keys(item: T) -> tuple[str, ...]:
+        name = get(item)
+        return (name.lower(),) if name else ()
+
+    return TableIndex(keys, (field_name,), ignores_case=True)
+
+
+def _label_index(get: Callable[[T], Mapping[str, str]], field_name: str) -> TableIndex[T]:
+    """Index by labels, as `key` and as `key=value`."""
+
+    def keys(item: T) -> list[str]:
+        labels = get(item)
+        return [*labels, *(f"{key}={value}" for key, value in labels.items())]
+
+    return TableIndex(keys, (field_name,))
+
+
+def _spec_name(item: Any) -> str:
+    name: str = item.spec.Name
+    return name
+
+
+def _spec_labels(item: Any) -> Mapping[str, str]:
+    labels: Mapping[str, str] = item.spec.Labels
+    return labels
+
+
+def _annotated_name(item: Any) -> str:
+    name: str = item.annotations.Name
+    return name
+
+
+def _annotated_labels(item: Any) -> Mapping[str, str]:
+    labels: Mapping[str, str] = item.annotations.Labels
+    return labels
+
+
+def _owner(item: StoredObject) -> tuple[str, ...]:
+    owner = get_owner(item)
+    return (owner,) if owner else ()
+
+
+_SPEC_INDEXES: dict[str, TableIndex[Any]] = {
+    "name": _name_index(_spec_name, "spec"),
+    "label": _label_index(_spec_labels, "spec"),
+}
+_OWNED_INDEXES: dict[str, TableIndex[Any]] = {
+    **_SPEC_INDEXES,
+    "owner": TableIndex(_owner, ("spec", "owner")),
+}
+_ANNOTATION_INDEXES: dict[str, TableIndex[Any]] = {
+    "name": _name_index(_annotated_name, "annotations"),
+    "label": _label_index(_annotated_labels, "annotations"),
+}
+
+
+def _service_name(service: Service) -> str:
+    """Return a service's name, or "" once it is removed, so that the name can be reused."""
+    return "" if service.is_removed else service.spec.Name
+
+
+def _service_names(service: Service) -> tuple[str, ...]:
+    name = _service_name(service)
+    return (name.lower(),) if name else ()
+
+
+def _hosts(service: Service) -> tuple[str, ...]:
+    return () if service.is_removed else list_host_names(service.spec.Labels)
+
+
+def _https_hosts(service: Service) -> tuple[str, ...]:
+    return _hosts(service) if get_certificate_settings(service.spec.Labels) else ()
+
+
+def _endpoints_of_service(service: Service) -> list[str]:
+    specs = filter(None, (service.spec, service.previous_spec))
+    return list_endpoint_keys(specs, service.endpoint.Ports)
+
+
+def _lost_session(node: Node) -> tuple[str, ...]:
+    """Mark the nodes that may serve without a session. A new leader's unknown nodes return soon."""
+    is_lost = node.status.State == NodeState.DISCONNECTED or node.is_serving
+    return ("lost",) if is_lost else ()
+
+
+def _networks_of_node(node: Node) -> Sequence[str]:
+    return [*{network.network_id for network in (*node.networks, *node.gateway_networks)}]
+
+
+def _networks_of_task(task: Task) -> Sequence[str]:
+    """Return the cluster networks of a task; node-local networks need no index."""
+    if not task.networks:
+        return ()
+    return [
+        network.network_id
+        for network in task.networks
+        if network.network_id not in NODE_LOCAL_NETWORKS
+    ]
+
+
+def _content_ids(*specs: ServiceSpec | None) -> set[str]:
+    return {id_ for spec in specs if spec for id_ in secret_and_config_ids(spec.TaskTemplate)}
+
+
+def _contents_of_service(service: Service) -> list[str]:
+    return [*_content_ids(service.spec, service.previous_spec)]
+
+
+def _contents_of_task(task: Task) -> list[str]:
+    ids = secret_and_config_ids(task.spec)
+    return ids if task.reload is None else [*ids, *task.reload.notified_ids]
+
+
+def _contents_of_revision(revision: Revision) -> list[str]:
+    return [*_content_ids(revision.spec)]
+
+
+def _contents_of_stack(revision: StackRevision) -> list[str]:
+    snapshots = (revision.snapshot, revision.baseline)
+    ids = _content_ids(*(saved.spec for s in snapshots for saved in s.services.values()))
+    return [*ids.union(content.id for snapshot in snapshots for content in snapshot.contents)]
+
+
+def _container(task: Task) -> tuple[str, ...]:
+    container = task.status.ContainerStatus
+    return (container_key(container.ContainerID),) if container and container.ContainerID else ()
+
+
+def container_key(container_id: str) -> str:
+    """Return a key in the index `container`. Many containers share it, which saves memory."""
+    return container_id[:3]
+
+
+def _certificate_request(node: Node) -> tuple[str, ...]:
+    return (request_key(node.certificate.request),) if node.certificate.request else ()
+
+
+def request_key(csr: bytes) -> str:
+    """Return a key in the index `request`. Different requests may share it."""
+    return str(crc32(csr))
+
+
+def _service_of_replica(task: Task) -> tuple[str, ...]:
+    return (task.service_id,) if task.service_id and task.one_off is None else ()
+
+
+def _service_of_one_off(task: Task) -> tuple[str, ...]:
+    return () if task.one_off is None else (task.service_id,)
+
+
+def _slot(task: Task) -> tuple[str, ...]:
+    has_slot = task.service_id and task.slot and task.one_off is None
+    return (slot_key(task.service_id, task.slot),) if has_slot else ()
+
+
+def _pulling_stack(task: Task) -> tuple[str, ...]:
+    return (task.pull_for.rpartition(".")[0],) if task.pull_for else ()
+
+
+def slot_key(service_id: str, slot: int) -> str:
+    """Return a task's key in the index `slot`."""
+    return f"{service_id}.{slot}"
+
+
+def _folder_realm(claim: Claim) -> tuple[str, ...]:
+    return (claim.realm,) if claim.source.startswith("/") and claim.node_id else ()
+
+
+def _unnamed_slot(claim: Claim) -> tuple[str, ...]:
+    is_unnamed = claim.source and claim.slot and claim.node_id
+    return (f"{claim.service_name}.{claim.slot}",) if is_unnamed else ()
+
+
+def _mounted_volumes(service: Service) -> list[str]:
+    container = service.spec.TaskTemplate.ContainerSpec
+    mounts = container.Mounts if container is not None else ()
+    return [*{mount.Source for mount in mounts if mount.Source and mount.Type == "volume"}]
+
+
+CLUSTERS: Table[Cluster] = Table("cluster", Cluster, _SPEC_INDEXES, name=_spec_name)
+NODES: Table[Node] = Table(
+    "node",
+    Node,
+    {
+        "name": _name_index(lambda node: node.description.Hostname, "description"),
+        "label": _label_index(_spec_labels, "spec"),
+        "role": TableIndex(lambda node: (node.role.value,), ("role",)),
+        "wanted_role": TableIndex(lambda node: (node.spec.Role,), ("spec",)),
+        "request": TableIndex(_certificate_request, ("certificate",)),
+        "membership": TableIndex(lambda node: ("manager",) if node.manager else (), ("manager",)),
+        "network": TableIndex(_networks_of_node, ("networks", "gateway_networks")),
+        "session": TableIndex(_lost_session, ("status", "is_serving")),
+    },
+    interners={"description": intern_description},
+    not_found_error=NoSuchNode,
+)
+SERVICES: Table[Service] = Table(
+    "service",
+    Service,
+    {
+        **_OWNED_INDEXES,
+        "name": TableIndex(_service_names, ("spec", "is_removed"), ignores_case=True),
+        "runtime": TableIndex(lambda service: (service.spec.TaskTemplate.Runtime,), ("spec",)),
+        "content": TableIndex(_contents_of_service, ("spec", "previous_spec")),
+        "endpoint": TableIndex(_endpoints_of_service, ("spec", "previous_spec", "endpoint.Ports")),
+        "mount": TableIndex(_mounted_volumes, ("spec",)),
+        "host": TableIndex(_hosts, ("spec", "is_removed")),
+        "https_host": TableIndex(_https_hosts, ("spec", "is_removed")),
+    },
+    name=_service_name,
+    shared=frozenset({"spec", "previous_spec"}),  # a revision stores the same spec
+    conflict_error=ServiceExists,
+    not_found_error=NoSuchService,
+)
+TASKS: Table[Task] = Table(
+    "task",
+    Task,
+    {
+        "service": TableIndex(_service_of_replica, ("service_id", "one_off")),
+        "one_off": TableIndex(_service_of_one_off, ("service_id", "one_off")),
+        "node": _attribute_index("node_id"),
+        "slot": TableIndex(_slot, ("service_id", "slot", "one_off")),
+        "container": TableIndex(_container, ("status.ContainerStatus",)),
+        "network": TableIndex(_networks_of_task, ("networks",)),
+        "content": TableIndex(_contents_of_task, ("spec", "reload")),
+        "pull": TableIndex(_pulling_stack, ("pull_for",)),
+    },
+    shared=frozenset({"spec", "service_labels", "endpoint", "log_driver"}),
+    group=attrgetter("service_id"),
+    interners={"status": intern_status},
+    not_found_error=NoSuchTask,
+)
+NETWORKS: Table[Network] = Table(
+    "network", Network, _OWNED_INDEXES, name=_spec_name, not_found_error=NoSuchNetwork
+)
+SECRETS: Table[Secret] = Table(
+    "secret",
+    Secret,
+    _OWNED_INDEXES,
+    name=_spec_name,
+    conflict_error=SecretExists,
+    not_found_error=NoSuchSecret,
+)
+CONFIGS: Table[Config] = Table(
+    "config",
+    Config,
+    _OWNED_INDEXES,
+    name=_spec_name,
+    conflict_error=ConfigExists,
+    not_found_error=NoSuchConfig,
+)
+VOLUMES: Table[Volume] = Table(
+    "volume",
+    Volume,
+    {
+        **_ANNOTATION_INDEXES,
+        "group": _attribute_index("spec.Group"),
+        "node": TableIndex(lambda volume: [*volume.publications], ("publications",)),
+        "secret": TableIndex(lambda volume: [*{s.Secret for s in volume.spec.Secrets}], ("spec",)),
+    },
+    name=_annotated_name,
+)
+CLAIMS: Table[Claim] = Table(
+    "claim",
+    Claim,
+    {
+        "service": _name_index(lambda claim: claim.service_name, "service_name"),
+        "source": TableIndex(lambda claim: [*{*claim.sources}], ("volumes", "reserved")),
+        "source_name": TableIndex(lambda claim: [claim.name] if claim.source else [], ("source",)),
+        "folders": TableIndex(_folder_realm, ("source", "node_id")),
+        "unnamed": TableIndex(_unnamed_slot, ("source", "slot", "node_id")),
+        "owner": _attribute_index("owner"),
+    },
+)
+NODE_VOLUMES: Table[NodeVolume] = Table(
+    "node_volume",
+    NodeVolume,
+    {
+        "node": _attribute_index("node_id"),
+        "volume": _attribute_index("name"),
+        "owner": _attribute_index("owner"),
+    },
+    group=attrgetter("node_id"),
+)
+VOLUME_INVENTORIES: Table[VolumeInventory] = Table("volume_inventory", VolumeInventory, {})
+EXTENSIONS: Table[Extension] = Table(
+    "extension", Extension, _ANNOTATION_INDEXES, name=_annotated_name
+)
+RESOURCES: Table[Resource] = Table(
+    "resource",
+    Resource,
+    {**_ANNOTATION_INDEXES, "kind": _attribute_index("kind")},
+    name=_annotated_name,
+)
+
+REVISIONS: Table[Revision] = Table(
+    "revision",
+    Revision,
+    {
+        "service": _attribute_index("service_id"),
+        "content": TableIndex(_contents_of_revision, ("spec",)),
+        "endpoint": TableIndex(lambda revision: list_endpoint_keys([revision.spec]), ("spec",)),
+    },
+    shared=frozenset({"spec"}),
+)
+
+STACK_REVISIONS: Table[StackRevision] = Table(
+    "stack_revision",
+    StackRevision,
+    {
+        "stack": _attribute_index("stack"),
+        "content": TableIndex(_contents_of_stack, ("snapshot", "baseline")),
+    },
+)
+ROLLOUTS: Table[Rollout] = Table("rollout", Rollout, {})
+
+CERTIFICATES: Table[Certificate] = Table("certificate", Certificate, {})
+ACME_ACCOUNTS: Table[AcmeAccount] = Table("acme_account", AcmeAccount, {})
+SIGNING_KEYS: Table[SigningKey] = Table("signing_key", SigningKey, {})
+SYNC_PROBLEMS: Table[SyncProblem] = Table(
+    "sync_problem", SyncProblem, {"stack": _attribute_index("stack")}
+)
+ACCESS_SETTINGS: Table[AccessSettings] = Table("access_settings", AccessSettings, {})
+USERS: Table[StoredUser] = Table(
+    "user",
+    StoredUser,
+    {
+        "name": _name_index(lambda stored: stored.user.Name, "user"),
+        "subject": TableIndex(lambda stored: (stored.user.Subject,), ("user",)),
+    },
+    name=lambda stored: stored.user.Name,
+)
+CREDENTIALS: Table[StoredCredential] = Table(
+    "credential",
+    StoredCredential,
+    {"user": TableIndex(lambda stored: (stored.credential.UserID,), ("credential",))},
+)
+USED_ID_TOKENS: Table[UsedIdToken] = Table("used_id_token", UsedIdToken, {})
+
+TABLES: Mapping[str, Table[Any]] = {
+    table.kind: table
+    for table in (
+        CLUSTERS, NODES, SERVICES, TASKS, NETWORKS, CLAIMS,
+        SECRETS, CONFIGS, VOLUMES, EXTENSIONS, RESOURCES, REVISIONS, ROLLOUTS,
+        CERTIFICATES, ACME_ACCOUNTS, SIGNING_KEYS, SYNC_PROBLEMS, STACK_REVISIONS,
+        ACCESS_SETTINGS, USERS, CREDENTIALS, USED_ID_TOKENS,
+        NODE_VOLUMES, VOLUME_INVENTORIES,
+    )
+}  # fmt: skip

@@ -1,0 +1,66 @@
+"""The task state machine: states, their order, and the managers' timestamps.
+
+Managers set the desired state, and agents report the observed state; both only move forward,
+independently. An agent may skip states, since it reports in batches. Reports for a task in a
+terminal state are ignored.
+
+    new -> pending -> assigned -> accepted -> preparing -> ready -> starting -> running
+                          |            (any of them)                                |
+                          +---------> complete shutdown failed rejected orphaned <--+
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from manager.state.objects.task import Task
+from skep.api.types.tasks import TaskState, TaskStatus
+
+_TERMINAL = frozenset(
+    (
+        TaskState.COMPLETE,
+        TaskState.SHUTDOWN,
+        TaskState.FAILED,
+        TaskState.REJECTED,
+        TaskState.ORPHANED,
+    )
+)
+_ASSIGNED_STATES = (
+    TaskState.ASSIGNED,
+    TaskState.ACCEPTED,
+    TaskState.PREPARING,
+    TaskState.READY,
+    TaskState.STARTING,
+    TaskState.RUNNING,
+)
+
+TRANSITIONS: dict[TaskState, frozenset[TaskState]] = {
+    TaskState.NEW: frozenset((TaskState.PENDING, TaskState.REJECTED)),
+    TaskState.PENDING: frozenset((TaskState.ASSIGNED, TaskState.REJECTED)),
+    **{
+        state: frozenset(_ASSIGNED_STATES[index + 1 :]) | _TERMINAL
+        for index, state in enumerate(_ASSIGNED_STATES)
+    },
+    **{state: frozenset() for state in (*_TERMINAL, TaskState.REMOVE)},
+}
+"""The states that may follow each state. REMOVE is only a desired state."""
+
+
+def apply_status(task: Task, status: TaskStatus, now_ns: int) -> Task:
+    """Return the task with its reported status; the same object if nothing changes.
+
+    Units:   now_ns is the leader's time, recorded when the task first runs, and when it ends.
+    """
+    before, after = task.status.State, status.State
+    if after is before and before not in _TERMINAL:
+        return task if status == task.status else replace(task, status=status)
+    if after not in TRANSITIONS[before]:
+        return task
+    running_ns = now_ns if after is TaskState.RUNNING else task.running_ns
+    ended_ns = now_ns if after in _TERMINAL else 0
+    return replace(task, status=status, running_ns=running_ns, ended_ns=ended_ns)
+
+
+def is_terminal(state: TaskState) -> bool:
+    """Return whether a state is terminal: the task has ended."""
+    return state in _TERMINAL

@@ -1,0 +1,44 @@
+"""The part of the store that operations use."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Protocol, TypeVar
+
+from manager.state.core.entry import Change
+from manager.state.core.query import View
+from manager.state.core.tables import T, Table
+
+R = TypeVar("R")
+
+
+class Store(Protocol):
+    """`ReplicatedStore`, which documents the methods, or a restricted user's `ScopedStore`."""
+
+    def now_ns(self) -> int:
+        """Return the time for changes."""
+        ...
+
+    def view(self) -> View:
+        """Return the current state."""
+        ...
+
+    async def read_current(self) -> View:
+        """Return a state with all acknowledged changes."""
+        ...
+
+    def states_since(self, table: Table[T], object_id: str, version: int) -> list[T]:
+        """Return an object's states from `version` until now."""
+        ...
+
+    async def dry_run(self, change: Change[R]) -> R:
+        """Run a change, and commit nothing."""
+        ...
+
+    async def update(self, change: Change[R]) -> R:
+        """Run and commit a change."""
+        ...
+
+    async def batch(self, changes: Iterable[Change[R]]) -> list[R]:
+        """Run and commit many changes."""
+        ...

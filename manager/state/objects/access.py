@@ -1,0 +1,52 @@
+"""The access policy, the authority that signs users' certificates, users and credentials."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from manager.state.objects.meta import StoredObject
+from skep.api.types.access import AccessPolicy, Credential, CredentialKind, User
+
+ACCESS_SETTINGS_ID: Final = "access"
+
+# The store builds a blank object of each kind.
+_NO_USER: Final = User(ID="", Name="")
+_NO_CREDENTIAL: Final = Credential(
+    ID="", Kind=CredentialKind.TOKEN, UserID="", Created=0, Expires=0
+)
+
+
+class AccessSettings(StoredObject, frozen=True, kw_only=True):
+    """The cluster's only object of this kind; it exists from the first policy on.
+
+    authority_certificate, authority_key: the CA of users' certificates, in PEM. It differs from the
+    nodes' CA, so that no user's certificate opens the managers' gRPC port.
+    """
+
+    policy: AccessPolicy | None = None
+    authority_certificate: str = ""
+    authority_key: str = ""
+
+    def __repr__(self) -> str:
+        return f"AccessSettings(meta={self.meta!r})"  # omits the private key
+
+
+class StoredUser(StoredObject, frozen=True, kw_only=True):
+    """A user, under the user's id."""
+
+    user: User = _NO_USER
+
+
+class StoredCredential(StoredObject, frozen=True, kw_only=True):
+    """A credential, under its id."""
+
+    credential: Credential = _NO_CREDENTIAL
+
+
+class UsedIdToken(StoredObject, frozen=True, kw_only=True):
+    """An ID token that has served a login, under its digest.
+
+    expires_s:  in seconds since the epoch. The next login after that time removes the object.
+    """
+
+    expires_s: int = 0

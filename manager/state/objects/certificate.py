@@ -1,0 +1,85 @@
+"""TLS certificates from an ACME CA, and the cluster's ACME account key."""
+
+from __future__ import annotations
+
+from hashlib import sha256
+from typing import Final
+
+from msgspec import Struct
+
+from manager.state.objects.meta import StoredObject
+
+ACCOUNT_ID: Final = "account"
+
+
+def certificate_id(host: str) -> str:
+    """Return the id of a host name's certificate."""
+    return sha256(host.encode()).hexdigest()[:25]
+
+
+class AcmeAccount(StoredObject, frozen=True, kw_only=True):
+    """The account key in PEM, and its thumbprint (RFC 7638). A cluster has at most one."""
+
+    key: bytes = b""
+    thumbprint: str = ""
+
+    def __repr__(self) -> str:
+        return f"AcmeAccount(thumbprint={self.thumbprint!r})"
+
+
+class IssuedCertificate(Struct, frozen=True, kw_only=True):
+    """An issued certificate. `pem` holds the chain and the private key.
+
+    directory:  the ACME directory URL of the issuing CA.
+    renew_ns:   when to renew the certificate.
+    advice_ns:  when to next poll the CA for ACME Renewal Information (ARI).
+    """
+
+    pem: bytes
+    directory: str
+    received_ns: int
+    not_before_ns: int
+    not_after_ns: int
+    renew_ns: int
+    advice_ns: int = 0
+
+    def __repr__(self) -> str:
+        return f"IssuedCertificate(not_after_ns={self.not_after_ns})"
+
+
+class PendingOrder(Struct, frozen=True, kw_only=True):
+    """An ACME order in progress, with the private key (PEM) for the requested certificate."""
+
+    url: str
+    directory: str
+    key: bytes
+    placed_ns: int
+
+    def __repr__(self) -> str:
+        return f"PendingOrder(url={self.url!r})"
+
+
+class OrderFailure(Struct, frozen=True, kw_only=True):
+    """The last of `count` consecutive failed orders.
+
+    An outage during a series of refusals changes only `reason` and `retry_after_ns`.
+    settings:       a digest of the ACME settings of that attempt.
+    is_refusal:     the CA rejected the order; otherwise it sent no usable response.
+    retry_after_ns: the earliest time of the next attempt, as the CA's Retry-After header sets it.
+    """
+
+    reason: str
+    at_ns: int
+    count: int
+    settings: str
+    is_refusal: bool = False
+    retry_after_ns: int = 0
+
+
+class Certificate(StoredObject, frozen=True, kw_only=True):
+    """The certificate of one host name, and the state of its issuance or renewal."""
+
+    host: str = ""
+    issued: IssuedCertificate | None = None
+    order: PendingOrder | None = None
+    failure: OrderFailure | None = None

@@ -1,0 +1,18 @@
+"""Configs: non-sensitive files for services."""
+
+from __future__ import annotations
+
+from msgspec import field
+
+from manager.state.objects.meta import StoredObject
+from manager.state.objects.version_record import VersionRecord
+from skep.api.types.configs import ConfigSpec
+
+
+class Config(StoredObject, frozen=True, kw_only=True):
+    """A config. Its versions are numbered and owned like those of a `Secret`."""
+
+    spec: ConfigSpec = field(default_factory=ConfigSpec)
+    records: list[VersionRecord] = field(default_factory=list)
+    last_removed_number: int = 0
+    owner: str = ""

@@ -1,0 +1,104 @@
+"""Nodes: the user's spec, the agent's description, and the status set by the leader."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import Any
+
+from msgspec import Struct, field, msgpack
+from msgspec.structs import replace
+
+from manager.state.core.interner import Interner
+from manager.state.objects.meta import StoredObject
+from manager.state.objects.task import TaskNetwork
+from skep.api.types.host_networks import HostNetworks
+from skep.api.types.nodes import DrainState, NodeDescription, NodeRole, NodeSpec, NodeStatus
+
+
+class IssuanceState(StrEnum):
+    """The progress of issuing a node's certificate."""
+
+    PENDING = "pending"
+    ISSUED = "issued"
+    RENEW = "renew"
+    """The node must renew its certificate during a root rotation."""
+    FAILED = "failed"
+
+
+class NodeCertificate(Struct, frozen=True, kw_only=True):
+    """The certificate of a node, and the role that it grants.
+
+    `request` is the CSR, and `certificate` is the issued chain. Both are in PEM.
+    """
+
+    role: NodeRole = NodeRole.WORKER
+    state: IssuanceState = IssuanceState.PENDING
+    request: bytes = b""
+    certificate: bytes = b""
+    error: str = ""
+
+
+class ManagerMember(Struct, frozen=True, gc=False, kw_only=True):
+    """A manager's raft id, and the host:port where other managers reach it."""
+
+    raft_id: int
+    address: str
+
+
+class NodeDrain(Struct, frozen=True, kw_only=True):
+    """A node's last drain.
+
+    waits_for_jobs:  until the deadline, jobs may finish, and tasks wait for another node.
+    forced:          the names of tasks that the deadline stopped.
+    """
+
+    state: DrainState = DrainState.MOVING
+    started_ns: int = 0
+    deadline_ns: int = 0
+    ended_ns: int = 0
+    waits_for_jobs: bool = False
+    forced: list[str] = field(default_factory=list)
+
+
+_description_parts: Interner[Any] = Interner()
+
+
+def intern_description(description: NodeDescription) -> NodeDescription:
+    """Return an equal description that shares common parts with other nodes, to save memory."""
+    parts = {name: getattr(description, name) for name in ("Platform", "Engine", "TLSInfo")}
+    return replace(
+        description,
+        **{
+            name: _description_parts.intern((name, msgpack.encode(part)), part)
+            for name, part in parts.items()
+        },
+    )
+
+
+class Node(StoredObject, frozen=True, kw_only=True):
+    """A node. `spec.Role` is the desired role; `role` is the observed role.
+
+    `manager` is set while the node is a raft member. Leader and reachability change too often to be
+    stored: query Raft for them. `networks` are the node's own attachments, such as the ingress
+    network; `gateway_networks` are those of its HTTP gateway. `host_networks` are those of its
+    machine; None before schema 4, and for a node of an older release. `is_serving` is set while the
+    node is down, but other nodes still reach its containers.
+    """
+
+    spec: NodeSpec = field(default_factory=NodeSpec)
+    role: NodeRole = NodeRole.WORKER
+    description: NodeDescription = field(default_factory=NodeDescription)
+    status: NodeStatus = field(default_factory=NodeStatus)
+    manager: ManagerMember | None = None
+    certificate: NodeCertificate = field(default_factory=NodeCertificate)
+    data_path_address: str = ""
+    networks: list[TaskNetwork] = field(default_factory=list)
+    gateway_networks: list[TaskNetwork] = field(default_factory=list)
+    drain: NodeDrain | None = None
+    host_networks: HostNetworks | None = None
+    is_serving: bool = False
+
+    @property
+    def display_name(self) -> str:
+        """The node's hostname, or its id until it has registered."""
+        return self.description.Hostname or self.id

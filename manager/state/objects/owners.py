@@ -1,0 +1,30 @@
+"""The stack that owns an object."""
+
+from __future__ import annotations
+
+from manager.state.objects.claim import Claim
+from manager.state.objects.config import Config
+from manager.state.objects.network import Network
+from manager.state.objects.node_volume import NodeVolume
+from manager.state.objects.secret import Secret
+from manager.state.objects.service import Service
+from manager.state.objects.stack import StackRevision
+from manager.state.objects.sync_problem import SyncProblem
+from skep.api.types.stacks import NAMESPACE_LABEL
+
+
+def get_owner(item: object) -> str:
+    """Return the stack that owns an object; "" if none does.
+
+    The field `owner` is set when a restricted user creates the object, and never changes. Without
+    it, the object's label decides. Tasks, revisions and rollouts belong to their service.
+    """
+    match item:
+        case Service() | Secret() | Config() | Network():
+            return item.owner or item.spec.Labels.get(NAMESPACE_LABEL, "")
+        case Claim() | NodeVolume():
+            return item.owner
+        case StackRevision() | SyncProblem():
+            return item.stack
+        case _:
+            return ""

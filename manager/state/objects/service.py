@@ -1,0 +1,73 @@
+"""The stored service object: its current and previous spec, endpoint, update status and job run."""
+
+from __future__ import annotations
+
+from msgspec import Struct, field
+
+from manager.state.objects.meta import StoredObject
+from skep.api.types.assignments import Confinement
+from skep.api.types.autoscale import ScalingDecision
+from skep.api.types.cluster_networks import Endpoint
+from skep.api.types.services import ServiceSpec, UpdateStatus
+
+
+class JobRun(Struct, frozen=True, gc=False, kw_only=True):
+    """The current run of a job. Tasks of earlier runs do not count towards its completion.
+
+    is_waiting:     the run has no tasks: the job's cron schedule has not been due yet, or a
+                    stack's rollback has skipped a job without a schedule.
+    considered_ns:  the time up to which the cron schedule has been evaluated.
+    """
+
+    iteration: int = 0
+    started_ns: int = 0
+    is_waiting: bool = False
+    considered_ns: int = 0
+
+
+class ImageCheck(Struct, frozen=True, gc=False, kw_only=True, omit_defaults=True):
+    """The result of verifying an image under the trust policy.
+
+    fingerprint:  identifies the signer of the accepted signature, which holds until `expires_ns`.
+    problem:      the reason why no signature was accepted.
+    """
+
+    image: str
+    fingerprint: str = ""
+    expires_ns: int | None = None
+    problem: str = ""
+
+
+class Service(StoredObject, frozen=True, kw_only=True):
+    """A service.
+
+    spec_version:   identifies the spec; each task records the version that it was created from. It
+                    is the `meta.version_index` before the update, and is unique per service only.
+    registry_auth:  the image's credentials, encoded as in X-Registry-Auth; never sent to clients.
+    endpoint:       assigned by the allocator.
+    job:            set for jobs only.
+    is_removed:     the tasks are stopping, and the service is deleted after the last one has ended.
+    """
+
+    spec: ServiceSpec = field(default_factory=ServiceSpec)
+    spec_version: int = 0
+    previous_spec: ServiceSpec | None = None
+    registry_auth: str = ""
+    previous_spec_version: int = 0
+    previous_registry_auth: str = ""
+    endpoint: Endpoint = field(default_factory=Endpoint)
+    update_status: UpdateStatus | None = None
+    job: JobRun | None = None
+    is_removed: bool = False
+    scaling_decisions: list[ScalingDecision] = field(default_factory=list)
+    """The autoscaler's last changes of the replica count, oldest first."""
+    image_checks: list[ImageCheck] = field(default_factory=list)
+    """The results for the service's last images, oldest first."""
+    owner: str = ""
+    """Read it with `get_owner`."""
+    confinement: Confinement = Confinement.NONE
+    """Nodes apply it to the volumes and images of tasks, which managers do not know."""
+    immediate_rollback_at: str = ""
+    """The `StartedAt` of the last rollback that was immediate."""
+    started_releases: list[str] = field(default_factory=list)
+    """The last releases that ran, if the service has dependencies: see core/releases.py."""

@@ -1,0 +1,157 @@
+"""Revisions of stacks. The newest revision of a stack also holds the state of its deploy."""
+
+from __future__ import annotations
+
+from msgspec import Struct, field
+from msgspec.structs import replace
+
+from manager.state.objects.meta import StoredObject
+from manager.state.objects.service import ImageCheck
+from skep.api.types.access import Entitlement
+from skep.api.types.assignments import Confinement
+from skep.api.types.cluster_networks import NetworkSpec
+from skep.api.types.projects import StackProject
+from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import (
+    DeployPhase,
+    DeployState,
+    FailedTask,
+    StackDefaults,
+    StackDeployRequest,
+)
+
+
+class SavedService(Struct, frozen=True, gc=False):
+    """A service's spec and credentials. The spec names its networks, which may be created again."""
+
+    spec: ServiceSpec
+    registry_auth: str = ""
+
+
+class SavedContent(Struct, frozen=True, gc=False):
+    """A version of a secret or config, by id, and its labels. The data stays in that object.
+
+    replaced_ns: in a baseline, when a later step of the deploy replaced this version.
+    """
+
+    id: str
+    labels: dict[str, str]
+    replaced_ns: int = 0
+
+
+class StackSnapshot(Struct, frozen=True, kw_only=True, gc=False):
+    """The objects of a stack at one time, from which a rollback restores them."""
+
+    services: dict[str, SavedService] = field(default_factory=dict)
+    networks: list[NetworkSpec] = field(default_factory=list)
+    contents: list[SavedContent] = field(default_factory=list)
+
+
+class WatchedService(Struct, frozen=True, gc=False):
+    """A service that a deploy waits for, and the spec version that the deploy gave it."""
+
+    id: str
+    name: str
+    spec_version: int
+
+
+class ImagePull(Struct, frozen=True, kw_only=True, gc=False):
+    """A service's new image, and the nodes that get it before the deploy changes anything.
+
+    needs_all: each of the nodes must run a task, so no other node can stand in for it.
+    """
+
+    service: str
+    image: str
+    registry_auth: str = ""
+    owner: str = ""
+    confinement: Confinement = Confinement.NONE
+    node_ids: tuple[str, ...] = ()
+    needs_all: bool = False
+
+    @property
+    def task_name(self) -> str:
+        """The service name of the tasks that pull the image."""
+        return f"{self.service}-pull"
+
+
+class DeployStep(Struct, frozen=True, gc=False):
+    """One step of a deploy, which ends once its services are ready, or have their images.
+
+    writes:        the part of the request to write when the step begins; None once it is written.
+    pending:       the services in `writes`, as the request found them. A new one has no id.
+    image_checks:  the trust policy's results for these services, by name.
+    """
+
+    phase: DeployPhase
+    services: list[str]
+    pulls: list[ImagePull] = field(default_factory=list)
+    writes: StackDeployRequest | None = None
+    pending: list[WatchedService] = field(default_factory=list)
+    image_checks: dict[str, ImageCheck] = field(default_factory=dict)
+
+
+class StackRevision(StoredObject, frozen=True, kw_only=True):
+    """One deploy of a stack. `number` counts the stack's revisions from 1.
+
+    snapshot:  the stack as deployed; empty once the deploy has failed.
+    errors:    the errors of the tasks that made the deploy fail.
+    failed_tasks:  some of those tasks, with their last output.
+    defaults:  the stack's defaults from this revision on, whatever its result.
+    project:   what clients remember of its files, likewise.
+    step:      the step that the deploy is in, or ended in; None before the first of several, and
+               if it has only one.
+
+    The other fields are cleared when the deploy ends:
+
+    baseline:     the objects as they were before the deploy; only the services that it changes.
+    next_steps:   the steps that have not begun.
+    ready_ids:    the watched services that have become ready.
+    created_ids:  the objects that the deploy has created, and that a rollback removes.
+    inherited_names:  the services that a replaced deploy has written, and a rollback restores.
+    pruned_ids:   the objects to remove once the deploy has succeeded.
+    entitlements: those of a restricted author, which limit the deploy's later writes; else None.
+    confinement:  that of the services which a restricted author writes.
+    progress_ns:  when the state last changed, or a service became ready.
+    deadline_ns:  the longest time without progress.
+    """
+
+    stack: str = ""
+    number: int = 0
+    author: str = ""
+    summary: str = ""
+    message: str = ""
+    commit: str = ""
+    state: DeployState = DeployState.DEPLOYING
+    reason: str = ""
+    errors: list[str] = field(default_factory=list)
+    failed_tasks: list[FailedTask] = field(default_factory=list)
+    snapshot: StackSnapshot = field(default_factory=StackSnapshot)
+    baseline: StackSnapshot = field(default_factory=StackSnapshot)
+    watched: list[WatchedService] = field(default_factory=list)
+    ready_ids: list[str] = field(default_factory=list)
+    created_ids: list[str] = field(default_factory=list)
+    inherited_names: list[str] = field(default_factory=list)
+    pruned_ids: list[str] = field(default_factory=list)
+    progress_ns: int = 0
+    deadline_ns: int = 0
+    entitlements: list[Entitlement] | None = None
+    defaults: StackDefaults = StackDefaults.V0_3
+    project: StackProject | None = None
+    step: DeployStep | None = None
+    next_steps: list[DeployStep] = field(default_factory=list)
+    confinement: Confinement = Confinement.NONE
+
+    @property
+    def pulls(self) -> list[ImagePull]:
+        """The pulls that the deploy waits for now."""
+        return [] if self.step is None else self.step.pulls
+
+    @property
+    def has_pending_writes(self) -> bool:
+        """Whether a step that has not begun will change the stack."""
+        return any(step.writes is not None for step in self.next_steps)
+
+    def in_next_step(self) -> StackRevision:
+        """Return the revision at the start of its next step."""
+        return replace(self, step=self.next_steps[0], next_steps=self.next_steps[1:])

@@ -1,0 +1,34 @@
+"""Apply the cluster's Raft settings: snapshots, log retention and timing."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from manager.raft.consensus import Consensus
+from manager.state.core.errors import LaggedBehind
+from manager.state.core.tables import CLUSTERS
+from manager.state.core.watch import WatchFilter
+from manager.state.replicated_store import ReplicatedStore
+from skep.api.raft_timing import TIMING_SCHEMA
+
+
+async def watch_raft_config(store: ReplicatedStore, consensus: Consensus) -> None:
+    """Apply the spec's Raft settings on each change, until cancelled.
+
+    The entry that raises the schema to `TIMING_SCHEMA` changes the cluster object too.
+    """
+    while True:
+        with suppress(LaggedBehind), store.watch(WatchFilter(CLUSTERS)) as changes:
+            while True:
+                view = store.view()
+                for cluster in view.clusters:
+                    raft = cluster.spec.Raft
+                    consensus.set_retention(
+                        snapshot_entries=raft.SnapshotInterval,
+                        trailing_entries=raft.LogEntriesForSlowFollowers,
+                    )
+                    if view.schema >= TIMING_SCHEMA:
+                        consensus.set_ticks(
+                            election_tick=raft.ElectionTick, heartbeat_tick=raft.HeartbeatTick
+                        )
+                await anext(changes)

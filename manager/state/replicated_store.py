@@ -1,0 +1,342 @@
+"""The replicated store: views, updates, batches and watches.
+
+Reads never wait: a view is an immutable snapshot of the state. A write is a *change*: a function
+that receives a transaction, and runs on the leader. While one Raft entry is being committed, the
+waiting changes are batched into the next entry. A single update that turns out to be slow is
+undone, and runs again in a thread, so that Raft's heartbeats never wait for it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import time
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import AbstractContextManager, nullcontext
+from functools import partial
+from threading import RLock
+from types import TracebackType
+from typing import Any, Final, TypeVar
+
+from manager.raft.outcomes import NotDone, OutcomeUnknown
+from manager.raft.proposer import Proposer
+from manager.state.batch_queue import BatchQueue, ChangeBatch
+from manager.state.core.apply import ApplyResult, StoreEvent, apply
+from manager.state.core.codec import FieldReader
+from manager.state.core.command import decode_command
+from manager.state.core.entry import Change, EntryBuilder, EntryLimits
+from manager.state.core.leader_time import LeaderTime
+from manager.state.core.query import View
+from manager.state.core.snapshot import decode_snapshot, encode_snapshot
+from manager.state.core.state import StoreState, empty_state
+from manager.state.core.tables import T, Table
+from manager.state.core.transaction import Transaction
+from manager.state.core.watch import MAX_PENDING_EVENTS, Mailbox, Watchers, WatchFilter
+from skep.api.errors import SkepError
+from skep.process.bursts import BurstCoalescer
+from skep.process.time_slice import TimeSlice
+
+R = TypeVar("R")
+
+_MAX_VOID_INDEXES: Final = 64
+_MAX_FILL_FACTOR: Final = 10
+# Clients' writes are a burst at a third of the rate of the loops' batches, which wait for each
+# other. Otherwise the cost of the wake-ups could keep a client below the rate that merges them.
+_UPDATE_WEIGHT: Final = 3
+
+
+class ReplicatedStore:
+    """The cluster's state on this manager, and the only way to change it.
+
+    Consensus applies committed entries to it. Updates complete only while `run` is running.
+
+    wakeups: wakes each watcher once for many entries during a burst of writes.
+    """
+
+    def __init__(
+        self,
+        now_ns: Callable[[], int],
+        limits: EntryLimits | None = None,
+        wakeups: BurstCoalescer | None = None,
+    ) -> None:
+        self._wakeups = wakeups
+        self._clock_ns = now_ns
+        self._time = LeaderTime()
+        self._limits = limits or EntryLimits()
+        self._state = empty_state(RLock())
+        self._view = View(self._state)
+        self._reader = FieldReader()
+        self._watchers = Watchers(self._state.version)
+        self._queue = BatchQueue(self._limits.max_change_s)
+        # Indexes of recent entries that had no effect, because they were built on a stale state.
+        self._void_indexes: deque[int] = deque(maxlen=_MAX_VOID_INDEXES)
+        self.around_apply: Callable[[int], AbstractContextManager[object]] = nullcontext
+        """Takes a command's number of changes; returns a context in which it is applied."""
+        self._in_flight_entry: EntryBuilder | None = None
+        self._in_flight_batches: list[ChangeBatch] = []
+        self._last_commit_s = 0.0
+
+    def now_ns(self) -> int:
+        """Return the wall-clock time for changes, never earlier than a previous timestamp."""
+        return self._time.now_ns(self._clock_ns())
+
+    # Reading
+
+    @property
+    def version(self) -> int:
+        """The version of the current state."""
+        return self._state.version
+
+    def view(self) -> View:
+        """Return the current state; later commits do not change it."""
+        return self._view
+
+    async def read_current(self) -> View:
+        """Return a state with all acknowledged changes, which a new leader's `view` may still lack.
+
+        For the reads of a write before its transaction. Errors: as `update`.
+        """
+        await self.update(lambda _: None)
+        return self.view()
+
+    def watch(
+        self, *filters: WatchFilter[Any], since: int | None = None, limit: int = MAX_PENDING_EVENTS
+    ) -> StoreWatch:
+        """Watch changes from now on, or after the version `since`. The caller closes the watch.
+
+        To miss nothing, pass the version of a view as `since`, or call `view` and `watch` without
+        an await between them. Errors: LaggedBehind if the history starts after `since`.
+        """
+        return StoreWatch(self._watchers, filters, since, limit, self._wakeups)
+
+    @property
+    def watch_delay_s(self) -> float:
+        """The longest time until all watches are woken for the changes so far."""
+        return 0.0 if self._wakeups is None else self._wakeups.max_wait_s
+
+    @property
+    def history_start(self) -> int:
+        """The lowest version that `watch` accepts as `since`."""
+        return self._watchers.history_start
+
+    def states_since(self, table: Table[T], object_id: str, version: int) -> list[T]:
+        """Return an object's states from `version` until now; [] if the history is too short."""
+        current = self.view().rows(table).get(object_id)
+        if current is None:
+            return []
+        if current.meta.version_index == version:
+            return [current]
+        states = [*self._watchers.replaced_since(table, object_id, version), current]
+        return states if states[0].meta.version_index == version else []
+
+    async def dry_run(self, change: Callable[[Transaction], R]) -> R:
+        """Run a change in a thread, on a draft of the current state, and commit nothing."""
+        await self.read_current()
+        return await asyncio.to_thread(self.create_draft().run, change)
+
+    def create_draft(self) -> EntryBuilder:
+        """Return a draft of the current state, on which any thread can try changes."""
+        return EntryBuilder(self._state, self.now_ns(), self._limits, FieldReader())
+
+    # Writing
+
+    async def update(self, change: Change[R]) -> R:
+        """Run a change; return its result once its writes are committed and applied.
+
+        The change may run repeatedly, so it must only read and write its transaction; a slow one
+        runs in a thread. If it raises, nothing is written, and the error is raised here. After a
+        change without writes, this returns only when its reads are known to be current.
+        Errors:  any from the change; ChangeTooLarge; NotDone (including NotLeader): the change was
+                 not made; OutcomeUnknown: it may have been made, or may still be; Unavailable.
+        """
+        batch = ChangeBatch(iter((change,)), is_bulk=False)
+        self._queue.add(batch)
+        results: list[R] = await batch.future
+        return results[0]
+
+    async def batch(self, changes: Iterable[Change[R]]) -> list[R]:
+        """Run many changes in order, in as few entries as possible; return their results.
+
+        Each change is atomic, the batch is not: if one raises, the changes before it are committed,
+        the others are not made, and its error is raised here. Later updates overtake it.
+        Errors:  as `update`.
+        """
+        batch = ChangeBatch(iter(changes), is_bulk=True)
+        self._queue.add(batch)
+        return await batch.future
+
+    async def run(self, proposer: Proposer) -> None:
+        """Commit waiting changes until cancelled; then fail the remaining ones."""
+        try:
+            while True:
+                await self._queue.wait()
+                await self._commit(proposer)
+        finally:
+            self._queue.close()
+
+    async def _commit(self, proposer: Proposer) -> None:
+        """Build an entry from the waiting changes, propose it, and report the outcome."""
+        base = self._state
+        if slow := self._queue.pop_slow():
+            builder = await self._run_in_thread(slow)
+        else:
+            builder = EntryBuilder(base, self.now_ns(), self._limits, self._reader)
+        # If commits are slow, small entries would lower the throughput and shorten no wait.
+        usual_s = self._limits.max_fill_s
+        fill_s = min(max(usual_s, self._last_commit_s / 3), usual_s * _MAX_FILL_FACTOR)
+        batches = ([slow] if slow else []) + self._queue.fill_entry(builder, TimeSlice(fill_s))
+        self._in_flight_batches = batches
+        if not batches:
+            return
+        started_s = time.monotonic()
+        try:
+            took_effect = await self._propose_entry(proposer, builder, base)
+        except SkepError as error:
+            for batch in batches:
+                batch.fail(error)
+            return
+        except BaseException:
+            for batch in batches:
+                batch.fail(OutcomeUnknown())
+            raise
+        self._last_commit_s = time.monotonic() - started_s
+        for batch in batches:
+            if took_effect:
+                batch.mark_committed()
+            else:
+                batch.retry()
+        self._queue.requeue([batch for batch in batches if not batch.future.done()])
+        if builder.is_empty and self._queue:
+            await asyncio.sleep(0)  # a single manager confirms reads without yielding
+
+    async def _run_in_thread(self, batch: ChangeBatch) -> EntryBuilder:
+        """Begin an entry with a slow update. Reads go on meanwhile; other writes wait."""
+        builder = self.create_draft()
+        try:
+            await asyncio.to_thread(batch.run_next, builder)
+        except BaseException:
+            batch.fail(NotDone("this manager is stopping"))
+            raise
+        return builder
+
+    async def _propose_entry(
+        self, proposer: Proposer, builder: EntryBuilder, base: StoreState
+    ) -> bool:
+        """Propose the entry; return whether it took effect, False if its base was outdated."""
+        if builder.is_empty:
+            await proposer.read_barrier()
+            return self._state is base
+        data = builder.encode()
+        self._in_flight_entry = builder
+        try:
+            index = await proposer.propose(data)
+        finally:
+            self._in_flight_entry = None
+        return index not in self._void_indexes
+
+    # Implementation of `StateMachine`
+
+    def apply(self, index: int, data: bytes) -> None:
+        """Apply a committed command. Errors: UnreadableState; the manager must then stop."""
+        adopted = self._adopt(index, data)
+        applied = adopted or self._apply(index, data)
+        if applied.is_void:
+            self._void_indexes.append(index)
+        self._state, self._view = applied.state, View(applied.state)
+        weight = 1
+        if applied is adopted:
+            # The entry is applied, so the callers need not wait for `propose` to return.
+            for batch in self._in_flight_batches:
+                batch.mark_committed()
+                weight = weight if batch.is_bulk else _UPDATE_WEIGHT
+        if self._wakeups is not None:
+            self._wakeups.count_event(time.monotonic(), weight)
+        self._watchers.publish(index, applied.events)
+
+    def _adopt(self, index: int, data: bytes) -> ApplyResult | None:
+        """If this manager built the entry, reuse the builder's result instead of decoding it."""
+        if self._in_flight_entry is None:
+            return None
+        with self.around_apply(self._in_flight_entry.change_count):
+            return self._in_flight_entry.adopt(self._state, index, data)
+
+    def _apply(self, index: int, data: bytes) -> ApplyResult:
+        command = decode_command(data)
+        self._time.observe(command.time_ns)
+        with self.around_apply(len(command.changes)):
+            return apply(self._state, command, index, self._reader)
+
+    def snapshot(self) -> Iterator[bytes]:
+        """Return the current state in chunks, some of them empty. Another thread may read them."""
+        return encode_snapshot(self._state)
+
+    def load(self, chunks: Iterable[bytes]) -> Callable[[int], None]:
+        """Read a snapshot, in any thread; return a function that installs it at a log index.
+
+        Installing it makes all watchers resync.
+        Errors:  UnreadableState, which leaves the state unchanged.
+        """
+        # The loaded objects have no cycles, and scanning them would pause every thread.
+        gc.collect(1)
+        gc.disable()
+        try:
+            state = decode_snapshot(chunks, FieldReader(), RLock())
+            gc.freeze()
+        finally:
+            gc.enable()
+        return partial(self._install, state)
+
+    def _install(self, state: StoreState, index: int) -> None:
+        assert state.version <= index, "a snapshot cannot be newer than its index"
+        self._state, self._view = state, View(state)
+        self._watchers.restart(state.version)
+
+
+class StoreWatch:
+    """Committed changes; each item is the list of one command's events.
+
+    `with store.watch(...) as changes: async for events in changes: ...`
+    Errors:  the iteration raises LaggedBehind: read the state and watch again.
+    """
+
+    def __init__(
+        self,
+        watchers: Watchers,
+        filters: tuple[WatchFilter[Any], ...],
+        since: int | None,
+        limit: int,
+        wakeups: BurstCoalescer | None,
+    ) -> None:
+        self._watchers = watchers
+        self._wakeup = asyncio.Event()
+        wake = self._wakeup.set if wakeups is None else partial(wakeups.call, self._wakeup.set)
+        self._mailbox: Mailbox = watchers.add(filters, wake, since=since, limit=limit)
+
+    def __enter__(self) -> StoreWatch:
+        return self
+
+    def __exit__(
+        self,
+        exc_type: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        self.close()
+
+    def __aiter__(self) -> StoreWatch:
+        return self
+
+    async def __anext__(self) -> list[StoreEvent]:
+        while not (events := self.poll()):
+            self._wakeup.clear()
+            await self._wakeup.wait()
+        return events
+
+    def poll(self) -> list[StoreEvent]:
+        """Return the next list of events without waiting; [] if there is none."""
+        return self._mailbox.take()
+
+    def close(self) -> None:
+        """Stop the watch."""
+        self._watchers.remove(self._mailbox)

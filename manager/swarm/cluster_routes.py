@@ -1,0 +1,62 @@
+"""Routes under /cluster for `skep cluster`: status, compatibility, backup and events."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from fastapi import APIRouter, Request
+
+from manager.monitoring.events.docker_events import stream_events
+from manager.reporting.object_events import ObjectEvent
+from manager.routing.arguments import body
+from manager.routing.envs import Cluster, Manager
+from manager.state.core.compatibility import get_level
+from manager.swarm.backup import back_up
+from manager.swarm.compatibility import set_level
+from manager.swarm.status import ClusterStatus, get_cluster_status
+from skep.api.compatibility import Compatibility
+from skep.api.http.bodies import JsonResponse, StreamResponse
+from skep.api.http.openapi import describe
+
+router = APIRouter()
+
+KEY_HEADER = "Skep-Backup-Key"
+
+
+@router.get("/cluster/status", openapi_extra=describe(ClusterStatus))
+async def get_status(env: Manager) -> JsonResponse:
+    """Return the Raft status of every manager, including unreachable managers."""
+    return JsonResponse(await get_cluster_status(env))
+
+
+@router.get("/cluster/compatibility", openapi_extra=describe(Compatibility))
+async def get_compatibility(env: Cluster) -> JsonResponse:
+    """Show the cluster's compatibility level."""
+    return JsonResponse(Compatibility(get_level(env.store.view())))
+
+
+@router.post("/cluster/compatibility", openapi_extra=describe(Compatibility))
+async def post_compatibility(
+    env: Cluster, wanted: Annotated[Compatibility, body(Compatibility)]
+) -> JsonResponse:
+    """Set the cluster's compatibility level."""
+    await set_level(env, wanted.Level)
+    return JsonResponse(wanted)
+
+
+@router.get("/cluster/backup", openapi_extra=describe(bytes))
+async def get_backup(env: Manager, request: Request) -> StreamResponse:
+    """Stream an encrypted backup. The key is returned in `Skep-Backup-Key`, and is not stored.
+
+    If the request has a key in that header, the file is encrypted with it.
+    """
+    key, chunks = await back_up(env, request.headers.get(KEY_HEADER, ""))
+    return StreamResponse(chunks, media_type="application/octet-stream", headers={KEY_HEADER: key})
+
+
+@router.get(
+    "/cluster/events", openapi_extra=describe(ObjectEvent, media_type="application/x-ndjson")
+)
+async def get_events(env: Manager) -> StreamResponse:
+    """Stream changes of nodes, services, networks, secrets and configs as JSON lines."""
+    return StreamResponse(stream_events(env), media_type="application/x-ndjson")

@@ -1,0 +1,1 @@
+"""Validation of the swarm's spec, free of I/O."""

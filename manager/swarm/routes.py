@@ -1,0 +1,79 @@
+"""Routes under /swarm, and the manager's part of /info. The agent serves init and join."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from typing import Annotated
+
+from fastapi import APIRouter
+from starlette.responses import Response
+
+from manager.routing.arguments import Query, body
+from manager.routing.envs import Cluster, LocalApi, Manager
+from manager.routing.object_version import parse_object_version
+from manager.swarm.inspect import describe_swarm, inspect_swarm
+from manager.swarm.leave import leave
+from manager.swarm.unlock_key import reveal_unlock_key
+from manager.swarm.update import RotationFlags, update_swarm
+from skep.api.http.bodies import EmptyResponse, JsonResponse, StreamResponse
+from skep.api.swarm_errors import SwarmNotLocked
+from skep.api.types.swarm import SwarmSpec
+from skep.process.tasks import run_to_completion
+
+router = APIRouter()
+
+
+@router.get("/swarm")
+async def get_swarm(env: Cluster) -> JsonResponse:
+    """Show the swarm with its join tokens."""
+    return JsonResponse(await inspect_swarm(env))
+
+
+@router.post("/swarm/update")
+async def post_swarm(
+    env: Cluster, query: Query, spec: Annotated[SwarmSpec, body(SwarmSpec)]
+) -> EmptyResponse:
+    """Update the swarm's spec, and rotate join tokens or the unlock key."""
+    rotations = RotationFlags(
+        worker_token=query.strict_boolean("rotateWorkerToken"),
+        manager_token=query.strict_boolean("rotateManagerToken"),
+        unlock_key=query.strict_boolean("rotateManagerUnlockKey"),
+    )
+    await update_swarm(env, parse_object_version("swarm", query), spec, rotations)
+    return EmptyResponse(200)
+
+
+@router.get("/swarm/unlockkey")
+async def get_unlock_key(env: Cluster) -> Response:
+    """Show the key that unlocks managers."""
+    key, lock_managers = reveal_unlock_key(env)
+    response = JsonResponse(key)
+    if lock_managers is None:
+        return response
+
+    async def send_and_lock() -> AsyncIterator[bytes]:
+        # The client has the key before any disk needs it, and its command ends after that.
+        yield bytes(response.body)
+        await run_to_completion(lock_managers())
+
+    return StreamResponse(send_and_lock())
+
+
+@router.post("/swarm/leave")
+async def post_leave(env: Cluster, call_api: LocalApi, query: Query) -> EmptyResponse:
+    """Prepare this manager to leave the swarm: 503 without `force`."""
+    await leave(env, call_api, force=query.boolean("force"))
+    return EmptyResponse(200)
+
+
+@router.get("/info")
+async def get_info(env: Cluster, manager: Manager) -> JsonResponse:
+    """Return the manager's part of the swarm section of `docker info`."""
+    has_leader = manager.leadership.leader_address is not None
+    return JsonResponse(await describe_swarm(env, has_leader=has_leader))
+
+
+@router.post("/swarm/unlock")
+async def post_unlock() -> EmptyResponse:
+    """Reject the request: a locked manager serves routes/locked.py instead of these routes."""
+    raise SwarmNotLocked

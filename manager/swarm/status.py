@@ -1,0 +1,145 @@
+"""`skep cluster status`: the Raft status of every manager."""
+
+from __future__ import annotations
+
+import asyncio
+
+from msgspec import Struct, field
+from msgspec.structs import replace
+
+from manager.ports.manager_status import RaftMemberStatus
+from manager.raft.core.managers import RaftMember
+from manager.routing.manager_env import ManagerEnv
+from skep.api.errors import SkepError
+
+
+class ManagerReport(Struct, frozen=True, kw_only=True):
+    """The status of one manager. If it is unreachable, the numbers are 0 and `Error` says why.
+
+    Lag:     the highest commit index of all managers, minus this manager's applied index.
+    Schema:  the newest schema of the cluster's state that this manager can read.
+    AutoUnlockError:  why this manager might not unlock itself after its next restart.
+    LagSeconds:  how long work waits at this manager.
+    RoundTripSeconds:  between this manager and the leader.
+    IsLinkSaturated:  changes wait for the leader's link to this manager.
+    DeposedSecondsAgo:  the last times that this manager lost leadership without handing it over.
+    """
+
+    NodeID: str
+    Hostname: str
+    Address: str
+    RaftID: int
+    IsLeader: bool
+    IsVoter: bool
+    IsReachable: bool
+    Term: int = 0
+    CommitIndex: int = 0
+    AppliedIndex: int = 0
+    Lag: int = 0
+    Version: str = ""
+    Schema: int = 0
+    AutoUnlockError: str = ""
+    LagSeconds: float = 0.0
+    IsOverloaded: bool = False
+    RoundTripSeconds: float = 0.0
+    IsLinkSaturated: bool = False
+    DeposedSecondsAgo: list[float] = field(default_factory=list)
+    Error: str = ""
+
+
+class ClusterStatus(Struct, frozen=True, kw_only=True):
+    """The status of all managers. `LeaderID` is the leader's node id, or "" if there is none.
+
+    Schema:  the current schema of the cluster's state.
+    """
+
+    ClusterID: str
+    NodeID: str
+    LeaderID: str
+    Term: int
+    HasQuorum: bool
+    Schema: int
+    Members: list[ManagerReport]
+
+
+async def get_cluster_status(env: ManagerEnv) -> ClusterStatus:
+    """Return the status of all managers. Waits two seconds for a silent one."""
+    members = await env.members.list_from_leader()
+    local = env.statuses.local_status()
+    statuses = await asyncio.gather(*(_query_status(env, member, local) for member in members))
+    max_commit_index = max(
+        (status.commit_index for status in statuses if isinstance(status, RaftMemberStatus)),
+        default=0,
+    )
+    leader_id = next((member.node_id for member in members if member.raft_id == local.leader), "")
+    voter_reachability = [
+        isinstance(status, RaftMemberStatus)
+        for member, status in zip(members, statuses, strict=True)
+        if not member.is_learner
+    ]
+    saturated_peers = {
+        peer
+        for status in statuses
+        if isinstance(status, RaftMemberStatus)
+        for peer in status.saturated_peers
+    }
+    return ClusterStatus(
+        ClusterID=next((cluster.id for cluster in env.store.view().clusters), ""),
+        NodeID=local.node_id,
+        LeaderID=leader_id,
+        Term=local.term,
+        HasQuorum=bool(leader_id) and sum(voter_reachability) > len(voter_reachability) // 2,
+        Schema=env.store.view().schema,
+        Members=[
+            _build_report(env, member, status, max_commit_index, leader_id, saturated_peers)
+            for member, status in zip(members, statuses, strict=True)
+        ],
+    )
+
+
+async def _query_status(
+    env: ManagerEnv, member: RaftMember, local: RaftMemberStatus
+) -> RaftMemberStatus | SkepError:
+    if member.raft_id == local.raft_id:
+        return local
+    try:
+        return await env.statuses.remote_status(member.address)
+    except SkepError as error:
+        return error
+
+
+def _build_report(
+    env: ManagerEnv,
+    member: RaftMember,
+    status: RaftMemberStatus | SkepError,
+    max_commit_index: int,
+    leader_id: str,
+    saturated_peers: set[int],
+) -> ManagerReport:
+    node = env.store.view().nodes.get(member.node_id)
+    report = ManagerReport(
+        NodeID=member.node_id,
+        Hostname="" if node is None else node.description.Hostname,
+        Address=member.address,
+        RaftID=member.raft_id,
+        IsLeader=member.node_id == leader_id,
+        IsVoter=not member.is_learner,
+        IsReachable=isinstance(status, RaftMemberStatus),
+    )
+    if isinstance(status, SkepError):
+        return replace(report, Error=status.message)
+    return replace(
+        report,
+        Term=status.term,
+        CommitIndex=status.commit_index,
+        AppliedIndex=status.applied_index,
+        Lag=max(max_commit_index - status.applied_index, 0),
+        Version=status.version,
+        Schema=status.schema,
+        AutoUnlockError=status.auto_unlock_error,
+        LagSeconds=round(status.lag_s, 3),
+        IsOverloaded=status.is_overloaded,
+        RoundTripSeconds=round(status.leader_round_trip_s, 4),
+        IsLinkSaturated=member.raft_id in saturated_peers,
+        DeposedSecondsAgo=[round(age_s, 1) for age_s in status.deposition_ages_s],
+    )

@@ -1,0 +1,99 @@
+"""`docker swarm update`: change the spec, and rotate join tokens, the unlock key or the root CA."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from manager.ca.change import (
+    apply_ca_config,
+    normalise_ca_config,
+    with_new_tokens,
+    without_signing_key,
+)
+from manager.ca.core.token_expiry import check_ttl_label
+from manager.gateway.core.acme_settings import check_acme_labels
+from manager.identity.core.settings import check_identity_labels
+from manager.rollouts.notifications.core import labels as notify_labels
+from manager.routing.env import ClusterEnv
+from manager.secrets.core.references_in_labels import check_named_secrets
+from manager.secrets.vault.core.settings import check_vault_labels
+from manager.state.cluster_object import get_cluster
+from manager.state.core.compatibility import get_level
+from manager.state.core.swarm_spec import merge_spec
+from manager.state.core.transaction import Transaction
+from manager.state.objects.cluster import Cluster
+from manager.swarm.core.validate import check_swarm_spec
+from manager.upgrades.core.features import NOTIFICATIONS, FeatureUnavailable
+from skep.api.cluster_errors import StaleVersion
+from skep.api.label_log import check_and_log_labels
+from skep.api.labels import LabelScope
+from skep.api.types.swarm import SwarmSpec
+from skep.pki.tokens import new_unlock_key
+
+
+class RotationFlags(Struct, frozen=True, kw_only=True):
+    """Selects which of the cluster's tokens and keys to rotate."""
+
+    worker_token: bool = False
+    manager_token: bool = False
+    unlock_key: bool = False
+
+
+async def update_swarm(
+    env: ClusterEnv, version: int, spec: SwarmSpec, rotations: RotationFlags
+) -> None:
+    """Update the swarm's spec, and rotate the selected tokens. May start a root CA rotation.
+
+    Errors:  InvalidArgument, StaleVersion, FeatureUnavailable; ExternalIssuerFailed.
+    """
+    cluster = get_cluster(env.store.view().clusters)
+    if cluster.meta.version_index != version:
+        raise StaleVersion
+    new_spec = merge_spec(spec, cluster.spec)
+    check_swarm_spec(new_spec)
+    check_and_log_labels(
+        new_spec.Labels, LabelScope.SWARM, [cluster.spec.Labels], level=get_level(env.store.view())
+    )
+    check_acme_labels(env.store.view(), new_spec.Labels)
+    check_identity_labels(new_spec.Labels, cluster.spec.Labels)
+    check_ttl_label(new_spec.Labels, cluster.spec.Labels)
+    check_vault_labels(env.store.view(), new_spec.Labels)
+    ca_config = normalise_ca_config(env.issuer, new_spec.CAConfig)
+    root = await apply_ca_config(env.issuer, env.external_issuer, cluster.root, ca_config)
+    updated = replace(
+        cluster,
+        spec=replace(new_spec, CAConfig=without_signing_key(ca_config)),
+        root=with_new_tokens(
+            env.issuer, root, worker=rotations.worker_token, manager=rotations.manager_token
+        ),
+        unlock_key=_choose_unlock_key(cluster, new_spec, rotations),
+    )
+
+    def change(tx: Transaction) -> None:
+        _check_notifications(tx, new_spec, cluster.spec)
+        tx.clusters.update(updated)
+
+    await env.store.update(change)
+    if cluster.unlock_key and not updated.unlock_key:  # the operator may now discard the key
+        await env.autolock.adopt(b"")
+
+
+def _check_notifications(tx: Transaction, new_spec: SwarmSpec, old_spec: SwarmSpec) -> None:
+    """Reject changed notification labels if they are invalid, or if a manager is too old."""
+    values = [new_spec.Labels.get(label) for label in notify_labels.LABELS]
+    if values == [old_spec.Labels.get(label) for label in notify_labels.LABELS]:
+        return
+    if any(values) and tx.schema < NOTIFICATIONS.schema:
+        raise FeatureUnavailable(NOTIFICATIONS)
+    notify_labels.check_notify_labels(new_spec.Labels)
+    check_named_secrets(tx, new_spec.Labels, old_spec.Labels)
+
+
+def _choose_unlock_key(cluster: Cluster, new_spec: SwarmSpec, rotations: RotationFlags) -> bytes:
+    """Return the unlock key after the update; b"" if autolock is off."""
+    if not new_spec.EncryptionConfig.AutoLockManagers:
+        return b""
+    if cluster.unlock_key and not rotations.unlock_key:
+        return cluster.unlock_key
+    return new_unlock_key()

@@ -1,0 +1,143 @@
+"""The filters of GET /tasks (`docker service ps`, `docker node ps`)."""
+
+from __future__ import annotations
+
+import heapq
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
+from itertools import chain
+
+from manager.orchestrator.core.dirty import is_stale
+from manager.orchestrator.core.replicated import get_replicas
+from manager.orchestrator.core.view import is_up
+from manager.rollouts.core.changes import active_rollout
+from manager.services.refs import resolve_service
+from manager.state.core.query import View
+from manager.state.core.tables import NODES, TASKS
+from manager.state.object_filters import has_labels, has_prefix, parse_label_filters
+from manager.state.objects.task import Task
+from manager.state.paging import get_id, iter_rows
+from manager.state.refs import resolve
+from skep.api.errors import InvalidArgument
+from skep.api.filters import Filters
+from skep.api.paging import Page, PageRequest, select_page
+from skep.api.types.tasks import RuntimeType, TaskState
+
+_SUPPORTED_FILTERS = frozenset(
+    {"id", "name", "label", "service", "node", "desired-state", "runtime", "_up-to-date"}
+)
+_STATES = frozenset(state.value for state in TaskState)
+
+
+class InvalidStateFilter(InvalidArgument):
+    """The filter names an unknown task state."""
+
+    def __init__(self, state: str) -> None:
+        super().__init__(f"Invalid desired-state filter: '{state}'")
+
+
+class TaskFilters:
+    """The filters of GET /tasks. Services and nodes are given by id, name or id prefix.
+
+    `name` matches the start of a task's full name. The Docker CLI uses `_up-to-date` to show
+    the progress of an update.
+    """
+
+    def __init__(self, filters: Filters, view: View) -> None:
+        """Parse the filters. Errors: InvalidArgument; NoSuchService, NoSuchNode, AmbiguousRef."""
+        filters.check(_SUPPORTED_FILTERS)
+        self._view = view
+        self._ids = filters.get("id", ())
+        self._names = filters.get("name", ())
+        self._labels = parse_label_filters(filters.get("label", ()))
+        self._service_ids = [
+            resolve_service(view.services, ref).id for ref in filters.get("service", ())
+        ]
+        self._node_ids = [resolve(NODES, view.nodes, ref).id for ref in filters.get("node", ())]
+        self._states = _parse_states(filters.get("desired-state", ()))
+        self._runtimes = filters.get("runtime", ()) or (RuntimeType.CONTAINER.value,)
+        self._only_up_to_date = bool(filters.get("_up-to-date"))
+
+    async def select(self, request: PageRequest, is_wanted: Callable[[Task], bool]) -> Page[Task]:
+        """Return a page of the tasks that match the filters and `is_wanted`."""
+        page = await select_page(
+            self._iter_candidates(request),
+            lambda task: self._matches(task) and is_wanted(task),
+            request,
+            get_id,
+        )
+        if self._only_up_to_date:
+            return Page(self._hide_rollout_completion(page.items), page.cursor)
+        return page
+
+    def _iter_candidates(self, request: PageRequest) -> Iterator[Task]:
+        """Use the most selective index. A whole list is grouped by service or node."""
+        index, ids = (
+            ("service", self._service_ids) if self._service_ids else ("node", self._node_ids)
+        )
+        if not ids:
+            return iter_rows(self._view, TASKS, request.after)
+        groups = (
+            iter_rows(self._view, TASKS, request.after, **{index: id_})
+            for id_ in dict.fromkeys(ids)
+        )
+        return (
+            chain.from_iterable(groups)
+            if request.is_whole_list
+            else heapq.merge(*groups, key=get_id)
+        )
+
+    def _hide_rollout_completion(self, tasks: Iterable[Task]) -> Iterator[Task]:
+        """Omit tasks so that the Docker CLI does not report convergence during a rollout.
+
+        The CLI reports success once every replica has a running, up-to-date task, regardless of
+        the update status, although the rollout can still be aborted. So omit one running task of a
+        replicated service. For a global service the CLI treats whichever tasks it sees as the
+        complete set, so omit all of them.
+        """
+        running_counts: Counter[str] = Counter()
+        for task in tasks:
+            rollout = active_rollout(self._view, task.service_id)
+            if rollout is not None and rollout.is_global:
+                continue
+            if rollout is not None and _is_running(task):
+                running_counts[task.service_id] += 1
+                replicas = get_replicas(self._view.services.require(task.service_id).spec)
+                if running_counts[task.service_id] >= replicas:
+                    continue
+            yield task
+
+    def _matches(self, task: Task) -> bool:
+        return (
+            (not self._service_ids or task.service_id in self._service_ids)
+            and (not self._node_ids or task.node_id in self._node_ids)
+            and (not self._states or task.desired_state.value in self._states)
+            and has_prefix(task.id, self._ids)
+            and has_prefix(task.name, self._names)
+            and (not self._labels or self._has_labels(task))
+            and (task.spec.Runtime or RuntimeType.CONTAINER) in self._runtimes
+            and not task.pull_for
+            and (not self._only_up_to_date or self._is_up_to_date(task))
+        )
+
+    def _has_labels(self, task: Task) -> bool:
+        """Select as the filter `service` does, without one-off tasks: labels stand for stacks."""
+        return task.one_off is None and has_labels(task.service_labels, self._labels)
+
+    def _is_up_to_date(self, task: Task) -> bool:
+        service = self._view.services.get(task.service_id)
+        node = self._view.nodes.get(task.node_id)
+        # The Docker CLI would otherwise wait for tasks on nodes that are down.
+        is_reachable = not task.node_id or is_up(node)
+        return service is not None and is_reachable and not is_stale(service, task, node)
+
+
+def _is_running(task: Task) -> bool:
+    return task.status.State is TaskState.RUNNING and task.desired_state <= TaskState.RUNNING
+
+
+def _parse_states(values: tuple[str, ...]) -> frozenset[str]:
+    for value in values:
+        if value.lower() not in _STATES:
+            raise InvalidStateFilter(value)
+    return frozenset(value.lower() for value in values)

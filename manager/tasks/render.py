@@ -1,0 +1,106 @@
+"""Convert stored tasks to their API form."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from manager.allocator.core.networks import is_address_visible
+from manager.dispatcher.core.network_members import gets_traffic
+from manager.orchestrator.core.anchors import find_anchors
+from manager.orchestrator.core.update_reasons import get_blocked_reason
+from manager.orchestrator.core.view import is_refused_by_scheduler, is_temporarily_down
+from manager.secrets.reload.core.progress import get_reload_error
+from manager.secrets.vault.core.status import describe_task_problem
+from manager.state.core.cluster_network import find_network, network_to_api
+from manager.state.core.node_status import is_disconnected, is_unreachable
+from manager.state.core.query import View
+from manager.state.core.tables import slot_key
+from manager.state.objects.node import Node
+from manager.state.objects.task import Task as StoredTask
+from skep.api.types.cluster_networks import NetworkAttachment
+from skep.api.types.objects import ObjectVersion
+from skep.api.types.tasks import Task, TaskState, TaskStatus
+from skep.process.times import to_api_time
+
+
+def to_api(task: StoredTask, view: View) -> Task:
+    """Return a task in its API form; its networks are looked up in `view`."""
+    return Task(
+        ID=task.id,
+        Version=ObjectVersion(Index=task.meta.version_index),
+        CreatedAt=to_api_time(task.meta.created_ns),
+        UpdatedAt=to_api_time(task.meta.updated_ns),
+        Spec=task.spec,
+        ServiceID=task.service_id,
+        Slot=0
+        if task.one_off
+        else task.api_slot,  # clients take a slot's newest task for its replica
+        NodeID=task.node_id,
+        Status=get_displayed_status(task, view),
+        DesiredState=task.desired_state,
+        NetworksAttachments=[
+            NetworkAttachment(
+                Network=replace(network_to_api(network), Owner=""),
+                Addresses=[
+                    address
+                    for address in attachment.addresses
+                    if is_address_visible(network, address)
+                ],
+            )
+            for attachment in task.networks
+            if (network := find_network(view, attachment.network_id)) is not None
+        ],
+        GenericResources=task.generic_resources,
+        JobIteration=None
+        if task.job_iteration is None
+        else ObjectVersion(Index=task.job_iteration),
+        Volumes=task.volumes or None,
+    )
+
+
+def get_displayed_status(task: StoredTask, view: View) -> TaskStatus:
+    """Return the last reported status, but PENDING for a task that is stuck on a down node.
+
+    The task may still be running there, but clients would wrongly count it as available. A task
+    that finds no node also names the reason why its update is blocked, and a running task why its
+    reload failed or its secret is not synced.
+    """
+    if is_refused_by_scheduler(task) and task.desired_state is TaskState.RUNNING:
+        service = view.services.get(task.service_id)
+        if service is not None and (reason := get_blocked_reason(service.update_status)):
+            return replace(task.status, Err=f"{task.status.Err}; the update is blocked: {reason}")
+    node = view.nodes.get(task.node_id)
+    should_run = task.desired_state <= TaskState.COMPLETE and task.status.State <= TaskState.RUNNING
+    if node is None or not should_run or not is_temporarily_down(node):
+        error = (
+            should_run
+            and not task.status.Err
+            and (
+                _describe_lost_session(node)
+                or get_reload_error(task)
+                or describe_task_problem(view, task.spec)
+            )
+        )
+        return replace(task.status, Err=error) if error else task.status
+    name = node.display_name
+    reason = f"node {name} is down, and the task fits no other node"
+    if node.is_serving and task.slot and gets_traffic(view, task):
+        reason = f"node {name} is down{_explain_stay(view, task)}; its container keeps its traffic"
+    return replace(task.status, State=TaskState.PENDING, Err=reason)
+
+
+def _explain_stay(view: View, task: StoredTask) -> str:
+    """Return why a task of a down node has no replacement; "" if it has one."""
+    others = view.tasks.by(slot=slot_key(task.service_id, task.slot))
+    if any(other.id != task.id and other.desired_state <= TaskState.RUNNING for other in others):
+        return ""
+    if anchor := find_anchors(view, [task]).get(task.id):
+        return f", and the task shares a network with {anchor.slot_name}, which cannot leave it"
+    return ", and the task fits no other node"
+
+
+def _describe_lost_session(node: Node | None) -> str:
+    if node is None or not is_disconnected(node):
+        return ""
+    state = "does not answer" if is_unreachable(node) else "has lost its connection to the leader"
+    return f"node {node.display_name} {state}"

@@ -1,0 +1,52 @@
+"""Verify images with the registry client. A manager without a trust policy does not import this."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from pathlib import Path
+
+from manager.trust.interface import SignedImage
+from skep.api.references import Reference
+from skep.api.types.signers import Signer
+from skep.process.clock import Clock
+from skep.registry.client import HttpRegistry
+from skep.registry.config_file import RegistryConfig, read_registry_config
+from skep.registry.credentials import parse_credentials
+from skep.signatures.registry_repository import RegistryRepository
+from skep.signatures.verifier import Verifier
+
+
+class RegistryImageVerifier:
+    """Implements `ImageVerifier`. `current` has the settings that were last read from the file."""
+
+    def __init__(self, config_file: Path, cache_dir: Path, clock: Clock) -> None:
+        self._config_file = config_file
+        self.current = RegistryConfig()
+        self._registry = HttpRegistry(self)
+        self._verifier = Verifier(clock, cache_dir)
+
+    @property
+    def mirrors(self) -> Sequence[str]:
+        """Implement `ImageVerifier.mirrors`."""
+        return self.current.registry_mirrors
+
+    async def reload_settings(self) -> None:
+        """Read the registries' settings again. Errors: InvalidArgument."""
+        self.current = await asyncio.to_thread(read_registry_config, self._config_file)
+
+    async def verify(self, image: Reference, auth: str, signers: Sequence[Signer]) -> SignedImage:
+        """Implement `ImageVerifier.verify`."""
+        credentials = parse_credentials(auth)
+        digest = image.digest or (await self._registry.manifest(image, credentials)).digest
+        repository = RegistryRepository(self._registry, image, credentials)
+        verified = await self._verifier.verify_image(repository, digest, signers)
+        return SignedImage(digest, verified.signer, verified.identity, verified.expires_ns)
+
+    async def keep_ready(self) -> None:
+        """Keep the process that verifies keyless signatures running, until cancelled."""
+        await self._verifier.keep_ready()
+
+    async def close(self) -> None:
+        """Close the connections to registries."""
+        await self._registry.close()

@@ -1,0 +1,1 @@
+"""The features that need a minimum release on all managers."""

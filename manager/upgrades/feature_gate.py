@@ -1,0 +1,99 @@
+"""Reject writes that need a feature that some manager lacks, as during a rolling upgrade."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Awaitable, Callable
+from typing import Any, Final
+
+from starlette.requests import Request
+from starlette.types import ASGIApp, Receive, Scope, Send
+
+from manager.raft.leader_interface import Leadership
+from manager.server.leader_proxy import READ_METHODS
+from manager.state.core.query import View
+from manager.state.replicated_store import ReplicatedStore
+from manager.upgrades.core.features import (
+    FEATURES,
+    FeatureUnavailable,
+    WriteRequest,
+    find_missing_feature,
+)
+from skep.api.http.bodies import build_json_decoder, read_body, replay_body
+from skep.api.types.configs import ConfigSpec
+from skep.api.types.contents import ContentVersion
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.swarm import SwarmSpec
+
+_DECODERS: Final[dict[str, Callable[[bytes], Any]]] = {
+    "services": build_json_decoder(ServiceSpec),
+    "secrets": build_json_decoder(SecretSpec),
+    "configs": build_json_decoder(ConfigSpec),
+}
+_SWARM_DECODER: Final = build_json_decoder(SwarmSpec)
+_VERSION_DECODER: Final = build_json_decoder(ContentVersion)
+_FIELDS_DECODER: Final = build_json_decoder(dict[str, Any])
+_STACK_PATH: Final = re.compile(r"/stacks/[^/]+/(?:deploy|plan|rollback)")
+_ROTATE_PATH: Final = re.compile(r"/secrets/.+/rotate")
+_PATH_WITH_SPEC: Final = re.compile(rf"/({'|'.join(_DECODERS)})/(?:create|(.+)/update)")
+
+
+class FeatureGate:
+    """An ASGI application that passes requests to `app`, unless they need newer managers.
+
+    It also checks forwarded requests, since an older manager may have received them.
+    """
+
+    def __init__(self, app: ASGIApp, store: ReplicatedStore, leadership: Leadership) -> None:
+        self._app = app
+        self._store = store
+        self._leadership = leadership
+        self._max_feature_schema = max(feature.schema for feature in FEATURES)
+
+    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
+        """Serve one request. Errors: FeatureUnavailable, InvalidArgument, Unavailable."""
+        if scope["method"] in READ_METHODS or self._store.view().schema >= self._max_feature_schema:
+            return self._app(scope, receive, send)
+        return self._serve_checked(scope, receive, send)
+
+    async def _serve_checked(self, scope: Scope, receive: Receive, send: Send) -> None:
+        request = Request(scope, receive)
+        body = await read_body(request)
+        await self._check(request, body)
+        await self._app(scope, replay_body(body, receive), send)
+
+    async def _check(self, request: Request, body: bytes) -> None:
+        view = self._store.view()
+        if find_missing_feature(_parse_write_request(request, body, view), view.schema) is None:
+            return
+        # The leader may have raised the schema a moment ago.
+        await self._leadership.read_barrier()
+        view = self._store.view()
+        if feature := find_missing_feature(_parse_write_request(request, body, view), view.schema):
+            raise FeatureUnavailable(feature)
+
+
+def _parse_write_request(request: Request, body: bytes, view: View) -> WriteRequest:
+    path: str = request.scope["path"]
+    if path == "/swarm/update" and body:
+        return WriteRequest(
+            path, _SWARM_DECODER(body), next((cluster.spec for cluster in view.clusters), None)
+        )
+    if _ROTATE_PATH.fullmatch(path) and body:
+        return WriteRequest(path, lacks_data=_VERSION_DECODER(body).Data is None)
+    if "/revisions/" in path and (restores := request.query_params.get("restoreSecrets")):
+        return WriteRequest(path, keeps_secrets=restores.lower() not in ("1", "t", "true"))
+    if _STACK_PATH.fullmatch(path) and body:
+        fields = _FIELDS_DECODER(body) or {}
+        return WriteRequest(path, stack_fields=frozenset(filter(fields.get, fields)))
+    match = _PATH_WITH_SPEC.fullmatch(path)
+    # The spec in a rollback request is ignored.
+    is_rollback = request.query_params.getlist("rollback") == ["previous"]
+    if match is None or not body or (is_rollback and match[1] == "services" and match[2]):
+        return WriteRequest(path)
+    collection, ref = match.groups()
+    candidates = getattr(view, collection).lookup(ref) if ref else []
+    return WriteRequest(
+        path, _DECODERS[collection](body), candidates[0].spec if len(candidates) == 1 else None
+    )

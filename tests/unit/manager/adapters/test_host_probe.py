@@ -1,8 +1,0 @@
-"""The probe of a silent node's machine."""
-
-from manager.adapters.host_probe import is_host_up
-
-
-async def test_invalid_address_counts_as_unreachable() -> None:
-    """A node reports its own address, and an error would end the leader's failure detector."""
-    assert not await is_host_up("a..b")

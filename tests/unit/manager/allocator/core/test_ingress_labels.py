@@ -1,0 +1,44 @@
+"""The labels for a service's ingress policy and health port."""
+
+from __future__ import annotations
+
+import pytest
+
+from manager.allocator.core.ingress_labels import (
+    HEALTH_PORT_LABEL,
+    POLICY_LABEL,
+    check_ingress_labels,
+    health_port,
+    health_ports,
+    is_local_only,
+)
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.services import ServiceSpec
+
+
+def spec(**labels: str) -> ServiceSpec:
+    """Return a service with these labels: `policy` and `port`."""
+    names = {"policy": POLICY_LABEL, "port": HEALTH_PORT_LABEL}
+    return ServiceSpec(Name="web", Labels={names[key]: value for key, value in labels.items()})
+
+
+def test_labels_are_parsed() -> None:
+    assert is_local_only(spec(policy="local"))
+    assert not is_local_only(spec(policy="cluster"))
+    assert health_port(spec(port="9090")) == 9090
+    assert [port.PublishedPort for port in health_ports(spec(port="9090"))] == [9090]
+    assert health_ports(spec()) == []
+    check_ingress_labels(spec(policy="local", port="9090"))
+
+
+@pytest.mark.parametrize("port", ["0", "65536", "http", "-1", "9" * 100, "٣", " 80"])
+def test_invalid_health_port_is_rejected(port: str) -> None:
+    assert health_port(spec(port=port)) == 0
+    with pytest.raises(InvalidSpec, match="is not a port"):
+        check_ingress_labels(spec(port=port))
+
+
+def test_unknown_policy_is_rejected() -> None:
+    """Otherwise a typo would silently hide the clients' addresses."""
+    with pytest.raises(InvalidSpec, match="expected local or cluster"):
+        check_ingress_labels(spec(policy="lokal"))

@@ -1,0 +1,78 @@
+"""The stack `shop` with volumes, on the simulated cluster, whose invariants are always checked."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from manager.inventory.reports import store_report
+from manager.orchestrator.claims.operations import list_claims, release_claim
+from skep.api.types.containers import Mount, VolumeOptions
+from skep.api.types.node_volumes import InventoryReport, ReportedVolume
+from skep.api.types.tasks import Placement, TaskState
+from tests.stateful.claims import check_volumes_stay_on_one_node
+from tests.stateful.invariants import live_tasks
+from tests.stateful.specs import with_container
+from tests.unit.manager.orchestrator.core.world import replicas
+from tests.unit.manager.stacks.harness import Shop, service
+
+_STEP_S = 0.1
+
+
+def volume(name, target="/data", use=None, **fields):
+    options = VolumeOptions(Labels={"skep.volume": use} if use else {})
+    return Mount(Type="volume", Source=name, Target=target, **{"VolumeOptions": options, **fields})
+
+
+def app(name, *mounts, image="v1", count=1, mode=None, on=None, **options):
+    """Return a service of the stack. on: a constraint on the host name, such as `==host-w1`."""
+    if on:
+        options["Placement"] = Placement(Constraints=[f"node.hostname{on}"])
+    spec = service(name, image, mode or replicas(count), **options)
+    return with_container(spec, Mounts=[*mounts])
+
+
+class DataShop(Shop):
+    """volume_nodes: where each volume is; None turns the invariants off."""
+
+    volume_nodes = None
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.volume_nodes = {}
+
+    def wait(self, seconds):
+        for _ in range(max(round(seconds / _STEP_S), 1)):
+            super().wait(_STEP_S)
+            if self.volume_nodes is not None:
+                check_volumes_stay_on_one_node(self, self.volume_nodes)
+
+    @property
+    def homes(self):
+        return {claim.Name: claim.NodeID for claim in list_claims(self.env)}
+
+    def list_nodes(self, name):
+        tasks = live_tasks(self.view, self.get(name))
+        return sorted(task.node_id for task in tasks if task.status.State is TaskState.RUNNING)
+
+    def get_reason(self, name):
+        tasks = live_tasks(self.view, self.get(name))
+        (reason,) = {task.status.Err for task in tasks if task.status.State < TaskState.RUNNING}
+        return reason
+
+    def change_node(self, node_id, **fields):
+        def change(node):
+            return replace(node, spec=replace(node.spec, **fields))
+
+        self.call(self.leader.change_node(node_id, change))
+
+    def report(self, node_id, *created, **fields):
+        """Create volumes on a node, and report all that it has."""
+        disk = self.agents[node_id].disk
+        disk.volumes.update(created)
+        volumes = [ReportedVolume(Name=name, **fields) for name in sorted(disk.volumes)]
+        self.call(store_report(self.leader.store, node_id, InventoryReport(Volumes=volumes)))
+
+    def release(self, *names):
+        for name in names:
+            self.call(release_claim(self.env, name))
+            (self.volume_nodes or {}).pop(name, None)

@@ -1,0 +1,84 @@
+"""Failed connections abort a rollout; without connections it continues."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+import pytest
+
+from manager.state.objects.rollout import RolloutState as R
+from skep.api.types.connections import ConnectionCount as Count
+from tests.fakes.service_cluster import ServiceCluster, service_cluster
+from tests.unit.manager.rollouts.test_loop import images, rollout, start_rollout
+
+pytestmark = pytest.mark.usefixtures("leaders")
+STEPS = {"strategy": "canary", "steps": "25:20s,100", "bake": "20s", "interval": "1s"}
+
+
+@asynccontextmanager
+async def traffic(cluster: ServiceCluster, *, refused_by: str = "") -> AsyncIterator[None]:
+    """Report connections to all tasks during the block; the tasks of one image refuse them."""
+
+    async def connect() -> None:
+        counts: dict[tuple[str, int], Count] = {}
+        while True:
+            await asyncio.sleep(0.001)
+            for service_id in cluster.sessions.connections.services:
+                for task in cluster.running(service_id):
+                    count = counts.get((task.id, 80), Count())
+                    refuses = task.spec.ContainerSpec.Image == refused_by
+                    after = Count(count.begun + 5, count.refused + 5 * refuses)
+                    counts[task.id, 80] = after
+            cluster.sessions.connections.record("w1", dict(counts))
+
+    connecting = asyncio.ensure_future(connect())
+    try:
+        yield
+    finally:
+        connecting.cancel()
+        await asyncio.wait({connecting})
+
+
+async def test_new_tasks_that_refuse_connections_abort_the_rollout() -> None:
+    async with service_cluster() as cluster, traffic(cluster, refused_by="new"):
+        service_id = await start_rollout(cluster, **STEPS)
+
+        await cluster.settle(lambda: rollout(cluster, service_id).is_finished)
+
+        assert "connections to the new tasks failed" in rollout(cluster, service_id).reason
+        await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})
+        await cluster.settle(lambda: not cluster.sessions.connections.services)
+
+
+@pytest.mark.parametrize("label", [{}, {"max_failed_connections": "1%"}])
+async def test_new_tasks_that_accept_connections_are_promoted(label: dict[str, str]) -> None:
+    async with service_cluster() as cluster, traffic(cluster):
+        service_id = await start_rollout(cluster, **STEPS, **label)
+
+        await cluster.settle(lambda: images(cluster, service_id) == {"new": 4})
+
+
+async def test_rollout_continues_without_connections() -> None:
+    async with service_cluster() as cluster:
+        service_id = await start_rollout(cluster, **STEPS)
+
+        await cluster.settle(lambda: images(cluster, service_id) == {"new": 4})
+
+
+async def test_explicit_check_pauses_the_rollout_without_connections() -> None:
+    async with service_cluster() as cluster:
+        service_id = await start_rollout(cluster, **STEPS, max_failed_connections="1%")
+
+        await cluster.settle(lambda: rollout(cluster, service_id).state is R.PAUSED)
+
+        assert "only 0 connections" in rollout(cluster, service_id).reason
+        assert {"old": 4, "new": 1} == images(cluster, service_id)
+
+
+async def test_disabled_check_never_aborts() -> None:
+    async with service_cluster() as cluster, traffic(cluster, refused_by="new"):
+        service_id = await start_rollout(cluster, **STEPS, max_failed_connections="off")
+
+        await cluster.settle(lambda: images(cluster, service_id) == {"new": 4})

@@ -1,0 +1,145 @@
+"""Request analysis aborts a rollout or lets it continue, with all loops of the leader."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+import pytest
+from msgspec.structs import replace
+
+from manager.rollouts.core.machine import RolloutCommand
+from manager.rollouts.operations import control_rollout, retry_rollout
+from manager.state.objects.rollout import RolloutState
+from skep.api.types.services import ServiceSpec
+from tests.fakes.access import user
+from tests.fakes.gateway_traffic import BROKEN, GOOD, FakeGateway, Version
+from tests.fakes.service_cluster import ServiceCluster, service_cluster
+from tests.unit.manager.rollouts.test_loop import images, rollout, rollout_spec
+
+STEPS = {"strategy": "canary", "steps": "25:5s,100", "bake": "5s"}
+WAITS = "waits until this step has had 20 requests to the new tasks"
+
+
+def http_spec(image: str, **labels: str) -> ServiceSpec:
+    spec = rollout_spec(image, **{**STEPS, **labels})
+    return replace(spec, Labels={**spec.Labels, "skep.http.port": "80"})
+
+
+async def start_http_rollout(cluster: ServiceCluster, **labels: str) -> str:
+    service_id = await cluster.create(http_spec("old", **labels))
+    await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})
+    await cluster.change(service_id, http_spec("new", **labels))
+    return service_id
+
+
+@asynccontextmanager
+async def traffic(
+    cluster: ServiceCluster, canary: Version = GOOD, gateway: FakeGateway | None = None
+) -> AsyncIterator[None]:
+    """Send requests to all rollouts, and report them, while the block runs."""
+    counting = gateway or FakeGateway()
+
+    async def send() -> None:
+        while True:
+            await asyncio.sleep(0.001)
+            for active in cluster.store.view().rollouts:
+                if not active.is_finished:
+                    counting.serve(active, 20, canary)
+            cluster.reports.add("w1", counting.report())
+
+    sending = asyncio.ensure_future(send())
+    try:
+        yield
+    finally:
+        sending.cancel()
+        await asyncio.wait({sending})
+
+
+@pytest.mark.parametrize("labels", [{}, {"strategy": "blue-green", "steps": "100", "bake": "0"}])
+async def test_broken_version_is_aborted(labels: dict[str, str]) -> None:
+    async with service_cluster() as cluster, traffic(cluster, BROKEN):
+        service_id = await start_http_rollout(cluster, **labels)
+
+        await cluster.settle(lambda: rollout(cluster, service_id).is_finished)
+
+        assert rollout(cluster, service_id).reason.startswith("errors: ")
+        await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})
+
+
+async def test_good_version_completes_across_changes_of_the_leader() -> None:
+    async with service_cluster() as cluster, traffic(cluster):
+        service_id = await start_http_rollout(cluster)
+
+        await cluster.settle_with_failovers(lambda: images(cluster, service_id) == {"new": 4})
+
+
+@pytest.mark.parametrize("steps", ["25:5s,100", "25:0,100", "100"])
+async def test_step_waits_for_requests_and_continues_when_they_arrive(steps: str) -> None:
+    async with service_cluster() as cluster:
+        service_id = await start_http_rollout(cluster, steps=steps)
+
+        await cluster.settle(lambda: rollout(cluster, service_id).reason == WAITS)
+
+        assert rollout(cluster, service_id).step == 0
+        assert cluster.service(service_id).update_status.State == "updating"
+        async with traffic(cluster):
+            await cluster.settle(lambda: images(cluster, service_id) == {"new": 4})
+
+
+async def test_step_without_requests_pauses_at_the_deadline_and_can_be_promoted() -> None:
+    async with service_cluster() as cluster:
+        service_id = await start_http_rollout(cluster, deadline="1h")
+        await cluster.settle(lambda: rollout(cluster, service_id).reason == WAITS)
+
+        cluster.advance(3600)
+        await cluster.settle(lambda: rollout(cluster, service_id).state is RolloutState.PAUSED)
+
+        assert cluster.service(service_id).update_status.State == "paused"
+        await control_rollout(cluster.cluster.env, service_id, RolloutCommand.PROMOTE)
+        await cluster.settle(lambda: rollout(cluster, service_id).share == 100)
+
+
+async def test_automatic_resume_waits_for_requests() -> None:
+    async with service_cluster() as cluster:
+        service_id = await start_http_rollout(
+            cluster, resume="auto", webhook="http://approver", interval="1s"
+        )
+        await cluster.settle(lambda: rollout(cluster, service_id).reason == WAITS)
+        cluster.advance(3600)
+        await cluster.settle(lambda: rollout(cluster, service_id).state is RolloutState.PAUSED)
+        paused = rollout(cluster, service_id)
+
+        await cluster.settle(lambda: cluster.now_ns() > paused.since_ns + 5 * 10**9)
+
+        assert rollout(cluster, service_id).since_ns == paused.since_ns
+        async with traffic(cluster):
+            await cluster.settle(lambda: images(cluster, service_id) == {"new": 4})
+
+
+async def test_min_requests_can_be_removed_while_a_step_waits() -> None:
+    async with service_cluster() as cluster:
+        service_id = await start_http_rollout(cluster)
+        await cluster.settle(lambda: rollout(cluster, service_id).reason == WAITS)
+
+        await cluster.change(service_id, http_spec("new", min_requests="0"))
+
+        await cluster.settle(lambda: images(cluster, service_id) == {"new": 4})
+
+
+@pytest.mark.parametrize("on_fail", ["abort", "pause"])
+async def test_retry_does_not_count_requests_of_the_first_attempt(on_fail: str) -> None:
+    gateway = FakeGateway()
+    async with service_cluster() as cluster:
+        service_id = await start_http_rollout(cluster, on_fail=on_fail)
+        async with traffic(cluster, BROKEN, gateway):
+            await cluster.settle(lambda: rollout(cluster, service_id).reason.startswith("errors"))
+
+        if on_fail == "pause":
+            await control_rollout(cluster.cluster.env, service_id, RolloutCommand.RESUME)
+        else:
+            await retry_rollout(cluster.cluster.env, service_id, user("ada"))
+
+        async with traffic(cluster, GOOD, gateway):
+            await cluster.settle(lambda: images(cluster, service_id) == {"new": 4})

@@ -1,0 +1,120 @@
+"""Spellings and limits of a rollout's labels."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from manager.rollouts.core.policy import (
+    PREFIX,
+    RolloutPolicy,
+    parse_rollout_policy,
+    uses_new_syntax,
+    validate_labels,
+)
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.services import ServiceSpec
+
+BASE = {"strategy": "canary", "prometheus": "http://metrics"}
+
+
+def parse_policy(labels: dict[str, str], *, is_stored: bool = False) -> RolloutPolicy:
+    prefixed = {PREFIX + key: text for key, text in (BASE | labels).items()}
+    validate_labels(prefixed, prefixed if is_stored else {})
+    return parse_rollout_policy(ServiceSpec(Name="web", Labels=prefixed))
+
+
+def is_new(labels: dict[str, str]) -> bool:
+    prefixed = {PREFIX + key: text for key, text in (BASE | labels).items()}
+    return uses_new_syntax(ServiceSpec(Name="web", Labels=prefixed))
+
+
+@pytest.mark.parametrize(
+    ("key", "written", "meant"),
+    [
+        ("strategy", "Canary", "canary"),
+        ("strategy", '"canary"', "canary"),
+        ("strategy", "BlueGreen", "blue-green"),
+        ("strategy", "blue_green", "blue-green"),
+        ("steps", "10: 5m, 50 % : Pause,", "10:5m,50:pause"),
+        ("steps", "'10:5 min,50:0'", "10:5m,50:0s"),
+        ("bake", "0", "0s"),
+        ("bake", "1 hour 30 minutes", "1h30m"),
+        ("bake", "1.5d", "36h"),
+        ("deadline", "99999999999999999999d", "876000h"),
+        ("replicas", "Full", "full"),
+        ("on-fail", "PAUSE", "pause"),
+        ("max-failed-connections", "1 %: 50", "1%:50"),
+        ("max-failed-connections", "Off", "off"),
+        ("prometheus", '"http://metrics"', "http://metrics"),
+        ("check.errors", "'x{a=\"b\"} < 1'", 'x{a="b"} < 1'),
+    ],
+)
+def test_unambiguous_alternative_spelling_is_accepted(key: str, written: str, meant: str) -> None:
+    assert parse_policy({key: written}) == parse_policy({key: meant})
+    assert (is_new({key: meant}), is_new({key: written})) == (False, True)
+
+
+@pytest.mark.parametrize("text", ["", "5", "5 months", "-5m", "m", "9" * 400 + "s"], ids=range(6))
+def test_unclear_duration_is_refused(text: str) -> None:
+    with pytest.raises(InvalidSpec, match="is not a duration"):
+        parse_policy({"bake": text})
+
+
+def test_explicit_rolling_strategy_switches_other_labels_off() -> None:
+    assert parse_policy({"strategy": "rolling", "steps": "10:5m"}) == RolloutPolicy()
+
+
+def test_refusal_of_an_address_does_not_repeat_it() -> None:
+    with pytest.raises(InvalidSpec, match="not an address") as refusal:
+        parse_policy({"webhook": "htp://ci:secret@host"})
+
+    assert "secret" not in refusal.value.message
+
+
+@pytest.mark.parametrize(
+    ("labels", "message"),
+    [
+        ({"check.a": 'x{a="' + "b" * 5000 + '"} < 1'}, "the limit is 4096"),
+        ({"check.a": "x+" * 300 + "x < 1"}, "at most 50 operators"),
+        ({f"check.{number}": "x < 1" for number in range(21)}, "at most 20 checks"),
+        ({f"check.{name}": "x" * 3000 + " < 1" for name in "abc"}, "8192 characters together"),
+        ({"steps": "10:5m," + " " * 5000 + "100"}, "the limit is 4096"),
+    ],
+)
+def test_limits_refuse_new_labels_but_not_stored_ones(labels: dict[str, str], message: str) -> None:
+    with pytest.raises(InvalidSpec, match=message) as refusal:
+        parse_policy(labels)
+
+    assert len(refusal.value.message) < 200
+    assert parse_policy(labels, is_stored=True).strategy == "canary"
+
+
+@given(
+    st.sampled_from(["steps", "bake", "interval", "replicas", "max-failed-connections"]),
+    st.lists(st.sampled_from([*"019:,%. mhd\"'\n", "pause", "min", "9" * 30, "²"]), max_size=12),
+    st.integers(1, 300),
+)
+def test_any_label_is_refused_or_gives_times_that_can_be_stored(
+    key: str, tokens: list[str], repeats: int
+) -> None:
+    with suppress(InvalidSpec):
+        policy = parse_policy({key: "".join(tokens) * repeats})
+        assert max(policy.bake_ns, *(step.hold_ns or 0 for step in policy.steps)) < 2**62
+
+
+def test_service_behind_the_gateway_does_not_wait_for_connections() -> None:
+    labels = {f"{PREFIX}strategy": "canary", f"{PREFIX}max-failed-connections": "1%:50"}
+
+    limits = [
+        parse_rollout_policy(ServiceSpec(Name="web", Labels=labels | more)).analysis.connections
+        for more in ({}, {"skep.http.port": "80"})
+    ]
+
+    assert [(limit.min_connections, limit.is_required) for limit in limits] == [
+        (50, True),
+        (50, False),
+    ]

@@ -1,0 +1,43 @@
+"""Create services."""
+
+from __future__ import annotations
+
+import pytest
+
+from manager.networks.create import add_network, new_ingress_network
+from manager.services.create import create_service
+from skep.api.cluster_errors import IngressAttachment
+from skep.api.types.cluster_networks import EndpointSpec, NetworkAttachmentConfig, PortConfig
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskSpec
+from tests.fakes.small_cluster import small_cluster
+
+
+async def test_service_cannot_attach_to_the_ingress_network() -> None:
+    """The ingress network is reserved for published ports."""
+    attached = TaskSpec(
+        ContainerSpec=ContainerSpec(Image="busybox"),
+        Networks=[NetworkAttachmentConfig(Target="ingress")],
+    )
+    async with small_cluster() as cluster:
+        await cluster.store.update(lambda tx: add_network(tx, new_ingress_network()))
+
+        with pytest.raises(IngressAttachment):
+            await create_service(cluster.env, ServiceSpec(Name="web", TaskTemplate=attached))
+
+
+async def test_published_port_without_an_ingress_network_gets_a_warning() -> None:
+    def spec(name: str) -> ServiceSpec:
+        return ServiceSpec(
+            Name=name,
+            TaskTemplate=TaskSpec(ContainerSpec=ContainerSpec(Image="busybox")),
+            EndpointSpec=EndpointSpec(Ports=[PortConfig(TargetPort=80)]),
+        )
+
+    async with small_cluster() as cluster:
+        (warning,) = (await create_service(cluster.env, spec("early"))).Warnings
+        await cluster.store.update(lambda tx: add_network(tx, new_ingress_network()))
+
+        assert "no ingress network" in warning
+        assert (await create_service(cluster.env, spec("web"))).Warnings is None

@@ -1,0 +1,172 @@
+"""A cluster keeps the behaviour of the release that it last ran, until it is switched."""
+
+from __future__ import annotations
+
+from functools import partial
+
+import pytest
+from msgspec.structs import replace
+
+from manager.gateway.core.drain import compute_drain_policy
+from manager.gateway.core.labels import HttpSettings, http_settings, parse_http_labels
+from manager.gateway.core.routes import build_route
+from manager.orchestrator.service_views import build_service_view
+from manager.rollouts.core.machine import RolloutCommand
+from manager.rollouts.operations import control_rollout
+from manager.services.core.labels import check_service_labels
+from manager.services.create import create_service
+from manager.state.core.codec import FieldReader
+from manager.state.core.compatibility import get_level, raise_schema_and_keep_level
+from manager.state.core.migrate import SCHEMA
+from manager.state.core.query import View
+from manager.state.core.snapshot import decode_snapshot, encode_snapshot
+from manager.state.core.state import StoreState
+from manager.state.objects.cluster import Cluster
+from manager.state.objects.network import Network
+from manager.state.objects.rollout import RolloutState
+from manager.swarm.compatibility import set_level
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.compatibility import CompatibilityLevel
+from skep.api.labels import MistypedLabel
+from skep.api.types.cluster_networks import NetworkSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskState
+from tests.fakes.service_cluster import service_cluster
+from tests.unit.manager.rollouts.test_loop import images, rollout, rollout_spec, start_rollout
+from tests.unit.manager.state.core.builders import state_after
+
+OLD, NEW = CompatibilityLevel.V0_2, CompatibilityLevel.V0_3
+
+
+def state_of_schema(schema: int) -> StoreState:
+    raised = state_after(lambda tx: tx.raise_schema(schema)) if schema > 1 else None
+    return state_after(lambda tx: tx.clusters.create(Cluster(id="c")), state=raised, index=2)
+
+
+def restore(state: StoreState) -> StoreState:
+    return decode_snapshot(encode_snapshot(state), FieldReader())
+
+
+@pytest.mark.parametrize(("schema", "level"), [(1, OLD), (2, OLD), (3, NEW)])
+def test_level_of_the_last_release_survives_the_upgrade_and_restores(schema, level) -> None:
+    before = restore(state_of_schema(schema))
+
+    after = state_after(partial(raise_schema_and_keep_level, schema=SCHEMA), state=before, index=3)
+
+    assert after.schema == SCHEMA
+    assert [get_level(View(state)) for state in (before, after, restore(after))] == [level] * 3
+
+
+@pytest.mark.parametrize(
+    ("level", "at_gate", "after_abort"),
+    [(OLD, "paused", "rollback_completed"), (NEW, "updating", "rollback_paused")],
+)
+async def test_update_status_of_a_rollout_follows_the_level(level, at_gate, after_abort) -> None:
+    async with service_cluster() as cluster:
+        await set_level(cluster.cluster.env, level)
+        service_id = await start_rollout(cluster, strategy="canary", steps="50:pause,100")
+        await cluster.settle(lambda: rollout(cluster, service_id).state is RolloutState.PAUSED)
+        assert cluster.service(service_id).update_status.State == at_gate
+
+        await control_rollout(cluster.cluster.env, service_id, RolloutCommand.ABORT)
+
+        await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})
+        assert cluster.service(service_id).update_status.State == after_abort
+
+
+async def test_rollout_at_a_gate_is_scaled_switched_and_promoted_at_the_old_level() -> None:
+    labels = {"strategy": "canary", "steps": "50:pause,100", "bake": "1s"}
+    async with service_cluster() as cluster:
+        env = cluster.cluster.env
+        await set_level(env, OLD)
+        service_id = await start_rollout(cluster, **labels)
+        await cluster.settle(lambda: rollout(cluster, service_id).state is RolloutState.PAUSED)
+        await cluster.change(service_id, rollout_spec("new", 6, **labels))
+        await cluster.settle(lambda: images(cluster, service_id) == {"old": 6, "new": 3})
+
+        states = [cluster.service(service_id).update_status.State]
+        for level in (NEW, OLD):
+            await set_level(env, level)
+            states.append(cluster.service(service_id).update_status.State)
+        await control_rollout(env, service_id, RolloutCommand.PROMOTE)
+
+        await cluster.settle(lambda: images(cluster, service_id) == {"new": 6})
+        states.append(cluster.service(service_id).update_status.State)
+        assert states == ["paused", "updating", "paused", "completed"]
+
+
+async def test_mistyped_label_is_a_warning_at_the_old_level_and_an_error_at_the_new() -> None:
+    spec = replace(rollout_spec("old"), Labels={"skep.scheduler": "foo"})
+    async with service_cluster() as cluster:
+        env = cluster.cluster.env
+        with pytest.raises(MistypedLabel):
+            await create_service(env, spec)
+
+        await set_level(env, OLD)
+
+        assert "skep.scheduler" in (await create_service(env, spec)).Warnings[0]
+
+
+@pytest.mark.parametrize(("level", "delay_s", "stops_first"), [(OLD, 0, True), (NEW, 18, False)])
+async def test_stop_delay_and_drain_order_follow_the_level(level, delay_s, stops_first) -> None:
+    labels = {"traefik.enable": "true", "traefik.http.services.a.loadbalancer.server.port": "80"}
+    async with service_cluster() as cluster:
+        await set_level(cluster.cluster.env, level)
+        service_id = await cluster.create(replace(rollout_spec("old", 2), Labels=labels))
+        await cluster.settle(lambda: len(cluster.running(service_id)) == 2)
+        await cluster.depose()
+        task = replace(cluster.running(service_id)[0], desired_state=TaskState.SHUTDOWN)
+        await cluster.store.update(lambda tx: tx.tasks.update(task))
+
+        view = cluster.store.view()
+        assert compute_drain_policy(view, task.id).delay_s == delay_s
+        assert build_service_view(view, service_id, {}).drains_stop_first is stops_first
+
+
+@pytest.mark.parametrize(
+    ("level", "retry", "repeats"),
+    [
+        (NEW, None, False),
+        (NEW, "idempotent", True),
+        (CompatibilityLevel.V0_4, None, True),
+        (CompatibilityLevel.V0_4, "never", False),
+    ],
+)
+async def test_retries_follow_the_label_or_else_the_level(level, retry, repeats) -> None:
+    labels = {"skep.http.port": "80"} | ({"skep.http.retry": retry} if retry else {})
+    async with service_cluster() as cluster:
+        await set_level(cluster.cluster.env, level)
+        service_id = await cluster.create(replace(rollout_spec("old", 2), Labels=labels))
+        network = Network(id="n", spec=NetworkSpec(Name="front"))
+
+        route = build_route(cluster.store.view(), cluster.service(service_id), network, ())
+
+        assert route.repeats_requests is repeats
+
+
+def test_retry_label_is_refused_if_invalid_but_ignored_if_an_older_release_stored_it() -> None:
+    labels = {"skep.http.port": "80", "skep.http.retry": "3"}
+
+    with pytest.raises(InvalidSpec, match="expected idempotent or never"):
+        parse_http_labels(labels)
+    assert http_settings(labels) == HttpSettings(port=80)
+
+
+@pytest.mark.parametrize(
+    "labels",
+    [
+        {"skep.stateful": "true"},
+        {"skep.stateful": "perhaps"},
+        {"skep.drain.order": "random"},
+        {"skep.publish.address": "nowhere"},
+    ],
+)
+def test_label_that_an_older_release_stored_does_not_block_other_updates(labels) -> None:
+    stored: ServiceSpec = replace(rollout_spec("old"), Labels=labels)
+    updated = replace(rollout_spec("new"), Labels=labels)
+
+    [warning] = check_service_labels(updated, [stored])
+
+    assert next(iter(labels)) in warning
+    with pytest.raises(InvalidSpec):
+        check_service_labels(updated, [rollout_spec("old")])

@@ -1,0 +1,103 @@
+"""The table of features that need newer managers."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+import manager
+from manager.upgrades.core.features import FEATURES, Feature, WriteRequest, find_missing_feature
+from manager.wiring import LAZY_ROUTES, ROUTES
+from skep.api.formats import CLUSTER_SCHEMA
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskSpec
+
+CANARY = ServiceSpec(Name="web", Labels={"skep.rollout.strategy": "canary"})
+ROTATING = SecretSpec(Name="key", Labels={"skep.rotate": "auto"}, Data=b"old")
+UPDATE = "/services/web/update"
+
+FIRST_ROUTES = re.compile(
+    r"/(services|secrets|configs|networks|nodes)/(create|prune|x|x/update)"
+    r"|/swarm/(update|leave|unlock)|/cluster/backup"
+)
+FIRST_LABELS = {
+    "skep.ingress.health-port", "skep.ingress.policy", "skep.overlay.key-rotation",
+    "skep.overlay.port", "skep.rebalance",
+}  # fmt: skip
+# Managers write these labels; they enable no feature in a request.
+OWN_LABELS = {"skep.replaced-at", "skep.version-of"}
+
+
+@pytest.mark.parametrize(
+    ("write", "expected"),
+    [
+        (WriteRequest("/services/create", CANARY), "rollouts"),
+        (WriteRequest(UPDATE, CANARY, ServiceSpec()), "rollouts"),
+        (
+            WriteRequest(UPDATE, replace(CANARY, TaskTemplate=TaskSpec(ForceUpdate=1)), CANARY),
+            "rollouts",
+        ),
+        (
+            WriteRequest(UPDATE, replace(CANARY, Labels={**CANARY.Labels, "team": "a"}), CANARY),
+            None,
+        ),
+        (WriteRequest(UPDATE, ServiceSpec(), CANARY), None),
+        (WriteRequest("/services/create", ServiceSpec(Labels={"skep.rollouts": "x"})), None),
+        (WriteRequest("/services/web/rollout/promote"), "rollouts"),
+        (WriteRequest("/secrets/key/update", replace(ROTATING, Data=b""), ROTATING), None),
+        (
+            WriteRequest("/secrets/key/update", replace(ROTATING, Data=b"new"), ROTATING),
+            "new versions of secrets and configs",
+        ),
+        (WriteRequest("/secrets/create", SecretSpec(Labels=CANARY.Labels)), None),
+    ],
+)
+def test_first_schema_lacks_features_that_a_request_uses(write, expected):
+    feature = find_missing_feature(write, 1)
+
+    assert (feature and feature.name) == expected
+    assert find_missing_feature(write, CLUSTER_SCHEMA) is None
+
+
+def test_feature_is_detected_by_its_is_used_predicate():
+    forced = Feature(name="forced", schema=2, is_used=lambda s: s.TaskTemplate.ForceUpdate > 0)
+    spec = ServiceSpec(TaskTemplate=TaskSpec(ForceUpdate=1))
+
+    assert find_missing_feature(WriteRequest("/services/create", spec), 1, [forced]) == forced
+    assert (
+        find_missing_feature(WriteRequest("/services/create", ServiceSpec()), 1, [forced]) is None
+    )
+
+
+def test_manual_has_a_row_for_each_feature() -> None:
+    page = (Path(manager.__file__).parents[1] / "docs/formats.md").read_text()
+    rows = re.findall(r"^\| ([^|]+) \| [^|]+ \| (\d+) \| [\d.]+ \|$", page, re.MULTILINE)
+
+    assert rows == [(feature.name, str(feature.schema)) for feature in FEATURES]
+
+
+def test_every_write_route_after_the_first_release_has_a_row():
+    paths = {
+        re.sub(r"\{.*?\}", "x", route.path)
+        for module in (*ROUTES, *LAZY_ROUTES)
+        for route in module.router.routes
+        if {*route.methods} - {"GET", "HEAD"}
+    }
+    added = {path for path in paths if not FIRST_ROUTES.fullmatch(path)}
+
+    assert {
+        path for path in added if not any(feature.has_route(path) for feature in FEATURES)
+    } == set()
+
+
+def test_every_label_after_the_first_release_has_a_row():
+    sources = "".join(path.read_text() for path in Path(manager.__file__).parent.rglob("*.py"))
+    added = set(re.findall(r'"(skep\.[a-z][a-z_.-]*)"', sources)) - FIRST_LABELS - OWN_LABELS
+
+    assert {
+        key for key in added if not any(feature.has_label(key) for feature in FEATURES)
+    } == set()
