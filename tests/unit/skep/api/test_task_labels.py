@@ -6,7 +6,6 @@ from collections import Counter
 
 import pytest
 from msgspec.structs import replace
-from tests.unit.manager.loops.conftest import leaders  # noqa: F401 - a fixture
 
 from manager.services.revisions import roll_back_to_revision
 from manager.services.update import roll_back_service
@@ -17,6 +16,7 @@ from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskSpec
 from skep.api.wire_version import version_plugins
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
+from tests.unit.manager.conftest import leaders  # noqa: F401 - a fixture
 from tests.unit.manager.orchestrator.core.world import replicas, spec
 from tests.unit.manager.scheduler.core.samples import (
     assigned_nodes,
