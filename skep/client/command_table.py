@@ -29,7 +29,7 @@ class Entry(Struct, frozen=True):
     @property
     def needs_linux(self) -> bool:
         """Whether the command is part of the node."""
-        return not self.target.startswith("client.") and bool(self.target)
+        return not self.target.startswith("skep.client.") and bool(self.target)
 
 
 # fmt: off
@@ -176,7 +176,7 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("completion", "skep.client.commands.completion:COMPLETION", "print a completion script for bash, zsh or fish"),
         Entry("dial-stdio", "skep.client.commands.dial_stdio:DIAL_STDIO", "connect standard input and output to the daemon, for ssh"),
         Entry("version", "skep.client.commands.version:VERSION", "show the version"),
-        Entry("help", "client.help:HELP", "show the help of a command"),
+        Entry("help", "skep.client.help:HELP", "show the help of a command"),
     ),
 }
 # fmt: on

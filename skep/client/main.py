@@ -19,7 +19,7 @@ from skep.client.output.terminal import print_error
 
 # Entry points for programs: shells, and docker's search for plugins. Each gets the other words.
 _PROGRAM_REQUESTS = {
-    "__complete": ("client.completion", "print_candidates"),
+    "__complete": ("skep.client.completion", "print_candidates"),
     "docker-cli-plugin-metadata": ("skep.client.commands.version", "print_plugin_metadata"),
 }
 
