@@ -23,7 +23,7 @@ from pathlib import Path, PurePosixPath
 
 from agent.core.task_files import TaskFile, TaskFileMount
 from engine.core.runtime.id_maps import IdMaps
-from skep.api.change_mode import RESERVED_PREFIX, SECRETS_DIR, split_target
+from skep.api.labels.change_mode import RESERVED_PREFIX, SECRETS_DIR, split_target
 
 _CURRENT = f"{RESERVED_PREFIX}data"
 _OUTSIDE = f"{RESERVED_PREFIX}root"

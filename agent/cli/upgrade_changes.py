@@ -18,7 +18,7 @@ from skep.api.compatibility import (
     BehaviorChange,
     CompatibilityLevel,
 )
-from skep.api.labels import LabelScope, check_labels
+from skep.api.labels.check import LabelScope, check_labels
 from skep.api.types.services import Service, ServiceSpec
 
 _MAX_NAMES = 10

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from skep.api import host_labels
 from skep.api.data_root import DOCKER_PATHS_PLUGIN
+from skep.api.labels import host_access
 from skep.api.types.nodes import EngineDescription, NodeDescription, Platform, PluginDescription
 from skep.api.types.resources import ResourceObject
 from skep.api.types.system import SystemInfo
@@ -28,7 +28,7 @@ def build_node_description(
         "Network": info.Plugins.Network,
         "Authorization": info.Plugins.Authorization or [],
         "Log": info.Plugins.Log,
-        host_labels.PLUGIN_TYPE: list(set(privileges)),
+        host_access.PLUGIN_TYPE: list(set(privileges)),
     }
     labels = (label.partition("=") for label in info.Labels)
     return NodeDescription(

@@ -6,10 +6,10 @@ from collections.abc import Collection, Iterator, Sequence
 
 from msgspec.structs import replace
 
-from skep.api import host_labels
 from skep.api.errors import Forbidden
-from skep.api.host_labels import HostAccess
-from skep.api.label_values import label_error
+from skep.api.labels import host_access
+from skep.api.labels.host_access import HostAccess
+from skep.api.labels.values import label_error
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.containers import DeviceMapping, DeviceRequest, HostConfig
 from skep.api.types.resources import GenericResource
@@ -33,7 +33,7 @@ def with_host_access(
     allowed: the privileges that the node allows.
     Errors:  PrivilegeNotAllowed, InvalidSpec.
     """
-    access = host_labels.parse_host_access(task.ServiceLabels)
+    access = host_access.parse_host_access(task.ServiceLabels)
     if access is None:
         return config
     for label, privilege in access.privileges.items():
@@ -60,14 +60,14 @@ def with_host_access(
 
 def _list_devices(access: HostAccess, resources: Sequence[GenericResource]) -> Iterator[str]:
     """Yield the label's devices, with those that the task has reserved in place of `reserved`."""
-    yield from (device for device in access.devices if device != host_labels.RESERVED)
-    if host_labels.RESERVED not in access.devices:
+    yield from (device for device in access.devices if device != host_access.RESERVED)
+    if host_access.RESERVED not in access.devices:
         return
     names = (item.NamedResourceSpec.Value for item in resources if item.NamedResourceSpec)
-    reserved = [name for name in names if host_labels.DEVICE.fullmatch(name)]
+    reserved = [name for name in names if host_access.DEVICE.fullmatch(name)]
     if not reserved:
         raise label_error(
-            host_labels.DEVICES,
+            host_access.DEVICES,
             "none of the reserved resources names a device: write this node's "
             "node-generic-resources as KIND=VENDOR/CLASS=NAME or KIND=/dev/NAME",
         )

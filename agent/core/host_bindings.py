@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from agent.core.addresses import Address
 from skep.api.errors import InvalidArgument
-from skep.api.publish_address import LABEL, Subnet, get_subnets
+from skep.api.labels.publish_address import LABEL, Subnet, get_subnets
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.cluster_networks import PublishMode
 from skep.api.types.networks import PortBinding

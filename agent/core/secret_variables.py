@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from agent.core.task_files import TaskFile
 from skep.api.env_files import parse_env_secret
 from skep.api.errors import InvalidArgument
-from skep.api.secret_variables import find_env_files, parse_variables
+from skep.api.labels.secret_variables import find_env_files, parse_variables
 from skep.api.types.assignments import AssignedTask
 
 

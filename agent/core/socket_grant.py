@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from skep.api import socket_labels
 from skep.api.access.principal import STACK_SCOPE_PREFIX, Principal, PrincipalKind
-from skep.api.label_values import label_error
-from skep.api.socket_labels import LimitedSocket
+from skep.api.labels import limited_socket
+from skep.api.labels.limited_socket import LimitedSocket
+from skep.api.labels.values import label_error
 from skep.api.types.assignments import AssignedTask
 
 
 def build_principal(task: AssignedTask, socket: LimitedSocket) -> Principal:
     """Return the sender of all requests on a task's socket. Errors: InvalidSpec."""
     if not (socket.scope or task.Owner):
-        raise label_error(socket_labels.SCOPE, socket_labels.NO_OWN_SCOPE)
+        raise label_error(limited_socket.SCOPE, limited_socket.NO_OWN_SCOPE)
     return Principal(
         PrincipalKind.SERVICE,
         task.ServiceName,
@@ -23,7 +23,10 @@ def build_principal(task: AssignedTask, socket: LimitedSocket) -> Principal:
 
 def build_socket_labels(task: AssignedTask) -> dict[str, str]:
     """Return the labels that tell what a user needs to enter the container. Errors: InvalidSpec."""
-    socket = socket_labels.parse_socket(task.ServiceLabels)
+    socket = limited_socket.parse_socket(task.ServiceLabels)
     if socket is None:
         return {}
-    return {socket_labels.CONTAINER_ROLE: socket.role, socket_labels.CONTAINER_SCOPE: socket.scope}
+    return {
+        limited_socket.CONTAINER_ROLE: socket.role,
+        limited_socket.CONTAINER_SCOPE: socket.scope,
+    }

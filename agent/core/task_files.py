@@ -17,7 +17,7 @@ from agent.core.task_to_container import (
 from skep.api.compatibility import FILE_MODE_ZERO, NEWEST_LEVEL, CompatibilityLevel
 from skep.api.container_templates import TEMPLATE_NAME
 from skep.api.errors import InvalidArgument, NotFound
-from skep.api.secret_variables import to_config_path, to_secret_path
+from skep.api.labels.secret_variables import to_config_path, to_secret_path
 from skep.api.templates.errors import CallError, TemplateError, excerpt
 from skep.api.templates.execute import render
 from skep.api.templates.limits import Budget

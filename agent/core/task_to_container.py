@@ -15,9 +15,9 @@ from agent.core.host_access import with_host_access
 from agent.core.host_bindings import build_port_bindings
 from agent.core.privileges import build_security_options
 from agent.core.socket_grant import build_socket_labels
-from skep.api.compose_labels import EARLY_NAMES, is_on
 from skep.api.container_templates import TemplateContext, expand_container
 from skep.api.errors import InvalidArgument, NoSuchNetwork, Unsupported
+from skep.api.labels.compose import EARLY_NAMES, is_on
 from skep.api.templates.limits import Budget
 from skep.api.types.assignments import AssignedTask, Confinement
 from skep.api.types.cluster_networks import ClusterNetwork, PortConfig

@@ -24,7 +24,7 @@ from agent.secrets.identity.token_file import TokenFile
 from agent.secrets.notices import TaskNotices
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import Internal, SkepError
-from skep.api.identity_labels import AUDIENCE, parse_token_settings
+from skep.api.labels.identity_token import AUDIENCE, parse_token_settings
 from skep.api.types.assignments import AssignedSecret, AssignedTask
 from skep.api.types.tasks import TaskState, TaskStatus
 from skep.process.clock import Clock

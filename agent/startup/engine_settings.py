@@ -20,7 +20,7 @@ from engine.core.logs.log_options import check_log_config
 from engine.settings import AddressPool, RuntimeBinary, Settings
 from skep.api.data_root import DOCKER_PATHS_VARIABLE
 from skep.api.errors import InvalidArgument, SkepError
-from skep.api.host_labels import Privilege
+from skep.api.labels.host_access import Privilege
 from skep.api.plugins.names import is_plugin_name
 from skep.api.types.containers import LogConfig
 from skep.api.types.trust import TrustPolicy

@@ -36,7 +36,7 @@ from skep.api.errors import Forbidden, NoSuchNetwork, Overloaded, SkepError
 from skep.api.filters import Filters, passes_label_filters
 from skep.api.http.principals import build_principal_headers
 from skep.api.ids import new_id, short_id
-from skep.api.labels import check_network_labels
+from skep.api.labels.check import check_network_labels
 from skep.api.node_networks import PREDEFINED_NETWORK_IDS
 from skep.api.types.networks import (
     Network,

@@ -27,11 +27,11 @@ from agent.tasks.claimed_volumes import (
     with_image_volumes,
 )
 from agent.tasks.cluster_volumes import LazyNodeVolumes
-from skep.api.change_mode import is_reloadable
-from skep.api.compose_labels import MAY_EXIT, is_on
 from skep.api.errors import NotFound, SkepError
-from skep.api.secret_variables import find_sources
-from skep.api.socket_labels import ROLE, parse_socket
+from skep.api.labels.change_mode import is_reloadable
+from skep.api.labels.compose import MAY_EXIT, is_on
+from skep.api.labels.limited_socket import ROLE, parse_socket
+from skep.api.labels.secret_variables import find_sources
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.claims import CLAIM_LABEL, KEEPS_UNNAMED_LABEL
 from skep.api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, UNHEALTHY

@@ -41,9 +41,9 @@ from agent.tasks.disk_watch import DiskMonitor
 from agent.tasks.log_publisher import LogPublisher
 from agent.tasks.reporter import Reporter
 from agent.tasks.runner import RuntimeController, TaskRunner
-from skep.api.change_mode import is_reloadable
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.errors import SkepError, Unsupported
+from skep.api.labels.change_mode import is_reloadable
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.cluster_networks import ClusterNetwork
 from skep.api.types.tasks import TaskState, TaskStatus

@@ -10,7 +10,7 @@ from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from skep.api.env_files import parse_env_secret
 from skep.api.errors import Conflict, InvalidArgument, NotFound
-from skep.api.secret_variables import to_variable_value
+from skep.api.labels.secret_variables import to_variable_value
 
 
 def list_secret_names(record: ContainerRecord) -> list[str]:

@@ -14,7 +14,7 @@ from manager.state.replicated_store import ReplicatedStore
 from protos.skep.v1.identity_pb2 import IssueTokenRequest, IssueTokenResponse
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import InvalidArgument
-from skep.api.identity_labels import VAULT_AUDIENCE
+from skep.api.labels.identity_token import VAULT_AUDIENCE
 from skep.transport.server import ServerCall
 
 

@@ -18,7 +18,7 @@ from skep.api.cluster_errors import NameConflict
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.ids import new_object_id
-from skep.api.labels import check_network_labels
+from skep.api.labels.check import check_network_labels
 from skep.api.node_networks import is_node_local
 from skep.api.types.cluster_networks import ClusterIPAMConfig, IPAMOptions, NetworkSpec
 from skep.api.types.networks import IPAMConfig, NetworkCreateRequest, NetworkCreateResponse

@@ -10,7 +10,7 @@ from manager.state.core.command import Action as StoreAction
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from skep.api.change_mode import is_reloadable
+from skep.api.labels.change_mode import is_reloadable
 from skep.api.types.services import UpdateState
 from skep.api.types.tasks import LEASE_ENDING, TaskState
 

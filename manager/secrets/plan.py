@@ -12,7 +12,7 @@ from manager.secrets.secrets_and_configs import SecretOrConfigKind
 from manager.state.core.tables import ROLLOUTS, SERVICES
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
-from skep.api.change_mode import get_change_signal
+from skep.api.labels.change_mode import get_change_signal
 from skep.api.types.contents import PlannedUpdate, RotationPlan, UpdateAction
 
 

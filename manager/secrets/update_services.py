@@ -23,7 +23,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import Rollout
 from manager.state.objects.service import Service
 from skep.api.access.principal import SYSTEM
-from skep.api.task_labels import has_same_tasks
+from skep.api.labels.tasks import has_same_tasks
 from skep.api.types.services import ServiceSpec
 
 

@@ -55,7 +55,7 @@ from skep.api.cluster_errors import (
     ServiceRename,
     StaleVersion,
 )
-from skep.api.task_labels import has_same_tasks
+from skep.api.labels.tasks import has_same_tasks
 from skep.api.types.services import (
     ServiceMode,
     ServiceSpec,

@@ -28,7 +28,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.stack import SavedContent, SavedService, StackRevision, StackSnapshot
 from skep.api.errors import Conflict
 from skep.api.field_changes import get_variable_name, is_password_name
-from skep.api.secret_variables import find_env_files
+from skep.api.labels.secret_variables import find_env_files
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec, UpdateState

@@ -26,8 +26,8 @@ from manager.state.objects.cluster import Cluster
 from manager.swarm.core.validate import check_swarm_spec
 from manager.upgrades.core.features import NOTIFICATIONS, FeatureUnavailable
 from skep.api.cluster_errors import StaleVersion
-from skep.api.label_log import check_and_log_labels
-from skep.api.labels import LabelScope
+from skep.api.labels.check import LabelScope
+from skep.api.labels.log import check_and_log_labels
 from skep.api.types.swarm import SwarmSpec
 from skep.pki.tokens import new_unlock_key
 

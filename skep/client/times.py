@@ -7,7 +7,7 @@ import re
 import time
 from datetime import UTC, datetime
 
-from skep.api.label_values import parse_duration
+from skep.api.labels.values import parse_duration
 from skep.process.durations import parse_duration_ns
 
 _UNIX_TIME = re.compile(r"[0-9]{1,10}(\.[0-9]{1,9})?")

@@ -18,8 +18,8 @@ from agent.ports.dispatcher import IdentityToken
 from agent.ports.task_records import TaskRecord
 from agent.secrets.leases.core.lease import Lease, Phase
 from agent.secrets.leases.task_leases import decode_leases
-from skep.api.change_mode import MODE_LABEL
 from skep.api.errors import NoSuchImage
+from skep.api.labels.change_mode import MODE_LABEL
 from skep.api.types.assignments import AssignedSecret, AssignedTask
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.secrets import FileTarget, SecretReference

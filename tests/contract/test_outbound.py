@@ -37,8 +37,8 @@ from manager.outbound import http_client
 from manager.outbound.credentials import NO_CREDENTIALS
 from manager.rollouts.http_metrics_provider import HttpMetricsProvider
 from skep.api.errors import InvalidArgument, NotFound, SkepError, Unavailable
-from skep.api.oidc import ProviderUnavailable
-from skep.api.oidc_client import ProviderClient
+from skep.api.oidc.client import ProviderClient
+from skep.api.oidc.discovery import ProviderUnavailable
 from skep.api.outbound import route
 from skep.api.references import parse_normalized
 from skep.api.types.providers import LoginProvider, Provider

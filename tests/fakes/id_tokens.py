@@ -11,7 +11,7 @@ from joserfc import jwt
 from joserfc.jwk import ECKey, Key, KeySet, RSAKey
 
 from manager.access.oidc.core.tokens import IdToken, verify_id_token
-from skep.api.oidc import ProviderUnavailable
+from skep.api.oidc.discovery import ProviderUnavailable
 from skep.api.types.providers import Provider
 
 TENANT = "11111111-2222-3333-4444-555555555555"

@@ -46,8 +46,8 @@ from skep.api.cluster_errors import (
     UsedByServices,
 )
 from skep.api.errors import Conflict, NotFound, SkepError
-from skep.api.secret_variables import parse_variables
-from skep.api.task_labels import with_task_labels
+from skep.api.labels.secret_variables import parse_variables
+from skep.api.labels.tasks import with_task_labels
 from skep.api.types.networks import NetworkCreateRequest
 from skep.api.types.nodes import DrainRequest
 from skep.api.types.services import ServiceSpec

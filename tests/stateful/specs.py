@@ -11,7 +11,7 @@ from manager.secrets.secrets import SECRET
 from manager.state.core.query import View
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
-from skep.api.secret_variables import PREFIX
+from skep.api.labels.secret_variables import PREFIX
 from skep.api.types.cluster_networks import NetworkAttachmentConfig
 from skep.api.types.configs import ConfigReference
 from skep.api.types.containers import Mount

@@ -7,7 +7,7 @@ from typing import Final
 from agent.core.task_files import TaskFileMount
 from agent.secrets.env import IDENTITY_SUFFIX, CredentialsEnv
 from agent.secrets.notices import TEMPORARY_ERRORS, TaskNotices
-from skep.api.identity_labels import TOKEN_DIR, TokenSettings
+from skep.api.labels.identity_token import TOKEN_DIR, TokenSettings
 
 # The part of its lifetime after which a token is replaced. The rest bridges a loss of the managers.
 _REFRESH_MIN: Final = 0.4

@@ -19,7 +19,7 @@ from agent.secrets.leases.task_leases import TaskLeases
 from agent.secrets.notices import TEMPORARY_ERRORS
 from skep.api.container_templates import TemplateContext, build_expander
 from skep.api.errors import InvalidArgument, SkepError
-from skep.api.secret_variables import list_variable_ids
+from skep.api.labels.secret_variables import list_variable_ids
 from skep.api.templates.limits import Budget
 from skep.api.templates.values import OPTIONAL
 from skep.api.types.assignments import AssignedSecret, AssignedTask

@@ -17,7 +17,7 @@ from agent.secrets.leases.core.requests import LeaseRequest
 from agent.secrets.leases.vault_pool import VaultPool
 from agent.secrets.notices import TaskNotices
 from skep.api.errors import Conflict, SkepError
-from skep.api.identity_labels import LOGIN_LIFETIME_S, VAULT_AUDIENCE
+from skep.api.labels.identity_token import LOGIN_LIFETIME_S, VAULT_AUDIENCE
 from skep.process.notifier import Notifier
 from skep.process.tasks import wait_first
 from skep.vault.core.hints import explain_login_error

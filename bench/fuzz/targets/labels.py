@@ -6,7 +6,7 @@ from bench.fuzz.target import Shape, Target
 from manager.services.core.services import check_service_spec
 from manager.state.core.storable import SPEC_LIMIT_BYTES
 from manager.upgrades.core.features import WriteRequest, find_missing_feature
-from skep.api.labels import COUNT_LIMIT
+from skep.api.labels.check import COUNT_LIMIT
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.services import ReplicatedJob, ServiceMode, ServiceSpec
 from skep.api.types.tasks import TaskSpec

@@ -10,10 +10,10 @@ from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
-from skep.api import socket_labels
 from skep.api.access.roles import ALL, BUILT_IN_ROLES
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.label_values import label_error
+from skep.api.labels import limited_socket
+from skep.api.labels.values import label_error
 from skep.api.types.access import AccessPolicy
 from skep.api.types.overview import Finding, FindingLevel
 from skep.api.types.services import ServiceSpec
@@ -46,27 +46,29 @@ def check_socket(view: View, service: Service) -> Iterator[Finding]:
 
 
 def _check(labels: Mapping[str, str], policy: AccessPolicy | None, stack: str | None) -> None:
-    socket = socket_labels.parse_socket(labels)
+    socket = limited_socket.parse_socket(labels)
     if socket is None:
         return
     roles = [*BUILT_IN_ROLES, *(policy.Roles if policy else ())]
     if all(role.Name != socket.role for role in roles):
         names = ", ".join(role.Name for role in BUILT_IN_ROLES)
         raise label_error(
-            socket_labels.ROLE, f"there is no role {socket.role}: the built-in ones are {names}"
+            limited_socket.ROLE, f"there is no role {socket.role}: the built-in ones are {names}"
         )
     scopes = policy.Scopes if policy else []
     if socket.scope:
         if socket.scope != ALL and all(scope.Name != socket.scope for scope in scopes):
-            raise label_error(socket_labels.SCOPE, f"no access policy has the scope {socket.scope}")
+            raise label_error(
+                limited_socket.SCOPE, f"no access policy has the scope {socket.scope}"
+            )
     elif stack == "":
-        raise label_error(socket_labels.SCOPE, socket_labels.NO_OWN_SCOPE)
+        raise label_error(limited_socket.SCOPE, limited_socket.NO_OWN_SCOPE)
     elif stack and policy and all(stack not in scope.stacks for scope in scopes):
         raise label_error(
-            socket_labels.SCOPE,
+            limited_socket.SCOPE,
             f"the stack {stack} is in no scope: add it to one, name a scope, or write *",
         )
 
 
 def _select(labels: Mapping[str, str]) -> dict[str, str]:
-    return {key: value for key, value in labels.items() if key.startswith(socket_labels.PREFIX)}
+    return {key: value for key, value in labels.items() if key.startswith(limited_socket.PREFIX)}

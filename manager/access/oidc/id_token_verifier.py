@@ -7,7 +7,7 @@ from http import HTTPStatus
 from manager.access.oidc.key_cache import KeyCache
 from manager.outbound.credentials import HttpCredentials
 from manager.outbound.http_client import HttpRequestFailed, request
-from skep.api.oidc import ProviderUnavailable
+from skep.api.oidc.discovery import ProviderUnavailable
 from skep.api.outbound.session import ProxyUse
 from skep.api.outbound.timeouts import SHORT_CALL_TIMEOUT_S
 from skep.api.types.providers import Provider

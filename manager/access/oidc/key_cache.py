@@ -14,7 +14,7 @@ from joserfc.errors import JoseError
 from msgspec import Struct
 
 from manager.access.oidc.core.tokens import IdToken, UnknownSigningKey, verify_id_token
-from skep.api.oidc import ProviderUnavailable, build_discovery_url, decode_metadata
+from skep.api.oidc.discovery import ProviderUnavailable, build_discovery_url, decode_metadata
 from skep.api.types.providers import Provider
 from skep.process.clock import Clock
 from skep.process.printable import sanitize_line

@@ -27,7 +27,7 @@ from manager.access.propagation import wait_for_nodes
 from manager.routing.env import ClusterEnv
 from manager.state.core.transaction import Transaction
 from skep.api.errors import Conflict, InvalidArgument, NotFound
-from skep.api.oidc import ProviderUnavailable, derive_nonce, derive_session_nonce
+from skep.api.oidc.discovery import ProviderUnavailable, derive_nonce, derive_session_nonce
 from skep.api.types.access import AccessPolicy
 from skep.api.types.logins import (
     IdTokenLoginRequest,

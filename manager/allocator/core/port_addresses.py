@@ -7,7 +7,12 @@ from collections.abc import Iterable
 from manager.state.objects.network import Network
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
-from skep.api.publish_address import LABEL, check_publish_address, get_subnets, is_supported_by
+from skep.api.labels.publish_address import (
+    LABEL,
+    check_publish_address,
+    get_subnets,
+    is_supported_by,
+)
 from skep.api.types.cluster_networks import PortConfig, PublishMode
 from skep.api.types.services import ServiceSpec
 

@@ -11,7 +11,7 @@ from msgspec import Struct
 from manager.outbound.credentials import is_http_url
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.go_text import parse_size
-from skep.api.label_values import parse_boolean, parse_duration, unquote
+from skep.api.labels.values import parse_boolean, parse_duration, unquote
 from skep.api.types.services import ServiceSpec
 
 PREFIX: Final = "skep.autoscale."

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from manager.state.objects.cluster import Cluster, ExpiringToken, RootCA
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.label_values import label_error, parse_duration, unquote
+from skep.api.labels.values import label_error, parse_duration, unquote
 from skep.api.types.nodes import NodeRole
 
 TTL: Final = "skep.join-token.ttl"

@@ -26,7 +26,7 @@ from manager.state.core.query import Rows, View
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task, TaskNetwork
-from skep.api.task_labels import required_task_version
+from skep.api.labels.tasks import required_task_version
 from skep.api.types.assignments import (
     AssignedConfig,
     AssignedNetwork,

@@ -32,7 +32,7 @@ from manager.state.objects.network import Network
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task, TaskNetwork
-from skep.api.compose_labels import EARLY_NAMES, is_on
+from skep.api.labels.compose import EARLY_NAMES, is_on
 from skep.api.types.cluster_networks import PortConfig, PublishMode
 from skep.api.types.gateway import PORT_LABEL, gateway_id
 from skep.api.types.overlay import Member, OverlayService, canary_side_id

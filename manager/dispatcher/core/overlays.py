@@ -19,7 +19,7 @@ from manager.state.core.query import View
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from skep.api.compose_labels import EARLY_NAMES, is_on
+from skep.api.labels.compose import EARLY_NAMES, is_on
 from skep.api.types.gateway import gateway_id
 
 

@@ -11,7 +11,7 @@ from msgspec import Struct
 
 from manager.gateway.core.ca_labels import get_swarm_labels, load_root_cas
 from manager.state.core.query import View
-from skep.api.label_values import SECRET_OR_CONFIG_NAME, LabelSyntax, parse_label
+from skep.api.labels.values import SECRET_OR_CONFIG_NAME, LabelSyntax, parse_label
 
 DIRECTORY: Final = "skep.acme.directory"
 EMAIL: Final = "skep.acme.email"

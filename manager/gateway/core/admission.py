@@ -17,8 +17,8 @@ from manager.state.core.specs_in_use import find_endpoint_users, specs_in_use
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from skep.api.errors import Conflict
-from skep.api.label_values import label_error
-from skep.api.task_labels import has_same_template
+from skep.api.labels.tasks import has_same_template
+from skep.api.labels.values import label_error
 from skep.api.types.gateway import HTTP_PORT, HTTPS_PORT
 from skep.api.types.services import ServiceSpec
 

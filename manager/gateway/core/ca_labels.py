@@ -13,7 +13,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import NO_DATA_REASON
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import InvalidArgument
-from skep.api.label_values import label_error, unquote
+from skep.api.labels.values import label_error, unquote
 
 CA_LABELS: Final = ("skep.acme.ca", "skep.vault.ca")
 

@@ -32,7 +32,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from skep.api.errors import InvalidArgument
-from skep.api.label_values import label_error
+from skep.api.labels.values import label_error
 from skep.api.types.services import ServiceSpec
 
 

@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from manager.gateway.core.labels import HOST, PREFIX, http_settings
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.label_values import SECRET_OR_CONFIG_NAME, label_error, unquote
+from skep.api.labels.values import SECRET_OR_CONFIG_NAME, label_error, unquote
 
 CERTIFICATE: Final = f"{PREFIX}certificate"
 ACME: Final = "acme"

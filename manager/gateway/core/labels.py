@@ -11,7 +11,7 @@ from typing import Final
 from msgspec import Struct
 
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.label_values import label_error, parse_duration, unquote
+from skep.api.labels.values import label_error, parse_duration, unquote
 from skep.api.types.gateway import MAX_HOSTS_PER_LABEL, PORT_LABEL, HostRule, TaskProtocol
 
 PREFIX: Final = "skep.http."

@@ -15,7 +15,7 @@ from msgspec import Struct
 from manager.rollouts.core.machine import is_kept_for_inspection, needs_smoke_test
 from manager.state.objects.rollout import Rollout
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.label_values import label_error, unquote
+from skep.api.labels.values import label_error, unquote
 from skep.api.types.gateway import RequestField, Split
 
 HEADER: Final = "skep.rollout.header"

@@ -11,7 +11,7 @@ from typing import Final
 from manager.gateway.core.labels import http_settings
 from manager.gateway.core.traefik_labels import traefik_labels
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.label_values import label_error, parse_duration, unquote
+from skep.api.labels.values import label_error, parse_duration, unquote
 from skep.api.types.services import ServiceSpec
 
 LABEL: Final = "skep.stop-delay"

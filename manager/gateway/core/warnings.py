@@ -24,7 +24,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
 from manager.state.objects.rollout import Rollout
 from manager.state.objects.service import Service
-from skep.api.task_labels import has_same_template
+from skep.api.labels.tasks import has_same_template
 from skep.api.types.cluster_networks import EndpointSpec, PublishMode, ResolutionMode
 from skep.api.types.gateway import GatewayReport
 from skep.api.types.nodes import NodeAvailability

@@ -12,7 +12,7 @@ from manager.state.core.task_state import is_terminal
 from manager.state.objects.task import Task
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import Forbidden
-from skep.api.identity_labels import LOGIN_LIFETIME_S, VAULT_AUDIENCE, parse_token_settings
+from skep.api.labels.identity_token import LOGIN_LIFETIME_S, VAULT_AUDIENCE, parse_token_settings
 from skep.api.types.tasks import TaskState
 from skep.vault.core.sources import is_leased
 

@@ -22,7 +22,7 @@ from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.signing_key import SigningKey
 from skep.api.errors import Conflict
-from skep.api.identity_labels import MAX_LIFETIME_S
+from skep.api.labels.identity_token import MAX_LIFETIME_S
 from skep.api.types.identity import SigningKeyState as State
 
 _RETENTION_NS: Final = (MAX_LIFETIME_S + CLOCK_SKEW_S) * 10**9

@@ -9,7 +9,7 @@ from typing import Final
 
 from manager.state.objects.cluster import Cluster
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.label_values import LabelSyntax, label_error, parse_duration, parse_label, unquote
+from skep.api.labels.values import LabelSyntax, label_error, parse_duration, parse_label, unquote
 from skep.vault.core.settings import ADDRESS
 
 ISSUER: Final = "skep.identity.issuer"

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
-from skep.api.compose_labels import MAY_EXIT, is_on
+from skep.api.labels.compose import MAY_EXIT, is_on
 from skep.api.types.tasks import NODE_RESTARTED, RestartCondition, TaskState, TaskStatus
 from skep.api.wire_version import supported_version
 

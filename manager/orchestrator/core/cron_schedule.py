@@ -17,7 +17,7 @@ from manager.orchestrator.core.cron_syntax import normalize_cron
 from manager.state.objects.service import JobRun, Service
 from manager.state.objects.task import Task
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.label_values import unquote
+from skep.api.labels.values import unquote
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState
 

@@ -15,9 +15,9 @@ from manager.secrets.reload.core.progress import get_reload_error
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from skep.api.publish_address import LABEL as ADDRESS_LABEL
-from skep.api.publish_address import list_host_mode_subnets
-from skep.api.task_labels import has_same_task_labels
+from skep.api.labels.publish_address import LABEL as ADDRESS_LABEL
+from skep.api.labels.publish_address import list_host_mode_subnets
+from skep.api.labels.tasks import has_same_task_labels
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import Placement, TaskSpec, TaskState
 

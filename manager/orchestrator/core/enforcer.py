@@ -12,8 +12,8 @@ from manager.scheduler.core.resources import NO_RESERVATION, AvailableResources,
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from skep.api.host_labels import is_allowed_by, list_privileges
-from skep.api.task_labels import required_task_version
+from skep.api.labels.host_access import is_allowed_by, list_privileges
+from skep.api.labels.tasks import required_task_version
 from skep.api.types.tasks import Placement, TaskState
 from skep.api.wire_version import supported_version
 

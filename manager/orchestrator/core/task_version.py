@@ -9,8 +9,8 @@ from msgspec.structs import replace
 
 from manager.state.core.transaction import Transaction
 from manager.state.objects.task import Task
+from skep.api.labels.tasks import WIRE_VERSION_LABEL
 from skep.api.node_networks import NETWORK_DRIVERS_LABEL, is_node_local
-from skep.api.task_labels import WIRE_VERSION_LABEL
 from skep.api.types.secrets import SecretSpec
 from skep.vault.core.sources import is_leased
 

@@ -18,7 +18,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.task_labels import has_same_template
+from skep.api.labels.tasks import has_same_template
 from skep.api.types.cluster_networks import EndpointSpec, PublishMode, ResolutionMode
 from skep.api.types.services import ServiceSpec
 

@@ -33,7 +33,7 @@ from manager.state.objects.rollout import Analysis, Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from skep.api.compatibility import ROLLOUT_STATES
-from skep.api.task_labels import has_same_tasks, with_task_labels
+from skep.api.labels.tasks import has_same_tasks, with_task_labels
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.services import UpdateState, UpdateStatus
 from skep.api.types.tasks import TaskState

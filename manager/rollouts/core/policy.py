@@ -18,7 +18,7 @@ from manager.outbound.credentials import is_http_url
 from manager.rollouts.core.checks import parse_check, validate_check
 from manager.state.objects.rollout import DEFAULT_INTERVAL_NS, Analysis, ConnectionLimit, Step
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.label_values import parse_duration, unquote
+from skep.api.labels.values import parse_duration, unquote
 from skep.api.types.gateway import PORT_LABEL
 from skep.api.types.services import ServiceSpec
 

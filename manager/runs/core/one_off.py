@@ -11,8 +11,8 @@ from manager.runs.core.placement import Position
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import OneOff, Task
-from skep.api import secret_variables
 from skep.api.errors import Conflict, InvalidArgument
+from skep.api.labels import secret_variables
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.containers import HealthConfig
 from skep.api.types.objects import Driver

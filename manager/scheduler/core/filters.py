@@ -14,7 +14,7 @@ from manager.scheduler.core.node_info import NodeInfo
 from manager.scheduler.core.requirements import Requirements
 from manager.scheduler.core.resources import NO_RESERVATION
 from manager.state.objects.node import Node
-from skep.api import host_labels, publish_address
+from skep.api.labels import host_access, publish_address
 from skep.api.types.nodes import NodeAvailability, NodeState, Platform
 from skep.api.wire_version import supported_version
 
@@ -110,7 +110,7 @@ class PrivilegeFilter(Filter):
     def __init__(self, requirements: Requirements) -> None:
         privileges = self._privileges = requirements.privileges
         super().__init__(
-            lambda info: host_labels.is_allowed_by(info.node.description, privileges),
+            lambda info: host_access.is_allowed_by(info.node.description, privileges),
             is_enabled=bool(privileges),
         )
 

@@ -9,10 +9,10 @@ from msgspec import Struct, UnsetType
 from manager.scheduler.core.constraint import Constraint, parse_constraints
 from manager.scheduler.core.resources import Reservation, get_reservation
 from manager.state.objects.task import Task
-from skep.api.host_labels import list_privileges
+from skep.api.labels.host_access import list_privileges
+from skep.api.labels.publish_address import list_host_mode_subnets
+from skep.api.labels.tasks import required_task_version
 from skep.api.node_networks import NETWORK_DRIVERS_LABEL
-from skep.api.publish_address import list_host_mode_subnets
-from skep.api.task_labels import required_task_version
 from skep.api.types.claims import list_claimable_volumes
 from skep.api.types.cluster_networks import PortConfig, PublishMode
 from skep.api.types.containers import Mount

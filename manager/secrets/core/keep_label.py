@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.label_values import unquote
+from skep.api.labels.values import unquote
 
 KEEP_LABEL: Final = "skep.keep-versions"
 KEEP_ALL: Final = sys.maxsize

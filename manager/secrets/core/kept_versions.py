@@ -15,7 +15,7 @@ from manager.secrets.core.references import with_versions
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
-from skep.api.task_labels import has_same_tasks
+from skep.api.labels.tasks import has_same_tasks
 from skep.api.types.secrets import SecretReference
 from skep.api.types.services import ServiceSpec, UpdateState
 from skep.api.types.stacks import NAMESPACE_LABEL, StackDefaults

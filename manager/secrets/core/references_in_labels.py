@@ -16,7 +16,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import NO_DATA_REASON, Secret
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import InvalidArgument
-from skep.api.label_values import unquote
+from skep.api.labels.values import unquote
 
 Labels: TypeAlias = Mapping[str, str]
 Validator: TypeAlias = Callable[[bytes, Labels], object]

@@ -22,7 +22,7 @@ from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from skep.api.label_values import unquote
+from skep.api.labels.values import unquote
 from skep.api.types.contents import VersionUse
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState

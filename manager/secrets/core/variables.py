@@ -10,7 +10,7 @@ from manager.state.core.transaction import Transaction
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.env_files import TOTAL_LIMIT_BYTES, parse_env_secret
 from skep.api.errors import InvalidArgument
-from skep.api.secret_variables import (
+from skep.api.labels.secret_variables import (
     FILES_LABEL,
     PREFIX,
     find_env_files,

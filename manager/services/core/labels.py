@@ -23,10 +23,10 @@ from manager.secrets.reload.core.admission import (
     check_reloadable,
     check_signal_label,
 )
-from skep.api import change_mode, host_labels, identity_labels, socket_labels
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
-from skep.api.labels import LabelScope, check_labels
+from skep.api.labels import change_mode, host_access, identity_token, limited_socket
+from skep.api.labels.check import LabelScope, check_labels
 from skep.api.types.services import ServiceSpec
 
 _SKEP_PREFIX = "skep."
@@ -47,9 +47,9 @@ _VALIDATORS: Mapping[str, Callable[[ServiceSpec], object]] = {
     notify_labels.ADDRESS: lambda spec: notify_labels.check_notify_labels(spec.Labels),
     change_mode.MODE_LABEL: check_mode_label,
     change_mode.SIGNAL_LABEL: check_signal_label,
-    identity_labels.PREFIX: identity_labels.check_identity_labels,
-    host_labels.PREFIX: host_labels.check_host_labels,
-    socket_labels.PREFIX: socket_labels.check_socket_labels,
+    identity_token.PREFIX: identity_token.check_identity_labels,
+    host_access.PREFIX: host_access.check_host_labels,
+    limited_socket.PREFIX: limited_socket.check_socket_labels,
     "skep.http.": check_http_labels,
     "skep.rollout.": _check_rollout_http_labels,
 }

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from manager.secrets.core.references import without_versions
 from manager.state.core.service_spec import with_defaults
 from skep.api.field_changes import diff_values
-from skep.api.task_labels import has_same_task_labels
+from skep.api.labels.tasks import has_same_task_labels
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import FieldChange
 

@@ -19,7 +19,7 @@ from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from skep.api.compose_labels import MAY_EXIT, is_on
+from skep.api.labels.compose import MAY_EXIT, is_on
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.stacks import NAMESPACE_LABEL, StackChange
 from skep.api.types.tasks import RestartCondition

@@ -13,7 +13,7 @@ from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from skep.api.label_values import unquote
+from skep.api.labels.values import unquote
 from skep.api.types.tasks import TaskState
 
 _SMOKE_LABEL = "skep.rollout.smoke"

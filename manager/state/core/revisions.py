@@ -10,7 +10,7 @@ from manager.state.core.tables import REVISIONS
 from manager.state.core.transaction import Transaction
 from manager.state.objects.revision import Revision
 from manager.state.objects.service import Service
-from skep.api.task_labels import has_same_tasks
+from skep.api.labels.tasks import has_same_tasks
 
 MAX_REVISIONS: Final = 10
 

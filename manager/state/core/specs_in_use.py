@@ -13,7 +13,7 @@ from manager.state.core.tables import TASKS
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from skep.api.task_labels import has_same_task_labels
+from skep.api.labels.tasks import has_same_task_labels
 from skep.api.types.services import FailureAction, ServiceSpec, UpdateState
 from skep.api.types.tasks import TaskSpec, TaskState
 

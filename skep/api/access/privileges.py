@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from skep.api import host_labels, socket_labels
 from skep.api.access.rights import Requirement
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels import host_access, limited_socket
 from skep.api.types.access import Entitlement, Grant
 
 
@@ -16,7 +16,7 @@ def list_label_requirements(labels: Mapping[str, str]) -> list[Requirement]:
     Invalid labels, which an older release may have stored, are for administrators only.
     """
     try:
-        access, socket = host_labels.parse_host_access(labels), socket_labels.parse_socket(labels)
+        access, socket = host_access.parse_host_access(labels), limited_socket.parse_socket(labels)
     except InvalidSpec as error:
         return [Requirement(f"the invalid {error.reason.partition(':')[0]}", None)]
     requirements = [
@@ -25,14 +25,14 @@ def list_label_requirements(labels: Mapping[str, str]) -> list[Requirement]:
     ]
     if socket is not None:
         grant = Grant(Role=socket.role, Scope=socket.scope)
-        requirements.append(Requirement(f"the label {socket_labels.ROLE}", None, grant))
+        requirements.append(Requirement(f"the label {limited_socket.ROLE}", None, grant))
     return requirements
 
 
 def list_socket_requirements(container_labels: Mapping[str, str]) -> list[Requirement]:
     """Return the requirement of the limited socket in a task's container, if it has one."""
-    role = container_labels.get(socket_labels.CONTAINER_ROLE)
+    role = container_labels.get(limited_socket.CONTAINER_ROLE)
     if not role:
         return []
-    grant = Grant(Role=role, Scope=container_labels.get(socket_labels.CONTAINER_SCOPE, ""))
+    grant = Grant(Role=role, Scope=container_labels.get(limited_socket.CONTAINER_SCOPE, ""))
     return [Requirement("the task's limited socket", None, grant)]

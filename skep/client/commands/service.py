@@ -10,7 +10,7 @@ from itertools import pairwise
 from msgspec import Struct
 
 from skep.api.compatibility import HISTORIES
-from skep.api.label_values import unquote
+from skep.api.labels.values import unquote
 from skep.api.types.revisions import ServiceRevision
 from skep.api.types.services import Service, ServiceUpdateResponse
 from skep.client.command import Command

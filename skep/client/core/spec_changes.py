@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 
 from msgspec import Struct
 
-from skep.api.task_labels import select_task_labels
+from skep.api.labels.tasks import select_task_labels
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.services import ServiceSpec
 

@@ -9,9 +9,9 @@ from typing import Final
 from msgspec import Struct
 
 from skep.api.errors import Unauthenticated
-from skep.api.oidc import ProviderUnavailable
-from skep.api.oidc_client import ProviderClient, ProviderRefused, ProviderTokens
-from skep.api.oidc_code_flow import begin_authorization
+from skep.api.oidc.client import ProviderClient, ProviderRefused, ProviderTokens
+from skep.api.oidc.code_flow import begin_authorization
+from skep.api.oidc.discovery import ProviderUnavailable
 from skep.api.types.providers import ProviderMetadata
 from skep.client.output.terminal import print_error
 from skep.process.printable import sanitize_line

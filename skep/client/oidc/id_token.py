@@ -12,8 +12,8 @@ from urllib.parse import urlencode
 from msgspec import Struct
 
 from skep.api.errors import InvalidArgument
-from skep.api.oidc import MAX_TOKEN_BYTES, ProviderUnavailable, derive_nonce
-from skep.api.oidc_client import ProviderClient, ProviderTokens
+from skep.api.oidc.client import ProviderClient, ProviderTokens
+from skep.api.oidc.discovery import MAX_TOKEN_BYTES, ProviderUnavailable, derive_nonce
 from skep.api.types.logins import CertificateRequest, IdTokenLoginRequest
 from skep.api.types.providers import LoginProvider
 from skep.client.oidc.browser import has_browser, run_browser_flow

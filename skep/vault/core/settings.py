@@ -8,7 +8,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from skep.api.label_values import SECRET_OR_CONFIG_NAME, LabelSyntax, parse_label
+from skep.api.labels.values import SECRET_OR_CONFIG_NAME, LabelSyntax, parse_label
 
 ADDRESS: Final = "skep.vault.address"
 CA: Final = "skep.vault.ca"

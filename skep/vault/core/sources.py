@@ -16,7 +16,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.label_values import LabelSyntax, label_error, parse_duration, parse_label, unquote
+from skep.api.labels.values import LabelSyntax, label_error, parse_duration, parse_label, unquote
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.secrets import SecretSpec
 from skep.vault.core.settings import ROLE, ROLE_SYNTAX

@@ -19,7 +19,7 @@ from manager.access.oidc.core.providers import describe_provider
 from manager.access.oidc.core.tokens import verify_nonce
 from manager.access.oidc.lazy_id_token_verifier import LazyIdTokenVerifier
 from skep.api.errors import SkepError
-from skep.api.oidc import ProviderUnavailable, derive_nonce
+from skep.api.oidc.discovery import ProviderUnavailable, derive_nonce
 from skep.api.types.logins import CertificateRequest
 from skep.api.types.providers import Provider
 from skep.client.oidc.id_token import IdTokenOptions, prepare_login

@@ -6,10 +6,10 @@ from collections.abc import Mapping
 from typing import Final
 
 from manager.rollouts.notifications.core.labels import is_inactive_label
-from skep.api import host_labels, socket_labels
 from skep.api.access.fields.references import is_reserved_label
 from skep.api.access.rights import Requirement
-from skep.api.labels import LABELS, LabelScope, to_registry_key
+from skep.api.labels import host_access, limited_socket
+from skep.api.labels.check import LABELS, LabelScope, to_registry_key
 from skep.api.types.access import Entitlement
 from skep.api.types.stacks import NAMESPACE_LABEL
 
@@ -45,7 +45,7 @@ REQUEST_LABELS: Final = frozenset(
 )
 """The labels with an address that managers call, or with a secret that they send there."""
 PRIVILEGE_LABELS: Final = frozenset(
-    label for label in LABELS if label.startswith((host_labels.PREFIX, socket_labels.PREFIX))
+    label for label in LABELS if label.startswith((host_access.PREFIX, limited_socket.PREFIX))
 )
 """The labels whose requirements depend on their values (skep/api/access/privileges.py)."""
 

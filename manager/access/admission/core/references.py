@@ -19,7 +19,7 @@ from skep.api.access.fields.references import ListedKind, check_reference, get_l
 from skep.api.access.ownership import check_name
 from skep.api.access.rights import Rights
 from skep.api.errors import PermissionDenied
-from skep.api.label_values import unquote
+from skep.api.labels.values import unquote
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL

@@ -24,9 +24,9 @@ from manager.state.core.tables import ROLLOUTS, SERVICES
 from manager.state.objects.owners import get_owner
 from manager.state.objects.rollout import RolloutState
 from manager.state.objects.service import Service
-from skep.api import identity_labels
 from skep.api.access.rights import AdminRequired, OutsideScope
-from skep.api.label_values import unquote
+from skep.api.labels import identity_token
+from skep.api.labels.values import unquote
 from skep.api.types.assignments import Confinement
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.services import ServiceMode, ServiceSpec
@@ -158,9 +158,9 @@ def _check_claims(review: Review, stack: str, new: Service) -> None:
 
 def _check_audience(review: Review, stack: str, service: Service) -> None:
     """Refuse a token for Vault, with which a task would get around the scope's `VaultPaths`."""
-    audience = unquote(service.spec.Labels.get(identity_labels.AUDIENCE, ""))
+    audience = unquote(service.spec.Labels.get(identity_token.AUDIENCE, ""))
     scope = review.rights.get_scope(stack)
-    if audience != identity_labels.VAULT_AUDIENCE or (scope and "*" in scope.VaultPaths):
+    if audience != identity_token.VAULT_AUDIENCE or (scope and "*" in scope.VaultPaths):
         return
     user = review.rights.user
     field = f"the audience {audience} of service {service.spec.Name} (it opens all of Vault)"

@@ -14,7 +14,7 @@ from manager.access.oidc.core.job_rules import REF_CLAIMS, REPOSITORY_CLAIMS, fi
 from manager.access.oidc.core.providers import DEFAULT_GROUPS_CLAIM, get_person_claims
 from manager.access.oidc.core.tokens import InvalidIdToken
 from skep.api.errors import Unauthenticated
-from skep.api.oidc import MAX_TOKEN_BYTES
+from skep.api.oidc.discovery import MAX_TOKEN_BYTES
 from skep.api.types.access import AccessPolicy
 from skep.api.types.providers import Provider
 from skep.process.printable import sanitize_line

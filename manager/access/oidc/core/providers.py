@@ -9,8 +9,8 @@ from manager.access.oidc.core.job_rules import find_rule_problem
 from skep.api.access.identity import CERTIFICATE_PREFIX, UNIX_PREFIX
 from skep.api.access.principal import SERVICE_PREFIX
 from skep.api.errors import InvalidArgument
-from skep.api.label_values import parse_duration
-from skep.api.oidc import is_loopback_redirect, is_secure_url
+from skep.api.labels.values import parse_duration
+from skep.api.oidc.discovery import is_loopback_redirect, is_secure_url
 from skep.api.types.providers import LoginProvider, Provider
 from skep.process.printable import sanitize_line
 

@@ -16,7 +16,7 @@ from joserfc.jws import JWSRegistry
 from msgspec import Struct
 
 from skep.api.errors import Unauthenticated
-from skep.api.oidc import MAX_TOKEN_BYTES
+from skep.api.oidc.discovery import MAX_TOKEN_BYTES
 from skep.api.types.providers import Provider
 from skep.process.printable import sanitize_line
 

@@ -29,7 +29,7 @@ from manager.state.core.tables import slot_key
 from manager.state.core.task_summaries import TaskSummaries
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from skep.api.compose_labels import MAY_EXIT
+from skep.api.labels.compose import MAY_EXIT
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 from skep.api.types.tasks import CREDENTIALS_EXPIRED, UNHEALTHY, WAITS_FOR_REGISTRY, TaskState

@@ -7,7 +7,7 @@ from typing import Final
 
 from manager.state.objects.task import Task
 from skep.api.container_templates import TemplateContext, expand_container
-from skep.api.label_values import parse_boolean, unquote
+from skep.api.labels.values import parse_boolean, unquote
 from skep.api.templates.limits import Budget
 from skep.api.types.claims import CLAIMED_VOLUMES_LABEL, list_claimable_volumes
 from skep.api.types.container_spec import ContainerSpec

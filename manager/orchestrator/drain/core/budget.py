@@ -20,7 +20,7 @@ from manager.orchestrator.drain.core.lifecycle import is_healthy
 from manager.state.core.names import quoted
 from manager.state.objects.task import Task
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.label_values import unquote
+from skep.api.labels.values import unquote
 from skep.api.types.services import ServiceSpec
 
 LABEL: Final = "skep.max-unavailable"

@@ -10,7 +10,7 @@ from manager.orchestrator.claims.core.labels import is_stateful
 from manager.scheduler.core.requirements import list_cluster_mounts
 from manager.state.core.names import quoted
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.label_values import unquote
+from skep.api.labels.values import unquote
 from skep.api.types.containers import Mount
 from skep.api.types.gateway import PORT_LABEL
 from skep.api.types.services import ServiceSpec, UpdateOrder

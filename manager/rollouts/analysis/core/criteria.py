@@ -12,7 +12,7 @@ from msgspec import Struct
 
 from manager.gateway.core.labels import MAX_ENTRIES, PORT
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.label_values import label_error, parse_duration, unquote
+from skep.api.labels.values import label_error, parse_duration, unquote
 from skep.api.types.gateway import LATENCY_BOUNDS_MS
 from skep.api.types.services import ServiceSpec
 

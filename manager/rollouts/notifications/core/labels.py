@@ -15,7 +15,7 @@ from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.label_values import unquote
+from skep.api.labels.values import unquote
 
 ADDRESS: Final = "skep.rollout.notify"
 SECRET: Final = "skep.rollout.notify.secret"  # noqa: S105 - not a password

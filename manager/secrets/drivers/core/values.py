@@ -20,7 +20,7 @@ from manager.secrets.drivers.core.admission import is_plugin_secret
 from manager.state.core.query import View
 from manager.state.objects.secret import Secret
 from manager.state.objects.task import Task
-from skep.api.change_mode import is_reloadable
+from skep.api.labels.change_mode import is_reloadable
 from skep.api.types.assignments import AssignedSecret
 from skep.api.types.tasks import TaskState
 

@@ -9,7 +9,7 @@ from typing import Final
 from msgspec import Struct
 
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.label_values import parse_duration, unquote
+from skep.api.labels.values import parse_duration, unquote
 
 EXPIRES: Final = "skep.expires"
 

@@ -10,7 +10,7 @@ from msgspec import Struct
 from manager.orchestrator.core.cron_schedule import CronSchedule, parse_cron, parse_zone
 from manager.secrets.generate.core.values import ValueFormat, ValueSpec
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.label_values import label_error, parse_duration, unquote
+from skep.api.labels.values import label_error, parse_duration, unquote
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.secrets import SecretSpec
 

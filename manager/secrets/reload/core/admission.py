@@ -6,7 +6,9 @@ import json
 import posixpath
 
 from manager.state.core.transaction import Transaction
-from skep.api.change_mode import (
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.errors import InvalidArgument
+from skep.api.labels.change_mode import (
     MODE_LABEL,
     RESERVED_PREFIX,
     SIGNAL_LABEL,
@@ -17,9 +19,7 @@ from skep.api.change_mode import (
     parse_change_mode,
     split_target,
 )
-from skep.api.cluster_errors import InvalidSpec
-from skep.api.errors import InvalidArgument
-from skep.api.secret_variables import VariableSource, list_sources, list_variable_sources
+from skep.api.labels.secret_variables import VariableSource, list_sources, list_variable_sources
 from skep.api.signals import parse_signal
 from skep.api.types.services import ServiceSpec
 

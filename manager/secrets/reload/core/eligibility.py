@@ -11,9 +11,9 @@ from manager.orchestrator.core.view import is_up
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from skep.api.change_mode import is_reloadable
-from skep.api.secret_variables import list_variable_ids
-from skep.api.task_labels import has_same_tasks
+from skep.api.labels.change_mode import is_reloadable
+from skep.api.labels.secret_variables import list_variable_ids
+from skep.api.labels.tasks import has_same_tasks
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import UNHEALTHY, TaskSpec, TaskState

@@ -9,7 +9,7 @@ from manager.secrets.reload.core.eligibility import may_reload
 from manager.secrets.reload.core.progress import get_ready_ns, has_reload_failed, is_reloading
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from skep.api.change_mode import is_reloadable
+from skep.api.labels.change_mode import is_reloadable
 from skep.api.types.tasks import TaskState
 
 

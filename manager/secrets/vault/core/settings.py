@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from manager.gateway.core.ca_labels import get_swarm_labels, load_root_cas
 from manager.state.core.query import View
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.label_values import parse_label, unquote
+from skep.api.labels.values import parse_label, unquote
 from skep.vault.core.settings import ADDRESS, CA, SYNTAX, VaultSettings, parse_settings
 
 

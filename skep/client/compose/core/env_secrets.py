@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import PurePath
 from typing import Final
 
-from skep.api.secret_variables import FILES_LABEL
+from skep.api.labels.secret_variables import FILES_LABEL
 from skep.client.compose.core import readers as r
 from skep.client.compose.core.commands import read_command
 from skep.client.compose.core.namespace import Namespace

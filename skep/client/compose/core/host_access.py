@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from skep.api import host_labels
+from skep.api.labels import host_access
 from skep.client.compose.core import readers as r
 from skep.client.compose.core.report import InvalidValue, Report
 from skep.client.compose.core.security import list_label_options
@@ -35,7 +35,7 @@ def read_device(value: Value) -> str:
         text = ":".join(filter(None, map(parts.get, _DEVICE_PARTS)))
     else:
         text = value.as_text()
-    if not host_labels.DEVICE.fullmatch(text):
+    if not host_access.DEVICE.fullmatch(text):
         raise InvalidValue("must be /dev/NAME[:/dev/TARGET][:rwm] or VENDOR/CLASS=NAME")
     return text
 
@@ -80,15 +80,15 @@ def convert_host_access(service: Section, report: Report) -> dict[str, list[str]
     for request in gpu_requests[1:]:
         report.reject(request.location, "a service has only one request for GPUs")
     entries = {
-        host_labels.PRIVILEGED: ["true"] if service.get("privileged") else [],
-        host_labels.DEVICES: devices,
-        host_labels.DEVICE_RULES: service.get("device_cgroup_rules", []),
-        host_labels.GPUS: [_convert_gpus(request, report) for request in gpu_requests[:1]],
-        host_labels.NAMESPACES: [name for key, name in _NAMESPACES.items() if key in service],
-        host_labels.SECURITY_OPTIONS: list_label_options(service.get("security_opt", ())),
+        host_access.PRIVILEGED: ["true"] if service.get("privileged") else [],
+        host_access.DEVICES: devices,
+        host_access.DEVICE_RULES: service.get("device_cgroup_rules", []),
+        host_access.GPUS: [_convert_gpus(request, report) for request in gpu_requests[:1]],
+        host_access.NAMESPACES: [name for key, name in _NAMESPACES.items() if key in service],
+        host_access.SECURITY_OPTIONS: list_label_options(service.get("security_opt", ())),
     }
     labels = service.get("deploy", {}).get("labels", {})
-    for label in (host_labels.PRIVILEGED, host_labels.GPUS):
+    for label in (host_access.PRIVILEGED, host_access.GPUS):
         if entries[label] and label in labels:
             report.reject(labels.locate(label), "a key of the service also sets it: remove one")
     return entries

@@ -7,7 +7,7 @@ from typing import Final
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from skep.api.compose_labels import MAY_EXIT
+from skep.api.labels.compose import MAY_EXIT
 from skep.api.types.containers import HealthConfig
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import RestartPolicy

@@ -7,8 +7,8 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from skep.api import publish_address
-from skep.api.compose_labels import EARLY_NAMES
+from skep.api.labels import publish_address
+from skep.api.labels.compose import EARLY_NAMES
 from skep.api.types.cluster_networks import EndpointSpec, NetworkAttachmentConfig
 from skep.api.types.nodes import Platform
 from skep.api.types.objects import Driver

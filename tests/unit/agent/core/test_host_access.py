@@ -8,7 +8,7 @@ import pytest
 
 from agent.core.host_access import PrivilegeNotAllowed, with_host_access
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.host_labels import DEVICES, PREFIX, Privilege
+from skep.api.labels.host_access import DEVICES, PREFIX, Privilege
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.containers import DeviceMapping, DeviceRequest, HostConfig
 from skep.api.types.resources import GenericResource, NamedGenericResource

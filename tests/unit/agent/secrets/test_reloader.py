@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from agent.core.assignments import AssignmentsMessage
 from agent.secrets.reloader import SETTLE_S
-from skep.api.change_mode import MODE_LABEL, SIGNAL_LABEL
+from skep.api.labels.change_mode import MODE_LABEL, SIGNAL_LABEL
 from skep.api.types.assignments import AssignedSecret, AssignedTask
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.objects import Driver

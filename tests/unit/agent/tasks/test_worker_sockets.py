@@ -6,8 +6,8 @@ from msgspec.structs import replace
 
 from agent.core.task_files import TaskFileMount
 from skep.api.access.principal import Principal, PrincipalKind
-from skep.api.host_labels import PRIVILEGED
-from skep.api.socket_labels import ROLE
+from skep.api.labels.host_access import PRIVILEGED
+from skep.api.labels.limited_socket import ROLE
 from skep.api.types.tasks import TaskState
 from tests.unit.agent.tasks.test_worker import NAME, TASK, WorkerHarness
 from tests.unit.agent.waiting import until

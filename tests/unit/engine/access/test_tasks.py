@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from skep.api.errors import NoSuchImage, PermissionDenied
-from skep.api.socket_labels import CONTAINER_ROLE, CONTAINER_SCOPE
+from skep.api.labels.limited_socket import CONTAINER_ROLE, CONTAINER_SCOPE
 from skep.api.types.assignments import Confinement
 from skep.api.types.containers import Mount, VolumeDriverConfig, VolumeOptions
 from tests.fakes.node_api import POLICY, STACK_LABEL, WEB

@@ -9,7 +9,7 @@ from structlog.testing import capture_logs
 from manager.services.update import update_service
 from manager.state.objects.service import JobRun, Service
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.labels import MistypedLabel
+from skep.api.labels.check import MistypedLabel
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import Placement, PlacementPreference, SpreadOver
 from tests.fakes.service_cluster import ServiceCluster, service_cluster

@@ -13,7 +13,7 @@ from manager.orchestrator.core.task_version import with_wire_version
 from manager.state.objects.task import Task
 from manager.upgrades.core.features import FeatureUnavailable
 from skep.api.errors import InvalidArgument, SkepError
-from skep.api.task_labels import required_task_version
+from skep.api.labels.tasks import required_task_version
 from skep.api.types.cluster_networks import NetworkAttachmentConfig
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.networks import IPAM, ConfigReference, IPAMConfig, NetworkCreateRequest

@@ -6,7 +6,7 @@ import pytest
 
 from manager.services.create import create_service
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.socket_labels import ROLE, SCOPE
+from skep.api.labels.limited_socket import ROLE, SCOPE
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskSpec

@@ -9,7 +9,7 @@ from manager.monitoring.overview.core.overview import Observations, build_overvi
 from manager.orchestrator.core.dependencies import Condition, meets_condition
 from manager.stacks.core.history import get_settings
 from manager.stacks.rollback import plan_rollback
-from skep.api.compose_labels import EARLY_NAMES, MAY_EXIT
+from skep.api.labels.compose import EARLY_NAMES, MAY_EXIT
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.containers import Mount
 from skep.api.types.projects import StackProject

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from agent.ports.dispatcher import IdentityToken
 from agent.ports.task_records import TaskRecord
 from skep.api.errors import Forbidden, SkepError, Unavailable
-from skep.api.identity_labels import AUDIENCE, FILE, LIFETIME
+from skep.api.labels.identity_token import AUDIENCE, FILE, LIFETIME
 from skep.api.types.tasks import TaskState, TaskStatus
 from tests.unit.agent.secrets.test_reloader import advance_until, restart_daemon
 from tests.unit.agent.tasks.test_worker import TASK, WorkerHarness

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from manager.access.oidc.id_token_verifier import create_verifier
-from skep.api.oidc import ProviderUnavailable
+from skep.api.oidc.discovery import ProviderUnavailable
 from skep.api.types.providers import Provider
 from skep.process.clock import SystemClock
 

@@ -14,7 +14,7 @@ from manager.access.oidc.key_cache import (
     REFRESH_AFTER_S,
     KeyCache,
 )
-from skep.api.oidc import ProviderUnavailable
+from skep.api.oidc.discovery import ProviderUnavailable
 from skep.api.types.providers import Provider
 from tests.fakes.clock import FakeClock
 from tests.fakes.id_tokens import KEYCLOAK, generate_key, sign_id_token

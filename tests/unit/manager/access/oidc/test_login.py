@@ -13,7 +13,7 @@ from manager.access.logins.operations import remove_user
 from manager.access.oidc.login import log_in_with_id_token, start_session_with_id_token
 from manager.access.policy import apply_policy
 from skep.api.errors import InvalidArgument, NotFound, PermissionDenied, Unauthenticated
-from skep.api.oidc import ProviderUnavailable, derive_nonce, derive_session_nonce
+from skep.api.oidc.discovery import ProviderUnavailable, derive_nonce, derive_session_nonce
 from skep.api.types.access import AccessPolicy, Grant, User
 from skep.api.types.logins import (
     IdTokenLoginRequest,

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from manager.allocator.core.port_addresses import map_port_subnets
 from manager.state.objects.service import Service
 from protos.overlay import from_wire, to_wire
-from skep.api.publish_address import LABEL
+from skep.api.labels.publish_address import LABEL
 from skep.api.types.cluster_networks import Endpoint, EndpointSpec, PortConfig
 from skep.api.types.overlay import NetworkUpdate, OverlayService, OverlayUpdate
 from skep.api.types.services import ServiceSpec

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from manager.autoscale.core.admission import check_autoscaling
 from manager.autoscale.core.policy import PREFIX, ResourceTarget, get_policy
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.labels import LABELS
+from skep.api.labels.check import LABELS
 from tests.unit.manager.autoscale.simulation import MIB, QUERY, ROUTE, stack_spec
 from tests.unit.manager.orchestrator.core.world import GLOBAL, job
 

@@ -11,7 +11,7 @@ from manager.secrets.secrets_and_configs import create_object
 from manager.services.core.labels import check_service_labels
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.secret_variables import PREFIX
+from skep.api.labels.secret_variables import PREFIX
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.secrets import FileTarget, SecretReference, SecretSpec
 from skep.api.types.services import ServiceSpec

@@ -27,7 +27,7 @@ from manager.state.objects.rollout import RolloutState
 from manager.swarm.compatibility import set_level
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.compatibility import CompatibilityLevel
-from skep.api.labels import MistypedLabel
+from skep.api.labels.check import MistypedLabel
 from skep.api.types.cluster_networks import NetworkSpec
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState

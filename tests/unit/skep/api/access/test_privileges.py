@@ -7,14 +7,14 @@ from itertools import product
 
 import pytest
 
-from skep.api import host_labels
 from skep.api.access.grants import NO_POLICY, GrantIndex
 from skep.api.access.principal import Principal, PrincipalKind
 from skep.api.access.privileges import list_label_requirements, list_socket_requirements
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import PermissionDenied
-from skep.api.labels import LABELS
-from skep.api.socket_labels import CONTAINER_ROLE, CONTAINER_SCOPE, ROLE, SCOPE
+from skep.api.labels import host_access
+from skep.api.labels.check import LABELS
+from skep.api.labels.limited_socket import CONTAINER_ROLE, CONTAINER_SCOPE, ROLE, SCOPE
 from skep.api.types.access import (
     AccessPolicy,
     AccessRole,
@@ -38,12 +38,12 @@ POLICY = AccessPolicy(
     ],
 )
 NEEDS = {
-    host_labels.PRIVILEGED: ("true", "privileged"),
-    host_labels.DEVICES: ("/dev/fuse", "devices"),
-    host_labels.DEVICE_RULES: ("c 1:* r", "devices"),
-    host_labels.GPUS: ("all", "devices"),
-    host_labels.NAMESPACES: ("pid", "host-namespaces"),
-    host_labels.SECURITY_OPTIONS: ("seccomp=unconfined", "security-options"),
+    host_access.PRIVILEGED: ("true", "privileged"),
+    host_access.DEVICES: ("/dev/fuse", "devices"),
+    host_access.DEVICE_RULES: ("c 1:* r", "devices"),
+    host_access.GPUS: ("all", "devices"),
+    host_access.NAMESPACES: ("pid", "host-namespaces"),
+    host_access.SECURITY_OPTIONS: ("seccomp=unconfined", "security-options"),
 }
 
 
@@ -60,7 +60,7 @@ def list_allowed_sockets(user: str) -> set[tuple[str, str]]:
     return allowed
 
 
-@pytest.mark.parametrize("label", [key for key in LABELS if key.startswith(host_labels.PREFIX)])
+@pytest.mark.parametrize("label", [key for key in LABELS if key.startswith(host_access.PREFIX)])
 def test_each_label_needs_its_entitlement(label: str) -> None:
     value, entitlement = NEEDS[label]
 
@@ -69,12 +69,12 @@ def test_each_label_needs_its_entitlement(label: str) -> None:
 
 
 def test_entitlement_allows_its_labels() -> None:
-    require("gpu", {host_labels.GPUS: "all", host_labels.DEVICES: "/dev/fuse"})
+    require("gpu", {host_access.GPUS: "all", host_access.DEVICES: "/dev/fuse"})
 
 
 def test_invalid_stored_label_is_for_administrators_only() -> None:
     with pytest.raises(PermissionDenied, match=r"role admin .* invalid label skep.host.gpus needs"):
-        require("gpu", {host_labels.GPUS: "many", host_labels.PRIVILEGED: "true"})
+        require("gpu", {host_access.GPUS: "many", host_access.PRIVILEGED: "true"})
 
 
 def test_deployer_cannot_grant_more_than_they_have() -> None:

@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from skep.api.host_labels import PREFIX, check_host_labels
+from skep.api.labels.host_access import PREFIX, check_host_labels
 from skep.api.types.services import ReplicatedJob
 from tests.unit.skep.client.compose.conftest import (
     Folder,

@@ -6,8 +6,8 @@ import msgspec
 import pytest
 
 from skep.api.errors import SkepError
-from skep.api.oidc import ProviderUnavailable
-from skep.api.oidc_client import ProviderRefused
+from skep.api.oidc.client import ProviderRefused
+from skep.api.oidc.discovery import ProviderUnavailable
 from skep.api.types.providers import LoginProvider, ProviderMetadata
 from skep.client.oidc.device import run_device_flow
 

@@ -10,7 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from skep.api.errors import InvalidArgument
-from skep.api.oidc_client import ProviderClient
+from skep.api.oidc.client import ProviderClient
 from skep.api.types.logins import CertificateRequest, IdTokenLoginRequest
 from skep.api.types.providers import LoginProvider, ProviderMetadata
 from skep.client.oidc.id_token import IdTokenOptions, prepare_login

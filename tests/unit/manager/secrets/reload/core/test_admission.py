@@ -8,8 +8,8 @@ from msgspec.structs import replace
 from manager.secrets.secrets import SECRET
 from manager.secrets.secrets_and_configs import create_object
 from manager.services.core.labels import check_service_labels
-from skep.api.change_mode import MODE_LABEL, SIGNAL_LABEL, get_change_signal
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.change_mode import MODE_LABEL, SIGNAL_LABEL, get_change_signal
 from skep.api.types.containers import Mount
 from skep.api.types.objects import Driver
 from skep.api.types.secrets import SecretSpec

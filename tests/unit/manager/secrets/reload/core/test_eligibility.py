@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from manager.secrets.reload.core.eligibility import is_reload
-from skep.api.change_mode import MODE_LABEL, SIGNAL_LABEL
+from skep.api.labels.change_mode import MODE_LABEL, SIGNAL_LABEL
 from skep.api.types.secrets import FileTarget, SecretReference
 from skep.api.types.services import ServiceSpec
 from tests.stateful.specs import with_container

@@ -17,8 +17,8 @@ from manager.secrets.secrets_and_configs import create_object
 from manager.state.objects.task import Task
 from manager.tasks.list import list_tasks
 from manager.tasks.render import to_api
-from skep.api.change_mode import MODE_LABEL
 from skep.api.filters import Filters
+from skep.api.labels.change_mode import MODE_LABEL
 from skep.api.types.assignments import AssignedSecret
 from skep.api.types.contents import PlannedUpdate, UpdateAction
 from skep.api.types.nodes import NodeState

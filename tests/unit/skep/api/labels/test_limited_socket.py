@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.socket_labels import (
+from skep.api.labels.limited_socket import (
     PATH,
     ROLE,
     SCOPE,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.identity_labels import (
+from skep.api.labels.identity_token import (
     AUDIENCE,
     FILE,
     LIFETIME,

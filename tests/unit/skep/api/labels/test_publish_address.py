@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.publish_address import LABEL, check_publish_address, get_subnets
+from skep.api.labels.publish_address import LABEL, check_publish_address, get_subnets
 from skep.api.types.cluster_networks import PortConfig
 
 PORTS = [

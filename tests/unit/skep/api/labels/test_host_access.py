@@ -5,7 +5,12 @@ from __future__ import annotations
 import pytest
 
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.host_labels import PREFIX, check_host_labels, list_privileges, parse_host_access
+from skep.api.labels.host_access import (
+    PREFIX,
+    check_host_labels,
+    list_privileges,
+    parse_host_access,
+)
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskSpec

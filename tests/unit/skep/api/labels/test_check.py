@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 import manager
 from manager.rollouts.core import policy
 from skep.api.errors import InvalidArgument
-from skep.api.labels import LABELS, LabelScope, MistypedLabel, check_labels
+from skep.api.labels.check import LABELS, LabelScope, MistypedLabel, check_labels
 from tests.support.allocations import allocates_at_most
 
 

@@ -14,7 +14,7 @@ from typing import Final
 from msgspec import Struct
 
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.label_values import LabelSyntax, label_error, parse_boolean, parse_label, unquote
+from skep.api.labels.values import LabelSyntax, label_error, parse_boolean, parse_label, unquote
 from skep.api.types.nodes import NodeDescription, PluginDescription
 from skep.api.types.services import ServiceSpec
 

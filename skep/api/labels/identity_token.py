@@ -9,8 +9,8 @@ from typing import Final
 
 from msgspec import Struct
 
-from skep.api.label_values import LabelSyntax, label_error, parse_duration, parse_label, unquote
-from skep.api.secret_variables import list_sources
+from skep.api.labels.secret_variables import list_sources
+from skep.api.labels.values import LabelSyntax, label_error, parse_duration, parse_label, unquote
 from skep.api.types.services import ServiceSpec
 
 PREFIX: Final = "skep.identity."

@@ -12,10 +12,10 @@ import posixpath
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from skep.api.change_mode import SECRETS_DIR
 from skep.api.env_files import VARIABLE_LIMIT_BYTES
 from skep.api.errors import InvalidArgument
-from skep.api.label_values import unquote
+from skep.api.labels.change_mode import SECRETS_DIR
+from skep.api.labels.values import unquote
 from skep.api.types.tasks import TaskSpec
 
 PREFIX: Final = "skep.secrets.env."

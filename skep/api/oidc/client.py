@@ -12,7 +12,12 @@ import msgspec
 from msgspec import Struct
 
 from skep.api.errors import Unauthenticated
-from skep.api.oidc import ProviderUnavailable, build_discovery_url, decode_metadata, is_secure_url
+from skep.api.oidc.discovery import (
+    ProviderUnavailable,
+    build_discovery_url,
+    decode_metadata,
+    is_secure_url,
+)
 from skep.api.outbound.blocking import NoResponse, send
 from skep.api.outbound.core.senders import describe_foreign, is_foreign
 from skep.api.outbound.timeouts import LOGIN_TIMEOUT_S

@@ -9,8 +9,8 @@ from collections.abc import Mapping
 from urllib.parse import urlencode
 
 from skep.api.errors import Unauthenticated
-from skep.api.oidc import ProviderUnavailable
-from skep.api.oidc_client import ProviderClient, ProviderRefused, ProviderTokens
+from skep.api.oidc.client import ProviderClient, ProviderRefused, ProviderTokens
+from skep.api.oidc.discovery import ProviderUnavailable
 from skep.api.types.providers import LoginProvider, ProviderMetadata
 
 

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 import structlog
 
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
-from skep.api.labels import LabelScope, check_labels
+from skep.api.labels.check import LabelScope, check_labels
 
 log = structlog.get_logger(__name__)
 

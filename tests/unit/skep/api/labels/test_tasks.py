@@ -11,7 +11,7 @@ from manager.services.revisions import roll_back_to_revision
 from manager.services.update import roll_back_service
 from manager.state.objects.rollout import RolloutState
 from skep.api.access.principal import SYSTEM
-from skep.api.task_labels import WIRE_VERSION_LABEL, required_task_version, with_task_labels
+from skep.api.labels.tasks import WIRE_VERSION_LABEL, required_task_version, with_task_labels
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskSpec
 from skep.api.wire_version import version_plugins

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from enum import StrEnum
 from typing import Final
 
-from skep.api.label_values import unquote
+from skep.api.labels.values import unquote
 
 MODE_LABEL: Final = "skep.secrets.change-mode"
 SIGNAL_LABEL: Final = "skep.secrets.change-signal"

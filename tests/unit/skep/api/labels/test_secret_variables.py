@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from skep.api.errors import InvalidArgument
-from skep.api.secret_variables import (
+from skep.api.labels.secret_variables import (
     PREFIX,
     VARIABLE_LIMIT_BYTES,
     list_variable_ids,

@@ -1,0 +1,1 @@
+"""OpenID Connect, as clients and managers share it: discovery, requests and the code flow."""
