@@ -7,11 +7,9 @@ from collections.abc import Iterable
 from skep.api.data_root import DOCKER_PATHS_PLUGIN
 from skep.api.labels import host_access
 from skep.api.types.nodes import EngineDescription, NodeDescription, Platform, PluginDescription
-from skep.api.types.resources import ResourceObject
+from skep.api.types.resources import NANO_CPUS_PER_CPU, ResourceObject
 from skep.api.types.system import SystemInfo
 from skep.api.wire_version import version_plugins
-
-_NANO_CPUS_PER_CPU = 1_000_000_000
 
 
 def build_node_description(
@@ -35,7 +33,7 @@ def build_node_description(
         Hostname=info.Name,
         Platform=Platform(Architecture=info.Architecture, OS=info.OSType),
         Resources=ResourceObject(
-            NanoCPUs=info.NCPU * _NANO_CPUS_PER_CPU,
+            NanoCPUs=info.NCPU * NANO_CPUS_PER_CPU,
             MemoryBytes=info.MemTotal,
             GenericResources=info.GenericResources or [],
         ),

@@ -29,12 +29,12 @@ from skep.api.types.resources import GenericResource, ResourceRequirements
 from skep.api.types.runs import ONE_OFF_LABEL
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import READY_PORT_LABEL
+from skep.process.durations import SECOND_NS
 
 LABEL_PREFIX = "com.docker.swarm."
 # Marks swarm networks that represent a node's predefined network: host, none or bridge.
 PREDEFINED_LABEL = "com.docker.swarm.predefined"
 _HOST = re.compile(r"[\w.-]+", re.ASCII)
-_NS_PER_S = 1_000_000_000
 _RESOURCE_ENV_PREFIX = "DOCKER_RESOURCE_"
 
 
@@ -273,7 +273,7 @@ def _get_stop_timeout_s(spec: ContainerSpec) -> int | None:
     """Return the grace period in seconds, rounded up; None for the engine's default."""
     if spec.StopGracePeriod is None:
         return None
-    return -(-spec.StopGracePeriod // _NS_PER_S)
+    return -(-spec.StopGracePeriod // SECOND_NS)
 
 
 def is_predefined(network: ClusterNetwork) -> bool:

@@ -12,7 +12,7 @@ from engine.builder.cache.core.usage import PruneRule, check_filters
 from engine.builder.executor.cgroup_limits import CgroupLimits
 from engine.settings import BuilderSettings
 from skep.api.errors import InvalidArgument
-from skep.process.durations import parse_duration_ns
+from skep.process.durations import SECOND_NS, parse_duration_ns
 
 _SIZE = re.compile(r"([0-9]{1,15})\s*([kmgt]?)(?:i?b)?", re.IGNORECASE)
 _UNIT_SHIFTS = {"": 0, "k": 10, "m": 20, "g": 30, "t": 40}
@@ -74,8 +74,8 @@ def to_builder_settings(option: BuilderOption) -> BuilderSettings:
         step_memory_bytes=_parse_memory("step-memory", option.step_memory),
         step_cpus=_check_cpus("step-cpus", option.step_cpus),
         step_pids=option.step_pids,
-        step_timeout_s=_parse_option_ns("step-timeout", option.step_timeout) // 10**9,
-        build_timeout_s=_parse_option_ns("build-timeout", option.build_timeout) // 10**9,
+        step_timeout_s=_parse_option_ns("step-timeout", option.step_timeout) // SECOND_NS,
+        build_timeout_s=_parse_option_ns("build-timeout", option.build_timeout) // SECOND_NS,
         build_limits=CgroupLimits(
             memory_bytes=_parse_memory("build-memory", option.build_memory),
             cpus=_check_cpus("build-cpus", option.build_cpus),

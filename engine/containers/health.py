@@ -31,10 +31,10 @@ from engine.ports.runtime import MonitoredProcess, MonitorStream
 from skep.api.errors import SkepError
 from skep.api.ids import new_id
 from skep.api.types.exec import ExecCreateRequest
+from skep.process.durations import SECOND_NS
 
 log = structlog.get_logger(__name__)
 
-_SECOND_NS = 1_000_000_000
 _MAX_OUTPUT_BYTES = 1 << 13
 _KILL_TIMEOUT_S = 10.0
 
@@ -56,7 +56,7 @@ async def _probe_loop(env: ContainersEnv, container_id: str, started_ns: int, pr
     while (record := _find_if_same_run(env, container_id, started_ns)) is not None:
         health = record.health or HealthState()
         uptime_ns = env.clock.now_ns() - started_ns
-        await env.clock.sleep(next_probe_delay_ns(health, probe, uptime_ns) / _SECOND_NS)
+        await env.clock.sleep(next_probe_delay_ns(health, probe, uptime_ns) / SECOND_NS)
         record = _find_if_same_run(env, container_id, started_ns)
         if record is None or record.state.status is not Status.RUNNING:
             continue
@@ -134,7 +134,7 @@ async def _wait_for_probe(
     """Return exit code and output, without secret values; a probe that takes too long is killed."""
     output = bytearray()
     collector = asyncio.ensure_future(_collect_output(env, monitored, stream, output))
-    timer = asyncio.ensure_future(env.clock.sleep(probe.timeout_ns / _SECOND_NS))
+    timer = asyncio.ensure_future(env.clock.sleep(probe.timeout_ns / SECOND_NS))
     try:
         await asyncio.wait({collector, timer}, return_when=asyncio.FIRST_COMPLETED)
         if collector.done():

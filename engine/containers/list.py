@@ -35,8 +35,7 @@ from skep.api.types.containers import (
     SummaryHostConfig,
     SummaryNetworkSettings,
 )
-
-_SECOND_NS = 1_000_000_000
+from skep.process.durations import SECOND_NS
 
 
 async def list_containers(
@@ -249,7 +248,7 @@ def _build_summary(env: ContainersEnv, record: ContainerRecord, image: str) -> C
         Image=image,
         ImageID=record.image_id,
         Command=_format_command(record),
-        Created=record.created_ns // _SECOND_NS,
+        Created=record.created_ns // SECOND_NS,
         Ports=render_ports(record),
         Labels=record.config.Labels or {},
         State=record.state.status,

@@ -18,13 +18,12 @@ from engine.core.logs.log_options import is_plugin_driver, is_readable
 from engine.core.logs.log_renderer import LogQuery, LogRenderer
 from engine.ports.logs import LogCursor
 from skep.api.errors import InvalidArgument, Unsupported
+from skep.process.durations import SECOND_NS
 from skep.process.lazy_imports import lazy_imports
 from skep.process.notifier import ValueNotifier
 
 with lazy_imports():
     from engine.containers import log_plugins
-
-_SECOND_NS = 1_000_000_000
 
 
 class LogsUnreadable(Unsupported):
@@ -177,4 +176,4 @@ def _remaining_s(env: ContainersEnv, query: LogQuery) -> float | None:
     """Return the seconds left until the query's `until` time, or None if it has none."""
     if not query.until_ns:
         return None
-    return (query.until_ns - env.clock.now_ns()) / _SECOND_NS
+    return (query.until_ns - env.clock.now_ns()) / SECOND_NS

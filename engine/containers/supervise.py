@@ -28,10 +28,10 @@ from engine.core.containers.restart import back_off_s, resets_back_off, should_r
 from engine.networks.close_sandbox import publish_disconnect_events
 from engine.ports.runtime import MonitoredProcess, MonitorExit
 from skep.api.errors import SkepError, Unavailable
+from skep.process.durations import SECOND_NS
 
 log = structlog.get_logger(__name__)
 
-_SECOND_NS = 1_000_000_000
 _KILLED_EXIT_CODE = 137
 _UNAVAILABLE_RETRY_S = 2.0
 
@@ -96,7 +96,7 @@ async def handle_exit(
     live.has_pending_oom = False
     exit_status = replace(exit_status, oom_killed=has_new_oom or record.state.oom_killed)
     record, will_restart = _apply_exit(env, record, exit_status)
-    uptime_s = max(record.state.finished_ns - record.state.started_ns, 0) // _SECOND_NS
+    uptime_s = max(record.state.finished_ns - record.state.started_ns, 0) // SECOND_NS
     will_remove = record.host_config.AutoRemove and not live.skip_auto_remove and not will_restart
     if will_remove and uptime_s < RETENTION_S and not live.removed.has_waiters:
         # Do this before publishing the exit, after which clients expect the name to be free.

@@ -6,11 +6,10 @@ import re
 from datetime import UTC, datetime, timedelta, timezone
 
 from skep.api.errors import InvalidArgument
-from skep.process.durations import parse_duration_ns
+from skep.process.durations import SECOND_NS, parse_duration_ns
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-_SECOND_NS = 1_000_000_000
-_MAX_NS = int((datetime.max.replace(tzinfo=UTC) - _EPOCH).total_seconds()) * _SECOND_NS - 1
+_MAX_NS = int((datetime.max.replace(tzinfo=UTC) - _EPOCH).total_seconds()) * SECOND_NS - 1
 
 _SECONDS = re.compile(r"([+-]?)([0-9]{1,18})(?:\.([0-9]{0,9})[0-9]*)?")
 _RFC3339 = re.compile(
@@ -28,7 +27,7 @@ def parse_timestamp(text: str) -> int:
     """
     if match := _SECONDS.fullmatch(text):
         sign, seconds, fraction = match.groups()
-        value = int(seconds) * _SECOND_NS + int((fraction or "").ljust(9, "0"))
+        value = int(seconds) * SECOND_NS + int((fraction or "").ljust(9, "0"))
         return max(min(-value if sign == "-" else value, _MAX_NS), -_MAX_NS)
     if match := _RFC3339.fullmatch(text):
         return _parse_rfc3339_match(text, match)
@@ -56,7 +55,7 @@ def _parse_rfc3339_match(text: str, match: re.Match[str]) -> int:
         seconds = (parsed - _EPOCH) // timedelta(seconds=1)
     except (ValueError, OverflowError) as error:
         raise InvalidArgument(f'parsing time "{text}": {error}') from error
-    return seconds * _SECOND_NS + int((fraction or "").ljust(9, "0"))
+    return seconds * SECOND_NS + int((fraction or "").ljust(9, "0"))
 
 
 def _parse_zone(text: str | None) -> timezone:
@@ -72,7 +71,7 @@ def format_utc(time_ns: int) -> str:
     The fixed width makes the strings sort chronologically. Times outside the years 1 to 9999 are
     clamped.
     """
-    seconds, nanoseconds = divmod(min(time_ns, _MAX_NS), _SECOND_NS)
+    seconds, nanoseconds = divmod(min(time_ns, _MAX_NS), SECOND_NS)
     try:
         time = _EPOCH + timedelta(seconds=seconds)
     except OverflowError:

@@ -11,12 +11,12 @@ import structlog
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.types.events import EventActor, EventMessage
 from skep.process.clock import Clock
+from skep.process.durations import SECOND_NS
 
 log = structlog.get_logger(__name__)
 
 _MAX_HISTORY_EVENTS = 2048
 _SUBSCRIBER_BACKLOG = 4096
-_SECOND_NS = 1_000_000_000
 
 
 EventCheck = Callable[[EventMessage, str], EventMessage | None]
@@ -111,7 +111,7 @@ class EventBus:
             Action=action,
             Actor=EventActor(actor_id, dict(attributes)),
             scope=scope,
-            time=self._last_ns // _SECOND_NS,
+            time=self._last_ns // SECOND_NS,
             timeNano=self._last_ns,
         )
         if self._history and len(self._history) == self._history.maxlen:

@@ -13,9 +13,9 @@ from skep.api.access.unrestricted import Unrestricted
 from skep.api.errors import InvalidArgument
 from skep.api.types.events import EventMessage
 from skep.process.clock import Clock
+from skep.process.durations import SECOND_NS
 
 _ENCODER = msgspec.json.Encoder()
-_SECOND_NS = 1_000_000_000
 _TYPES_WITH_LEGACY_FIELDS = frozenset({"container", "image"})
 
 
@@ -83,8 +83,8 @@ def _check_range(query: EventQuery) -> None:
     since, until = query.since_ns, query.until_ns
     if since is not None and until is not None and since > until:
         msg = (
-            f"`since` time ({since // _SECOND_NS}) cannot be after "
-            f"`until` time ({until // _SECOND_NS})"
+            f"`since` time ({since // SECOND_NS}) cannot be after "
+            f"`until` time ({until // SECOND_NS})"
         )
         raise InvalidArgument(msg)
 
@@ -95,7 +95,7 @@ async def _next_batch(
     """Return the next events up to `until`; [] at the end of the stream."""
     if until_ns is None:
         return await subscription.next()
-    remaining_s = (until_ns - clock.now_ns()) / _SECOND_NS
+    remaining_s = (until_ns - clock.now_ns()) / SECOND_NS
     if remaining_s <= 0:
         return []
     try:

@@ -9,10 +9,10 @@ from engine.images.record import ImageRecord
 from engine.images.select_platform import choose_image
 from skep.api.references import parse_normalized
 from skep.api.types.images import ImageHistoryItem
+from skep.process.durations import SECOND_NS
 from skep.registry.core.manifest import OciPlatform
 
 _MISSING_ID = "<missing>"
-_SECOND_NS = 1_000_000_000
 
 
 def list_history(
@@ -39,7 +39,7 @@ def list_history(
 def _to_history_item(step: History, size: int) -> ImageHistoryItem:
     return ImageHistoryItem(
         Comment=step.comment,
-        Created=ImageFilterFields(step.created, {}).created_ns // _SECOND_NS,
+        Created=ImageFilterFields(step.created, {}).created_ns // SECOND_NS,
         CreatedBy=step.created_by,
         Id=_MISSING_ID,
         Size=size,

@@ -23,11 +23,11 @@ from engine.images.manifests import summarize_manifests
 from engine.images.record import ImageRecord
 from skep.api.references import Reference
 from skep.api.types.images import ImageSummary
+from skep.process.durations import SECOND_NS
 
 CONTAINER_COUNT_SINCE = (1, 51)
 _NONE_TAGS_REMOVED_IN = (1, 43)
 _VIRTUAL_SIZE_REMOVED_IN = (1, 44)
-_SECOND_NS = 1_000_000_000
 _NOT_COMPUTED = -1  # the API's value for `SharedSize` and `Containers` if they were not requested
 
 FilterValues = Mapping[str, Collection[str]]
@@ -142,7 +142,7 @@ def _to_summary(
         tags, digests = ["<none>:<none>"], ["<none>@<none>"]
     return ImageSummary(
         Containers=container_count,
-        Created=created_ns // _SECOND_NS,
+        Created=created_ns // SECOND_NS,
         Id=image.id,
         Labels=image.config.Labels,
         RepoDigests=digests,

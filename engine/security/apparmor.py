@@ -24,11 +24,12 @@ from engine.security.core.apparmor_profile import (
 from skep.api.errors import Internal
 from skep.api.types.containers import HostConfig
 from skep.process.clock import Clock
+from skep.process.durations import MINUTE_NS
 
 log = structlog.get_logger(__name__)
 
 _PARSER_TIMEOUT_S = 60
-_RETRY_INTERVAL_NS = 60 * 10**9
+_RETRY_INTERVAL_NS = MINUTE_NS
 
 
 class AppArmor:

@@ -6,9 +6,8 @@ from msgspec import Struct, field
 
 from engine.core.owners import find_labelled_stack
 from engine.core.volume import DRIVER
+from skep.process.durations import SECOND_NS
 from skep.process.times import to_api_time
-
-_SECOND_NS = 1_000_000_000
 
 
 class VolumeRecord(Struct, frozen=True, kw_only=True):
@@ -48,4 +47,4 @@ class VolumeRecord(Struct, frozen=True, kw_only=True):
 
 def format_created(time_ns: int) -> str:
     """Return a time as the field `created` has it."""
-    return to_api_time(time_ns // _SECOND_NS * _SECOND_NS)
+    return to_api_time(time_ns // SECOND_NS * SECOND_NS)

@@ -22,10 +22,10 @@ from manager.state.core.watch import WatchFilter
 from manager.state.objects.cluster import Cluster
 from manager.state.replicated_store import ReplicatedStore
 from skep.process.clock import Clock
+from skep.process.durations import SECOND_NS
 
 log = structlog.get_logger(__name__)
 
-_NS_PER_S = 1_000_000_000
 # The wall clock may jump while the loop sleeps.
 _MAX_SLEEP_S = 60.0
 
@@ -100,7 +100,7 @@ def _seconds_until_due(
     cluster: Cluster, now_ns: int, *, is_needed: bool, is_overused: bool = False
 ) -> float:
     at_ns = compute_next_rotation_ns(cluster, is_needed=is_needed, is_overused=is_overused)
-    return NEVER if at_ns == NEVER_NS else (at_ns - now_ns) / _NS_PER_S
+    return NEVER if at_ns == NEVER_NS else (at_ns - now_ns) / SECOND_NS
 
 
 def _has_encrypted_network(state: View | Transaction) -> bool:

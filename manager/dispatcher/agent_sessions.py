@@ -46,6 +46,7 @@ from skep.api.types.usage import UsageReport
 from skep.api.wire_version import supported_version
 from skep.process.batches import iter_batches
 from skep.process.clock import Clock
+from skep.process.durations import SECOND_NS
 from skep.process.error_groups import first_error
 from skep.process.feed import Feed
 
@@ -57,7 +58,6 @@ _RETURN_TIMEOUT_S = MAX_RETRY_AFTER_S + 5.0
 _SLOW_REGISTRATION_S = 2.0
 # Agents from 0.3.0 on wait a minute. Waiting is free, whereas a refusal may leave the leader idle.
 _PATIENT_WAIT_S = 30.0
-_NS_PER_S = 1_000_000_000
 
 
 class NoSession(NotFound):
@@ -320,7 +320,7 @@ class AgentSessions:
         """Adapt the intervals to the cluster's spec and size."""
         view = self._store.view()
         configured_ns = _get_cluster_or_default(view).spec.Dispatcher.HeartbeatPeriod
-        period_s = (configured_ns if configured_ns > 0 else DEFAULT_HEARTBEAT_NS) / _NS_PER_S
+        period_s = (configured_ns if configured_ns > 0 else DEFAULT_HEARTBEAT_NS) / SECOND_NS
         self._table.change_period(max(period_s, get_min_heartbeat_period_s(len(view.nodes))))
         self._reconnect_window_s = get_reconnect_window_s(len(view.nodes))
         self._table.lost_grace_s = compute_lost_grace_s(self.period_s) + self._reconnect_window_s

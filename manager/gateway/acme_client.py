@@ -23,6 +23,7 @@ from skep.api.outbound.core.senders import OutboundResponse, describe_foreign, i
 from skep.api.outbound.requests_session import create_session, describe_root_cause
 from skep.api.outbound.timeouts import ACME_TIMEOUT_S
 from skep.api.outbound.tls import create_client_context
+from skep.process.durations import SECOND_NS
 
 _ERROR_PREFIXES = ("urn:ietf:params:acme:error:", "urn:acme:error:")
 # After these errors the same request may succeed, so the order is kept.
@@ -105,7 +106,7 @@ class AcmeClient:
             if renew_at is None:
                 return RenewalInfo()
             retry_after_s = self._parse_retry_after_s() or RenewalInfo().retry_after_s
-            return RenewalInfo(int(renew_at.timestamp()) * 10**9, retry_after_s)
+            return RenewalInfo(int(renew_at.timestamp()) * SECOND_NS, retry_after_s)
 
     def _create_order(self, order: messages.NewOrder) -> str:
         with self._translate_errors():

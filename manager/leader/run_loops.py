@@ -9,6 +9,7 @@ from typing import Protocol
 import structlog
 
 from skep.api.errors import Unavailable
+from skep.process.backoff import Backoff
 from skep.process.clock import Clock
 from skep.process.lazy_imports import InstallationChanged
 
@@ -16,8 +17,7 @@ log = structlog.get_logger(__name__)
 
 Loop = Callable[[], Awaitable[None]]
 
-_MIN_BACKOFF_S = 0.1
-_MAX_BACKOFF_S = 10.0
+_BACKOFF = Backoff(initial_s=0.2, max_s=10.0)
 # The back-off is reset once a loop has run this long without failing.
 _STABLE_AFTER_S = 30.0
 
@@ -88,4 +88,4 @@ async def _supervise(name: str, loop: Loop, clock: Clock, start_turn: int) -> No
         except Exception:
             log.exception("loop.failed", loop=name)
         failures = 1 if clock.now_s() - started_s > _STABLE_AFTER_S else failures + 1
-        await clock.sleep(min(_MIN_BACKOFF_S * 2**failures, _MAX_BACKOFF_S))
+        await clock.sleep(_BACKOFF.delay_s(failures))

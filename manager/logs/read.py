@@ -12,11 +12,11 @@ from manager.tasks.refs import resolve_task
 from skep.api.errors import InvalidArgument
 from skep.api.types.logs import LogOptions
 from skep.api.types.tasks import TaskSpec
+from skep.process.durations import SECOND_NS
 from skep.process.times import from_api_time
 
 _UNIX_TIMESTAMP = re.compile(r"([0-9]{1,10})(?:\.([0-9]{1,9}))?")
 _LINE_COUNT = re.compile(r"[0-9]{1,18}")
-_NS_PER_S = 1_000_000_000
 
 
 class NoStreamSelected(InvalidArgument):
@@ -56,7 +56,7 @@ def parse_since_ns(text: str) -> int:
     """
     if match := _UNIX_TIMESTAMP.fullmatch(text):
         seconds, fraction = match.groups()
-        return int(seconds) * _NS_PER_S + int((fraction or "").ljust(9, "0"))
+        return int(seconds) * SECOND_NS + int((fraction or "").ljust(9, "0"))
     since_ns = from_api_time(text)
     if text and not since_ns:
         raise InvalidArgument(f'failed to parse value as time or duration: "{text}"')

@@ -15,9 +15,10 @@ from manager.state.objects.cluster import Cluster
 from manager.state.refs import resolve
 from skep.api.cluster_errors import ManagerNotDemoted, NodeNotDown
 from skep.api.types.nodes import NodeState
+from skep.process.durations import HOUR_NS
 
 # Allowance for a certificate that was just issued by a manager whose clock is ahead.
-_CLOCK_SKEW_NS = 3600 * 1_000_000_000
+_CLOCK_SKEW_NS = HOUR_NS
 
 
 async def remove_node(env: ClusterEnv, ref: str, *, force: bool) -> None:

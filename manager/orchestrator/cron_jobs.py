@@ -27,11 +27,11 @@ from manager.state.replicated_store import ReplicatedStore
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.services import UpdateState, UpdateStatus
 from skep.process.clock import Clock
+from skep.process.durations import SECOND_NS
 from skep.process.times import to_api_time
 
 log = structlog.get_logger(__name__)
 
-_NS_PER_S = 1e9
 # Schedules follow the wall clock, which may be set while the loop waits.
 _MAX_WAIT_S = 60.0
 _STOPPED_PREFIX = "schedule stopped: "
@@ -104,7 +104,7 @@ class CronJobLoop:
             return NEVER
         next_ns = compute_due_ns(schedule, service.job, now_ns)
         if next_ns > now_ns:
-            return (next_ns - now_ns) / _NS_PER_S
+            return (next_ns - now_ns) / SECOND_NS
         if next_ns and await self._store.update(_build_start_run_change(service_id, schedule)):
             return 0.0
         return NEVER

@@ -57,6 +57,7 @@ from skep.api.errors import Unavailable
 from skep.api.ids import new_object_id
 from skep.api.types.tasks import TaskState
 from skep.process.clock import Clock
+from skep.process.durations import SECOND_NS
 from skep.process.time_slice import TimeSlice
 
 log = structlog.get_logger(__name__)
@@ -67,7 +68,6 @@ _ACTIONS_PER_CHANGE = 100
 _CHANGES_PER_COMMIT = 10
 # A service with at most this many tasks and slots has no index: it is cheap to read in full.
 _SMALL_SERVICE_SIZE = 50
-_NS_PER_S = 1e9
 
 
 class OrchestrateLoop:
@@ -243,7 +243,7 @@ class OrchestrateLoop:
         now_s = self._clock.now_s()
         self._queue.cool_down(service_id, started_s, now_s)
         if plan.wake_ns:
-            self._queue.add(service_id, now_s + max(plan.wake_ns - now_ns, 0) / _NS_PER_S)
+            self._queue.add(service_id, now_s + max(plan.wake_ns - now_ns, 0) / SECOND_NS)
         if plan.actions:
             log.debug("service.reconciled", service_id=service_id, actions=len(plan.actions))
         return [_build_actions_change(service_id, stored, chunk) for chunk in _chunks(plan.actions)]

@@ -22,6 +22,7 @@ from manager.state.objects.task import Task
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.types.tasks import TaskState
 from skep.process.clock import Clock
+from skep.process.durations import SECOND_NS
 from skep.process.times import to_api_time
 
 log = structlog.get_logger(__name__)
@@ -31,7 +32,6 @@ ORPHANED_MESSAGE = "task orphaned: its node is gone"
 _DOWN_TIMEOUT_S = 24 * 3600.0
 # A new leader waits at least this long, in case clock skew overstates how long a node was down.
 _MIN_DOWN_TIMEOUT_S = 600.0
-_NS_PER_S = 1_000_000_000
 
 
 class OrphanLoop:
@@ -55,7 +55,7 @@ class OrphanLoop:
         self._deadlines_s = {}
         for node in view.nodes:
             if _is_gone(node):
-                down_s = max(self._now_ns() - node.meta.updated_ns, 0) / _NS_PER_S
+                down_s = max(self._now_ns() - node.meta.updated_ns, 0) / SECOND_NS
                 self._set_deadline(node.id, max(_DOWN_TIMEOUT_S - down_s, _MIN_DOWN_TIMEOUT_S))
         for node_id in view.list_keys(TASKS, "node"):
             if node_id not in view.nodes and any(

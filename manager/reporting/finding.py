@@ -9,9 +9,10 @@ from msgspec import Struct
 
 from skep.api.types.overview import Finding, FindingLevel
 from skep.api.types.services import ServiceSpec
+from skep.process.durations import DAY_NS
 from skep.process.printable import sanitize_line
 
-_RECENT_NS: Final = 24 * 3600 * 10**9
+_RECENT_NS: Final = DAY_NS
 _MAX_NAMES: Final = 3
 
 

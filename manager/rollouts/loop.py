@@ -35,11 +35,11 @@ from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import Unavailable
 from skep.api.types.tasks import TaskState
 from skep.process.clock import Clock
+from skep.process.durations import SECOND_NS
 
 log = structlog.get_logger(__name__)
 
 _RETRY_S = 5.0
-_NS_PER_S = 1e9
 
 
 class RolloutLoop:
@@ -125,7 +125,7 @@ class RolloutLoop:
         )
         self._queue.cool_down(service_id, started_s, self._clock.now_s())
         if advanced is rollout:
-            return max(due_ns - now_ns, 0) / _NS_PER_S if due_ns else NEVER
+            return max(due_ns - now_ns, 0) / SECOND_NS if due_ns else NEVER
         log.info("rollout.changed", service_id=service_id, state=describe(advanced))
         await self._store.update(partial(store_rollout, rollout=advanced))
         return 0.0

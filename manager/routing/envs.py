@@ -22,6 +22,7 @@ from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.http.enforcer import PolicyEnforcer
 from skep.api.http.principals import get_access_request, get_annotations, get_operation, get_rights
 from skep.api.http.query import Arguments, parse_pairs
+from skep.process.durations import SECOND_NS
 
 FORCE_QUERY = {"force": (bool, "Proceed even if the sender is no administrator afterwards.")}
 """The parameter of each change of users, credentials, grants or the policy."""
@@ -69,7 +70,7 @@ def _guard_against_lockout(env: ClusterEnv, request: Request, checked: AccessReq
     if principal.kind is PrincipalKind.UNVERIFIED:  # no grant can name an older daemon's client
         identity = UserIdentity(f"unverified {principal.name}")
     else:
-        identity = identify(principal, enforcer.source, env.store.now_ns() / 10**9)
+        identity = identify(principal, enforcer.source, env.store.now_ns() / SECOND_NS)
     has_logged_in = bool(principal.credential_id)
     check = partial(run_without_lockout, identity=identity, has_logged_in=has_logged_in)
     return replace(env, store=CheckedStore(env.store, check))

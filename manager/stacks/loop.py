@@ -31,14 +31,13 @@ from manager.state.replicated_store import ReplicatedStore
 from manager.tunnel.tunnels import OpenStream
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.process.clock import Clock
+from skep.process.durations import HOUR_NS, SECOND_NS
 from skep.process.time_slice import TimeSlice
 
 log = structlog.get_logger(__name__)
 
-EMPTY_STACK_RETENTION_NS: Final = 3600 * 10**9
+EMPTY_STACK_RETENTION_NS: Final = HOUR_NS
 """How long the result of a failed first deploy stays readable."""
-
-_NS_PER_S = 1e9
 
 
 class StackLoop:
@@ -134,7 +133,7 @@ class StackLoop:
             await self._store.update(partial(delete_history_if_empty, stack=stack))
 
     def _wake_in(self, stack: str, delay_ns: int) -> None:
-        self._queue.add(stack, self._clock.now_s() + delay_ns / _NS_PER_S)
+        self._queue.add(stack, self._clock.now_s() + delay_ns / SECOND_NS)
 
     def _retry(self, stack: str) -> None:
         self._queue.add(stack, self._clock.now_s() + RETRY_S)

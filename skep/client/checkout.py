@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from skep.api.types.stacks import DIRTY_SUFFIX
+from skep.process.durations import SECOND_NS
 from skep.process.version import find_git_dir, read_head
 
 _TIMEOUT_S: Final = 10
@@ -79,7 +80,7 @@ def _matches_index(root: Path, git_dir: Path) -> bool:
             offset += (end - offset) // 8 * 8 + 8
             path = root / os.fsdecode(index[start:end])
             if mode != _SUBMODULE_MODE and _has_changed(
-                path, time_s * 10**9 + time_ns, size, digest
+                path, time_s * SECOND_NS + time_ns, size, digest
             ):
                 return False
     except (OSError, ValueError, struct.error):

@@ -8,7 +8,7 @@ import time
 from datetime import UTC, datetime
 
 from skep.api.labels.values import parse_duration
-from skep.process.durations import parse_duration_ns
+from skep.process.durations import SECOND_NS, parse_duration_ns
 
 _UNIX_TIME = re.compile(r"[0-9]{1,10}(\.[0-9]{1,9})?")
 
@@ -35,7 +35,7 @@ def parse_since(text: str) -> str:
 
 def parse_lifetime_s(text: str) -> int:
     """Convert a duration such as 90m or 30d to whole seconds. Errors: ArgumentTypeError."""
-    if (lifetime_s := (parse_duration(text) or 0) // 10**9) < 1:
+    if (lifetime_s := (parse_duration(text) or 0) // SECOND_NS) < 1:
         raise argparse.ArgumentTypeError(f"{text!r} is not a lifetime: write 15m, 8h or 30d")
     return lifetime_s
 

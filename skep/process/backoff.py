@@ -15,10 +15,11 @@ class Backoff(Struct, frozen=True):
     max_s: float
     jitter: float = 0.5
 
-    def delay_s(self, failures: int, random: float) -> float:
+    def delay_s(self, failures: int, random: float = 0.0) -> float:
         """Return the delay after this many consecutive failures.
 
-        `random` is a random number in [0, 1). The exponent is capped at 32 to avoid an overflow.
+        `random` is a random number in [0, 1); without it, there is no jitter. The exponent is
+        capped at 32 to avoid an overflow.
         """
         base_s = min(self.initial_s * 2.0 ** min(max(failures - 1, 0), 32), self.max_s)
         return base_s * (1.0 - self.jitter * random)

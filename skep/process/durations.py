@@ -1,14 +1,21 @@
-"""Parse durations in Go's format, such as `1h30m` or `500ms`."""
+"""Units of time in nanoseconds, and a parser of Go's durations, such as `1h30m` or `500ms`."""
 
 from __future__ import annotations
 
 import re
 
+MICROSECOND_NS = 1000
+MILLISECOND_NS = 1000 * MICROSECOND_NS
+SECOND_NS = 1000 * MILLISECOND_NS
+MINUTE_NS = 60 * SECOND_NS
+HOUR_NS = 60 * MINUTE_NS
+DAY_NS = 24 * HOUR_NS
+
 _PART = re.compile(r"([0-9]{1,19}(?:\.[0-9]*)?|\.[0-9]+)(h|ms|us|µs|ns|m|s)")
 _DURATION = re.compile(f"(?:{_PART.pattern})+")
 _UNIT_NS = {
-    "h": 3_600_000_000_000, "m": 60_000_000_000, "s": 1_000_000_000, "ms": 1_000_000, "us": 1_000,
-    "µs": 1_000, "ns": 1,
+    "h": HOUR_NS, "m": MINUTE_NS, "s": SECOND_NS, "ms": MILLISECOND_NS, "us": MICROSECOND_NS,
+    "µs": MICROSECOND_NS, "ns": 1,
 }  # fmt: skip
 
 

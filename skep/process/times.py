@@ -6,10 +6,11 @@ import re
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache
 
+from skep.process.durations import SECOND_NS
+
 ZERO_TIME = "0001-01-01T00:00:00Z"
 """Go's zero time: clients read it as "never"."""
 
-_NS_PER_S = 1_000_000_000
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _RFC3339 = re.compile(r"(.{19})(?:\.([0-9]{1,9})[0-9]*)?(Z|[+-][0-9]{2}:[0-9]{2})")
 
@@ -18,7 +19,7 @@ def to_api_time(time_ns: int) -> str:
     """Format nanoseconds as RFC 3339 without trailing zeros, as Go does; 0 gives `ZERO_TIME`."""
     if time_ns == 0:
         return ZERO_TIME
-    seconds, fraction = divmod(time_ns, _NS_PER_S)
+    seconds, fraction = divmod(time_ns, SECOND_NS)
     if not fraction:
         return f"{_format_seconds(seconds)}Z"
     return f"{_format_seconds(seconds)}.{fraction:09}".rstrip("0") + "Z"
@@ -33,7 +34,7 @@ def from_api_time(text: str) -> int:
     if match is None or text == ZERO_TIME:
         return 0
     date_time, fraction, zone = match.groups()
-    return _parse_seconds(date_time + ("+00:00" if zone == "Z" else zone)) * _NS_PER_S + int(
+    return _parse_seconds(date_time + ("+00:00" if zone == "Z" else zone)) * SECOND_NS + int(
         (fraction or "").ljust(9, "0")
     )
 

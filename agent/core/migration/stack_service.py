@@ -9,8 +9,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from agent.core.migration.inventory import Json
-
-_NANO_CPUS_PER_CPU = 1_000_000_000
+from skep.api.types.resources import NANO_CPUS_PER_CPU
 
 
 def build_service_entry(spec: Json, networks: Json) -> dict[str, Any]:
@@ -154,7 +153,7 @@ def _build_resources_entry(resources: Json | None) -> dict[str, Any]:
     cpus = values.get("NanoCPUs")
     return omit_unset(
         {
-            "cpus": f"{cpus / _NANO_CPUS_PER_CPU:g}" if cpus else None,
+            "cpus": f"{cpus / NANO_CPUS_PER_CPU:g}" if cpus else None,
             "memory": str(values["MemoryBytes"]) if values.get("MemoryBytes") else None,
             "pids": values.get("Pids"),
         }

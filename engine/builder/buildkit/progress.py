@@ -16,6 +16,7 @@ from engine.builder.progress.events import (
 )
 from protos.buildkit import control_pb2
 from protos.buildkit.operations_pb2 import Position, Range, SourceInfo
+from skep.process.durations import SECOND_NS
 
 _MAX_MESSAGE_BYTES = 1 << 20  # per message; old clients accept at most 4 MB
 _VERTEX_BYTES = 1 << 10  # a generous estimate, which also bounds the time to encode a message
@@ -57,7 +58,7 @@ def encode_trace(events: Sequence[ProgressEvent]) -> Iterator[bytes]:
 
 def to_timestamp(at_ns: int) -> Timestamp | None:
     """Convert a time to a `Timestamp`, or to None if it is 0."""
-    return Timestamp(seconds=at_ns // 10**9, nanos=at_ns % 10**9) if at_ns else None
+    return Timestamp(seconds=at_ns // SECOND_NS, nanos=at_ns % SECOND_NS) if at_ns else None
 
 
 def to_source_info(filename: str, source: bytes) -> SourceInfo:

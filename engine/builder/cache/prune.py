@@ -18,9 +18,10 @@ from engine.builder.cache.partitions import list_caches
 from engine.builder.cache.usage import list_entries
 from engine.builder.env import BuildEnv
 from engine.images.release import release
+from skep.process.durations import MINUTE_NS
 
 # Cache directories may hold many files, so garbage collection measures them only this often.
-_MAX_SIZE_AGE_NS = 600 * 10**9
+_MAX_SIZE_AGE_NS = 10 * MINUTE_NS
 
 
 async def prune(env: BuildEnv, rule: PruneRule) -> list[CacheUsage]:

@@ -9,7 +9,7 @@ from engine.builder.dockerfile.flags import FlagSpec, parse_flags
 from engine.builder.dockerfile.words import BACKSLASH, parse_json_array, split_flags
 from skep.api.errors import InvalidArgument
 from skep.api.types.containers import HealthConfig
-from skep.process.durations import parse_duration_ns
+from skep.process.durations import MILLISECOND_NS, parse_duration_ns
 
 _FIELD_BY_FLAG = {
     "retries": "Retries",
@@ -19,7 +19,7 @@ _FIELD_BY_FLAG = {
     "start-interval": "StartInterval",
 }
 _FLAGS = FlagSpec(strings=_FIELD_BY_FLAG)
-_MIN_DURATION_NS = 1_000_000
+_MIN_DURATION_NS = MILLISECOND_NS
 
 
 def parse_healthcheck(text: str, escape: str = BACKSLASH) -> HealthConfig:

@@ -21,9 +21,8 @@ from engine.images.record import ImageRecord
 from engine.images.register import LayerBlob, register_image, single_chunk
 from engine.images.release import release
 from skep.api.references import Reference
+from skep.process.durations import SECOND_NS
 from skep.registry.core.digest import digest_of
-
-_SECOND_NS = 10**9
 
 ReportStatus = Callable[[str], None]
 """Starts a status line under the export's vertex, and completes the previous line."""
@@ -106,7 +105,7 @@ async def _render_config(env: BuildEnv, built_image: BuiltImage, diff_ids: Seque
     records = [env.cache.get(layer_id) for layer_id in built_image.layers]
     layer_times = [_format_time(record.created_ns) if record else "" for record in records]
     epoch_s = built_image.target.epoch_s
-    epoch = "" if epoch_s is None else _format_time(epoch_s * _SECOND_NS)
+    epoch = "" if epoch_s is None else _format_time(epoch_s * SECOND_NS)
     # In a thread: an image may have thousands of history entries and ports.
     document = await asyncio.to_thread(
         lambda: encode_config(

@@ -22,6 +22,7 @@ from engine.builder.sources.source_cache import SourceCache, SourceMetadata
 from skep.api.errors import InvalidArgument
 from skep.api.references import is_digest
 from skep.api.url_credentials import redact_credentials
+from skep.process.durations import SECOND_NS
 from skep.process.tasks import finish_in_thread
 from skep.registry.download import BlobFile
 from skep.registry.session import translate_errors
@@ -32,7 +33,6 @@ _MAX_BYTES = 100 << 30
 _DEFAULT_FILE_NAME = "__unnamed__"
 _FILE_MODE = 0o600
 _MAX_NAME_BYTES = 255  # NAME_MAX
-_SECOND_NS = 1_000_000_000
 
 
 class ChecksumMismatch(InvalidArgument):
@@ -159,7 +159,7 @@ def _derive_file_name(url: str) -> str:
 def _set_mode_and_mtime(path: Path, modified: str) -> None:
     path.chmod(_FILE_MODE)
     with suppress(ValueError, TypeError, OverflowError):
-        mtime_ns = int(parsedate_to_datetime(modified).timestamp()) * _SECOND_NS
+        mtime_ns = int(parsedate_to_datetime(modified).timestamp()) * SECOND_NS
         os.utime(path, ns=(mtime_ns, mtime_ns))
 
 

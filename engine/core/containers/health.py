@@ -12,12 +12,12 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from skep.api.types.containers import ContainerConfig
+from skep.process.durations import MINUTE_NS, SECOND_NS
 
 NO_EXIT_CODE = -1
-_SECOND_NS = 1_000_000_000
-_DEFAULT_INTERVAL_NS = 30 * _SECOND_NS
-_DEFAULT_TIMEOUT_NS = 30 * _SECOND_NS
-_DEFAULT_START_INTERVAL_NS = 5 * _SECOND_NS
+_DEFAULT_INTERVAL_NS = 30 * SECOND_NS
+_DEFAULT_TIMEOUT_NS = 30 * SECOND_NS
+_DEFAULT_START_INTERVAL_NS = 5 * SECOND_NS
 _DEFAULT_RETRIES = 3
 _MAX_RESULTS = 5
 _MAX_OUTPUT_BYTES = 4096
@@ -135,11 +135,11 @@ def timeout_message(probe: Probe, output: bytes) -> str:
 
 def format_duration(duration_ns: int) -> str:
     """Return a duration in Go's format: 1m30s, 1.5s, 300ms."""
-    if duration_ns < _SECOND_NS:
+    if duration_ns < SECOND_NS:
         return f"{duration_ns / 1_000_000:g}ms"
-    minutes, rest_ns = divmod(duration_ns, 60 * _SECOND_NS)
+    minutes, rest_ns = divmod(duration_ns, MINUTE_NS)
     hours, minutes = divmod(minutes, 60)
-    seconds = f"{rest_ns / _SECOND_NS:.9f}".rstrip("0").rstrip(".")
+    seconds = f"{rest_ns / SECOND_NS:.9f}".rstrip("0").rstrip(".")
     if hours:
         return f"{hours}h{minutes}m{seconds}s"
     return f"{minutes}m{seconds}s" if minutes else f"{seconds}s"

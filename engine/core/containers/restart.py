@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from skep.api.errors import InvalidArgument
 from skep.api.types.containers import RestartPolicy
+from skep.process.backoff import Backoff
+from skep.process.durations import SECOND_NS
 
-_INITIAL_DELAY_S = 0.1
-_MAX_DELAY_S = 60.0
-_RESET_AFTER_NS = 10_000_000_000
+_BACKOFF = Backoff(initial_s=0.1, max_s=60.0)
+_RESET_AFTER_NS = 10 * SECOND_NS
 _POLICY_NAMES = frozenset({"", "no", "always", "unless-stopped", "on-failure"})
 
 
@@ -63,7 +64,7 @@ def should_restart_at_boot(
 
 def back_off_s(attempt: int) -> float:
     """Return the exponential back-off before a restart; `attempt` counts from 0."""
-    return min(_INITIAL_DELAY_S * 2.0 ** min(attempt, 16), _MAX_DELAY_S)
+    return _BACKOFF.delay_s(attempt + 1)
 
 
 def resets_back_off(uptime_ns: int) -> bool:

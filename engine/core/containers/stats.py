@@ -20,9 +20,9 @@ from skep.api.types.stats import (
     PidsStats,
     ThrottlingData,
 )
+from skep.process.durations import MICROSECOND_NS
 
 _TICK_NS = 10_000_000
-_MICROSECOND_NS = 1000
 # The columns of /proc/stat that add up to total CPU time: user nice system idle iowait irq softirq.
 _CPU_FIELD_COUNT = 7
 _NO_LIMIT = (1 << 64) - 1
@@ -128,14 +128,14 @@ def _parse_cpu_v1(files: Mapping[str, str]) -> tuple[CpuUsage, ThrottlingData]:
 def _parse_cpu_v2(files: Mapping[str, str]) -> tuple[CpuUsage, ThrottlingData]:
     stat = parse_flat_keyed(files.get("cpu.stat", ""))
     usage = CpuUsage(
-        total_usage=stat.get("usage_usec", 0) * _MICROSECOND_NS,
-        usage_in_kernelmode=stat.get("system_usec", 0) * _MICROSECOND_NS,
-        usage_in_usermode=stat.get("user_usec", 0) * _MICROSECOND_NS,
+        total_usage=stat.get("usage_usec", 0) * MICROSECOND_NS,
+        usage_in_kernelmode=stat.get("system_usec", 0) * MICROSECOND_NS,
+        usage_in_usermode=stat.get("user_usec", 0) * MICROSECOND_NS,
     )
     return usage, ThrottlingData(
         periods=stat.get("nr_periods", 0),
         throttled_periods=stat.get("nr_throttled", 0),
-        throttled_time=stat.get("throttled_usec", 0) * _MICROSECOND_NS,
+        throttled_time=stat.get("throttled_usec", 0) * MICROSECOND_NS,
     )
 
 

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from engine.core.containers.container_state import LifecycleState, Status
-
-_SECOND_NS = 1_000_000_000
+from skep.process.durations import SECOND_NS
 
 
 def status_text(  # noqa: PLR0911  (one return per case)
@@ -35,7 +34,7 @@ def status_text(  # noqa: PLR0911  (one return per case)
 
 def format_human_duration(duration_ns: int) -> str:  # noqa: PLR0911  (one return per case)
     """Return a duration in one unit, like "5 minutes"."""
-    seconds = max(duration_ns, 0) // _SECOND_NS
+    seconds = max(duration_ns, 0) // SECOND_NS
     if seconds < 1:
         return "Less than a second"
     if seconds < 60:

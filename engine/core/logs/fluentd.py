@@ -17,7 +17,7 @@ from engine.core.logs.log_source import LogSource, line_id
 from engine.core.timestamps import parse_timestamp
 from skep.api.errors import InvalidArgument
 from skep.api.go_text import parse_bool, parse_size
-from skep.process.durations import parse_duration_ns
+from skep.process.durations import SECOND_NS, parse_duration_ns
 
 _BOOL_OPTIONS = (
     "fluentd-async",
@@ -40,7 +40,6 @@ OPTIONS = frozenset(_BOOL_OPTIONS + _DURATION_OPTIONS) | {
 _DEFAULT_ADDRESS = "tcp://127.0.0.1:24224"
 _DEFAULT_PORT = 24224
 _NETWORKS = frozenset({"tcp", "tcp+tls", "unix"})
-_SECOND_NS = 1_000_000_000
 _EVENT_TIME_EXT_TYPE = 0
 _CHUNK_ID_LENGTH = 24
 _ACK_BYTES = len(msgpack.encode({"ack": "x" * _CHUNK_ID_LENGTH}))
@@ -102,7 +101,7 @@ def create_encoder(
         }
         if line.ordinal:
             record |= _partial_fields(source, line)
-        seconds, nanoseconds = divmod(parse_timestamp(line.timestamp.decode()), _SECOND_NS)
+        seconds, nanoseconds = divmod(parse_timestamp(line.timestamp.decode()), SECOND_NS)
         event_time: object = seconds
         if sub_second_precision:
             event_time = msgpack.Ext(_EVENT_TIME_EXT_TYPE, struct.pack(">II", seconds, nanoseconds))

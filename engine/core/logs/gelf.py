@@ -17,6 +17,7 @@ from engine.core.logs.log_server import LogServer, parse_address
 from engine.core.logs.log_source import LogSource
 from engine.core.timestamps import parse_timestamp
 from skep.api.errors import InvalidArgument
+from skep.process.durations import MILLISECOND_NS
 
 _RECONNECT_OPTIONS = frozenset({"gelf-tcp-max-reconnect", "gelf-tcp-reconnect-delay"})
 OPTIONS = _RECONNECT_OPTIONS | {
@@ -32,7 +33,6 @@ _COMPRESSORS: Mapping[str, Callable[[bytes, int], bytes]] = {
 }
 _DEFAULT_COMPRESSION_LEVEL = "1"
 _COMPRESSION_LEVELS = frozenset(map(str, range(-1, 10)))
-_MILLISECOND_NS = 1_000_000
 
 # The size of a chunk includes its header.
 _CHUNK_BYTES = 1420
@@ -97,7 +97,7 @@ def create_encoder(
     def encode(line: LogLine) -> list[bytes]:
         if not line.text:
             return []
-        time_ms = parse_timestamp(line.timestamp.decode()) // _MILLISECOND_NS
+        time_ms = parse_timestamp(line.timestamp.decode()) // MILLISECOND_NS
         message = msgspec.json.encode(
             {
                 "version": "1.1",

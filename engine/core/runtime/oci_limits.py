@@ -15,9 +15,9 @@ from engine.core.runtime.kernel_features import Device, KernelFeatures
 from engine.core.runtime.oci_devices import check_device_requests
 from skep.api.errors import InvalidArgument
 from skep.api.types.containers import HostConfig, ThrottleDevice, Ulimit
+from skep.api.types.resources import NANO_CPUS_PER_CPU
 
 _MIN_MEMORY_BYTES = 6 << 20
-_NANO_CPUS_PER_CPU = 1_000_000_000
 _PERIOD_US = 100_000
 _MAX_PERIOD_US = 1_000_000
 _MIN_QUOTA_US = 1000
@@ -173,7 +173,7 @@ def _check_cpu(
                 raise InvalidArgument(
                     f"Conflicting options: Nano CPUs and {name} cannot both be set."
                 )
-        if not 0 < host_config.NanoCpus <= features.cpus * _NANO_CPUS_PER_CPU:
+        if not 0 < host_config.NanoCpus <= features.cpus * NANO_CPUS_PER_CPU:
             raise InvalidArgument(
                 f"Range of CPUs is from 0.01 to {features.cpus}.00, "
                 f"as there are only {features.cpus} CPUs available"
@@ -327,9 +327,9 @@ def _build_cpu(host_config: HostConfig) -> dict[str, Any]:
 def _period_and_quota(nano_cpus: int) -> tuple[int, int]:
     """Convert NanoCpus to a CFS period and quota in µs; tiny values need the longest period."""
     period = _PERIOD_US
-    if nano_cpus * period < _MIN_QUOTA_US * _NANO_CPUS_PER_CPU:
+    if nano_cpus * period < _MIN_QUOTA_US * NANO_CPUS_PER_CPU:
         period = _MAX_PERIOD_US
-    return period, max(nano_cpus * period // _NANO_CPUS_PER_CPU, _MIN_QUOTA_US)
+    return period, max(nano_cpus * period // NANO_CPUS_PER_CPU, _MIN_QUOTA_US)
 
 
 def _build_pids(host_config: HostConfig) -> dict[str, Any]:

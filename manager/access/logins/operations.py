@@ -8,7 +8,7 @@ from typing import Final
 
 from manager.access.core.state import get_access_policy
 from manager.access.logins.core import users
-from manager.access.logins.core.credentials import NS_PER_S, list_credentials, revoke_credential
+from manager.access.logins.core.credentials import list_credentials, revoke_credential
 from manager.access.logins.core.tokens import (
     Caller,
     add_token,
@@ -30,6 +30,7 @@ from skep.api.types.logins import (
     UserSpec,
     UserStatus,
 )
+from skep.process.durations import SECOND_NS
 
 _TOKEN_BYTES: Final = 32
 _NO_POLICY_WARNING: Final = "the token works only once the cluster has an access policy"
@@ -37,14 +38,14 @@ _NO_POLICY_WARNING: Final = "the token works only once the cluster has an access
 
 def list_users(env: ClusterEnv) -> list[UserStatus]:
     """Return all users, by name."""
-    view, now_s = env.store.view(), env.store.now_ns() // NS_PER_S
+    view, now_s = env.store.view(), env.store.now_ns() // SECOND_NS
     statuses = (
         UserStatus(
             ID=stored.id,
             Name=stored.user.Name,
             Groups=stored.user.Groups,
             Issuer=stored.user.Issuer,
-            Created=stored.meta.created_ns // NS_PER_S,
+            Created=stored.meta.created_ns // SECOND_NS,
             Credentials=sum(c.Expires > now_s for c in list_credentials(view, stored.id)),
         )
         for stored in view.users.scan()
@@ -96,7 +97,7 @@ async def create_token(env: ClusterEnv, caller: Caller, spec: TokenSpec) -> Toke
 
 def list_tokens(env: ClusterEnv, caller: Caller, user_name: str) -> list[CredentialStatus]:
     """Return valid tokens and certificates. Errors: NotFound, AdminRequired."""
-    now_s = env.store.now_ns() // NS_PER_S
+    now_s = env.store.now_ns() // SECOND_NS
     return list_valid_credentials(env.store.view(), caller, user_name, now_s)
 
 

@@ -17,6 +17,7 @@ from manager.access.oidc.core.tokens import IdToken, UnknownSigningKey, verify_i
 from skep.api.oidc.discovery import ProviderUnavailable, build_discovery_url, decode_metadata
 from skep.api.types.providers import Provider
 from skep.process.clock import Clock
+from skep.process.durations import SECOND_NS
 from skep.process.printable import sanitize_line
 
 log = structlog.get_logger(__name__)
@@ -99,7 +100,7 @@ class _IssuerKeys:
         return self._clock.now_s() - self._fetched_s
 
     def _verify(self, text: str, provider: Provider) -> IdToken:
-        return verify_id_token(text, provider, self._keys, self._clock.now_ns() // 10**9)
+        return verify_id_token(text, provider, self._keys, self._clock.now_ns() // SECOND_NS)
 
     async def _refresh(self, provider: Provider) -> None:
         attempts = self._attempts

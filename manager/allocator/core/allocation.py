@@ -34,9 +34,10 @@ from skep.api.node_networks import is_node_local
 from skep.api.types.cluster_networks import Endpoint, NetworkAttachmentConfig
 from skep.api.types.gateway import gateway_id
 from skep.api.types.tasks import TaskState
+from skep.process.durations import MINUTE_NS
 
 # A node's last change, such as being marked as down, may be this much later than its last update.
-_DETECTION_NS: Final = 60 * 10**9
+_DETECTION_NS: Final = MINUTE_NS
 
 
 def holds_addresses(task: Task) -> bool:

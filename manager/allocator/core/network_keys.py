@@ -18,6 +18,7 @@ from manager.state.objects.cluster import Cluster, NetworkKey
 from manager.state.objects.network import Network
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.swarm import SwarmSpec
+from skep.process.durations import SECOND_NS
 
 KEYRING_SIZE = 3
 SECRET_BYTES = 32
@@ -30,7 +31,6 @@ _DEFAULT_ROTATION_S = 12 * 3600
 _MIN_ROTATION_S = 5
 _EARLY_ROTATION_S = 60
 _UNITS_S = {"s": 1, "m": 60, "h": 3600}
-_NS_PER_S = 1_000_000_000
 NEVER_NS = -1
 
 
@@ -64,7 +64,7 @@ def compute_next_rotation_ns(
     interval_s = get_rotation_interval_s(cluster.spec)
     return (
         keys[0].created_ns
-        + (min(interval_s, _EARLY_ROTATION_S) if is_overused else interval_s) * _NS_PER_S
+        + (min(interval_s, _EARLY_ROTATION_S) if is_overused else interval_s) * SECOND_NS
     )
 
 

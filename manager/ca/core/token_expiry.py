@@ -16,10 +16,11 @@ from manager.state.objects.cluster import Cluster, ExpiringToken, RootCA
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.values import label_error, parse_duration, unquote
 from skep.api.types.nodes import NodeRole
+from skep.process.durations import DAY_NS, MINUTE_NS
 
 TTL: Final = "skep.join-token.ttl"
-_MIN_TTL_NS: Final = 60 * 10**9
-_MAX_TTL_NS: Final = 3650 * 24 * 3600 * 10**9
+_MIN_TTL_NS: Final = MINUTE_NS
+_MAX_TTL_NS: Final = 3650 * DAY_NS
 
 
 def check_ttl_label(labels: Mapping[str, str], stored: Mapping[str, str]) -> None:

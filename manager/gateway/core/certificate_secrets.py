@@ -21,6 +21,7 @@ from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import NO_DATA_REASON, Secret
 from skep.api.types.services import ServiceSpec
+from skep.process.durations import SECOND_NS
 from skep.process.times import to_api_time
 
 _MAX_LISTED_NAMES: Final = 5
@@ -55,7 +56,7 @@ class SecretCertificate(Struct, frozen=True, kw_only=True):
 
 def format_time(time_ns: int) -> str:
     """Return a time in RFC 3339, in whole seconds."""
-    return to_api_time(time_ns - time_ns % 10**9)
+    return to_api_time(time_ns - time_ns % SECOND_NS)
 
 
 def describe_validity_error(bundle: CertificateBundle, now_ns: int) -> str:

@@ -14,9 +14,9 @@ from manager.state.objects.service import Service
 from skep.api.compatibility import TRAEFIK_DELAY
 from skep.api.types.services import UpdateState
 from skep.api.types.tasks import TaskState
+from skep.process.durations import SECOND_NS
 
-_NS_PER_S = 1e9
-_IMMEDIATE_DRAIN_NS = 2 * 10**9
+_IMMEDIATE_DRAIN_NS = 2 * SECOND_NS
 _ROLLBACK_STATES = (
     UpdateState.ROLLBACK_STARTED,
     UpdateState.ROLLBACK_PAUSED,
@@ -57,12 +57,12 @@ def compute_drain_policy(view: View, task_id: str) -> DrainPolicy:
     is_rolled_back = is_rollback and task.spec_version != service.spec_version
     if is_rolled_back and is_immediate(service):
         timeout_ns = 0 if settings is None else min(settings.drain_ns, _IMMEDIATE_DRAIN_NS)
-        return DrainPolicy(timeout_s=timeout_ns / _NS_PER_S, waits_for_streams=False)
+        return DrainPolicy(timeout_s=timeout_ns / SECOND_NS, waits_for_streams=False)
     has_default = not is_withheld(view, TRAEFIK_DELAY)
     delay_ns = 0 if service.is_removed else get_stop_delay_ns(service.spec, has_default=has_default)
     return DrainPolicy(
-        delay_s=0 if delay_ns and _is_outage(view, service) else delay_ns / _NS_PER_S,
-        timeout_s=0 if settings is None else settings.drain_ns / _NS_PER_S,
+        delay_s=0 if delay_ns and _is_outage(view, service) else delay_ns / SECOND_NS,
+        timeout_s=0 if settings is None else settings.drain_ns / SECOND_NS,
         waits_for_streams=settings is None
         or DRAIN in service.spec.Labels
         or not (is_rolled_back or has_new_defaults(view, service.spec)),

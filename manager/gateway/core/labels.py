@@ -13,6 +13,7 @@ from msgspec import Struct
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.values import label_error, parse_duration, unquote
 from skep.api.types.gateway import MAX_HOSTS_PER_LABEL, PORT_LABEL, HostRule, TaskProtocol
+from skep.process.durations import HOUR_NS, SECOND_NS
 
 PREFIX: Final = "skep.http."
 PORT: Final = PORT_LABEL
@@ -27,8 +28,8 @@ MAX_LABEL_LENGTH: Final = 4096
 MAX_ENTRIES: Final = MAX_HOSTS_PER_LABEL
 _MAX_PATH_LENGTH: Final = 200
 _MAX_NAME_LENGTH: Final = 253
-_DEFAULT_DRAIN_NS: Final = 30 * 10**9
-_MAX_DRAIN_NS: Final = 3600 * 10**9
+_DEFAULT_DRAIN_NS: Final = 30 * SECOND_NS
+_MAX_DRAIN_NS: Final = HOUR_NS
 _MAX_PORT: Final = 65535
 _REPEATS_BY_RETRY: Final = {"idempotent": True, "never": False}
 _DNS_LABEL = re.compile(r"[a-z0-9_](?:[a-z0-9_-]{0,61}[a-z0-9_])?")

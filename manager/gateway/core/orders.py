@@ -28,17 +28,16 @@ from manager.state.objects.certificate import (
     OrderFailure,
     PendingOrder,
 )
+from skep.process.durations import DAY_NS, HOUR_NS, MINUTE_NS, SECOND_NS
 from skep.process.printable import sanitize_line
 
-_SECOND_NS: Final = 10**9
-_HOUR_NS: Final = 3600 * _SECOND_NS
-_ORDER_TIMEOUT_NS: Final = _HOUR_NS // 2
+_ORDER_TIMEOUT_NS: Final = HOUR_NS // 2
 # CAs count refusals, such as failed challenges, against their rate limits.
-_MIN_REFUSAL_BACKOFF_NS: Final = 60 * _SECOND_NS
-_MAX_REFUSAL_BACKOFF_NS: Final = 6 * _HOUR_NS
-_MIN_OUTAGE_BACKOFF_NS: Final = 5 * _SECOND_NS
-_MAX_OUTAGE_BACKOFF_NS: Final = _HOUR_NS // 2
-_MAX_RETRY_AFTER_NS: Final = 7 * 24 * _HOUR_NS
+_MIN_REFUSAL_BACKOFF_NS: Final = MINUTE_NS
+_MAX_REFUSAL_BACKOFF_NS: Final = 6 * HOUR_NS
+_MIN_OUTAGE_BACKOFF_NS: Final = 5 * SECOND_NS
+_MAX_OUTAGE_BACKOFF_NS: Final = HOUR_NS // 2
+_MAX_RETRY_AFTER_NS: Final = 7 * DAY_NS
 
 
 class OrderStep(Enum):
@@ -167,9 +166,7 @@ def with_renewal_info(certificate: Certificate, info: RenewalInfo, now_ns: int) 
     assert issued is not None
     if info.renew_ns is not None:
         issued = _with_renewal_time(issued, info.renew_ns)
-    poll_interval_ns = min(
-        max(int(info.retry_after_s * _SECOND_NS), 60 * _SECOND_NS), 24 * _HOUR_NS
-    )
+    poll_interval_ns = min(max(int(info.retry_after_s * SECOND_NS), MINUTE_NS), DAY_NS)
     return replace(certificate, issued=replace(issued, advice_ns=now_ns + poll_interval_ns))
 
 
@@ -180,7 +177,7 @@ def with_failure(
     previous = certificate.failure
     if previous is not None and previous.settings != settings.digest:
         previous = None
-    retry_after_ns = now_ns + min(int(error.retry_after_s * _SECOND_NS), _MAX_RETRY_AFTER_NS)
+    retry_after_ns = now_ns + min(int(error.retry_after_s * SECOND_NS), _MAX_RETRY_AFTER_NS)
     if previous is not None and previous.is_refusal and not error.is_refusal:
         # A rate limit or an outage must not end the series of refusals, or their back-off would
         # start again. The pause equals the outage's age, and so doubles without a count.
@@ -204,7 +201,7 @@ def with_failure(
         )
     order = certificate.order
     should_discard_order = error.is_refusal or (
-        order is not None and now_ns > order.placed_ns + 24 * _HOUR_NS
+        order is not None and now_ns > order.placed_ns + DAY_NS
     )
     return replace(certificate, order=None if should_discard_order else order, failure=failure)
 
@@ -218,7 +215,7 @@ def _with_renewal_time(issued: IssuedCertificate, renew_ns: int) -> IssuedCertif
 
     Bad ARI data or clock skew must neither let the certificate expire nor cause a renewal loop.
     """
-    earliest_ns = issued.received_ns + min(_HOUR_NS, max(_lifetime_ns(issued) // 3, _SECOND_NS))
+    earliest_ns = issued.received_ns + min(HOUR_NS, max(_lifetime_ns(issued) // 3, SECOND_NS))
     latest_ns = issued.not_after_ns - _lifetime_ns(issued) // 10
     return replace(issued, renew_ns=max(earliest_ns, min(renew_ns, latest_ns)))
 

@@ -26,6 +26,7 @@ from cryptography.hazmat.primitives.serialization import (
 from msgspec import Struct
 
 from skep.api.types.gateway import MAX_PEM_BYTES
+from skep.process.durations import SECOND_NS
 
 MAX_BYTES: Final = 64 * 1024
 _MIN_RSA_BITS: Final = 2048
@@ -192,8 +193,8 @@ def _build_bundle(
         pem=pem,
         unused_pairs=unused_pairs,
         names=tuple(name.lower() for name in _read_subject_names(leaf)),
-        not_before_ns=int(leaf.not_valid_before_utc.timestamp()) * 10**9,
-        not_after_ns=int(leaf.not_valid_after_utc.timestamp()) * 10**9,
+        not_before_ns=int(leaf.not_valid_before_utc.timestamp()) * SECOND_NS,
+        not_after_ns=int(leaf.not_valid_after_utc.timestamp()) * SECOND_NS,
     )
 
 

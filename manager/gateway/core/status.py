@@ -33,11 +33,12 @@ from manager.state.objects.service import Service
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.gateway import GatewayReport
 from skep.api.types.gateway_status import GatewayStatus, RouteStatus
+from skep.process.durations import DAY_NS
 
 ORDER_IN_PROGRESS: Final = "its order is in progress"
 # A node joins the problems of its routes with "; ".
 _SERVICE_PROBLEM: Final = re.compile(r"service (\w+): .*?(?:; (?=service \w+: )|\Z)", re.DOTALL)
-_EXPIRY_WARNING_NS: Final = 14 * 24 * 3600 * 10**9
+_EXPIRY_WARNING_NS: Final = 14 * DAY_NS
 
 
 def build_gateway_status(

@@ -13,12 +13,13 @@ from manager.gateway.core.traefik_labels import traefik_labels
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.values import label_error, parse_duration, unquote
 from skep.api.types.services import ServiceSpec
+from skep.process.durations import HOUR_NS, SECOND_NS
 
 LABEL: Final = "skep.stop-delay"
 
 # Traefik polls every 15 s, and may take 2 s more to apply the result.
-_TRAEFIK_DELAY_NS: Final = 18 * 10**9
-_MAX_DELAY_NS: Final = 3600 * 10**9
+_TRAEFIK_DELAY_NS: Final = 18 * SECOND_NS
+_MAX_DELAY_NS: Final = HOUR_NS
 _MAX_LENGTH: Final = 100
 
 

@@ -17,11 +17,12 @@ from cryptography.x509.oid import AuthorityInformationAccessOID, ExtendedKeyUsag
 
 from manager.gateway.core.certificate_secrets import describe_validity_error, format_time
 from manager.gateway.core.pem import CertificateBundle
+from skep.process.durations import MINUTE_NS, SECOND_NS
 
 E = TypeVar("E", bound=x509.ExtensionType)
 
 # A certificate that was issued a moment ago may come from a machine whose clock is ahead.
-_CLOCK_SKEW_NS: Final = 300 * 10**9
+_CLOCK_SKEW_NS: Final = 5 * MINUTE_NS
 
 
 def list_defects(bundle: CertificateBundle, now_ns: int) -> list[str]:
@@ -140,4 +141,4 @@ def _find_extension(certificate: x509.Certificate, kind: type[E]) -> E | None:
 
 
 def _to_ns(time: datetime) -> int:
-    return int(time.timestamp()) * 10**9
+    return int(time.timestamp()) * SECOND_NS

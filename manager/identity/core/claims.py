@@ -19,6 +19,7 @@ from manager.state.objects.task import Task
 from skep.api.errors import InvalidArgument
 from skep.api.labels.identity_token import LOGIN_LIFETIME_S, SYNC_AUDIENCE
 from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.process.durations import SECOND_NS
 
 NO_STACK: Final = "_"
 """The claim `stack` outside a stack. No stack has this name."""
@@ -81,7 +82,7 @@ def build_claims(
     cluster: Cluster, request: TokenRequest, now_ns: int, token_id: str
 ) -> dict[str, str | int]:
     """Return all claims of a token."""
-    now_s = now_ns // 10**9
+    now_s = now_ns // SECOND_NS
     return {
         **request.subject,
         "iss": get_issuer(cluster),

@@ -17,15 +17,16 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from manager.identity.core.claims import CLOCK_SKEW_S
-from manager.identity.core.settings import DAY_NS, get_rotation_ns, is_configured
+from manager.identity.core.settings import get_rotation_ns, is_configured
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.signing_key import SigningKey
 from skep.api.errors import Conflict
 from skep.api.labels.identity_token import MAX_LIFETIME_S
 from skep.api.types.identity import SigningKeyState as State
+from skep.process.durations import DAY_NS, SECOND_NS
 
-_RETENTION_NS: Final = (MAX_LIFETIME_S + CLOCK_SKEW_S) * 10**9
+_RETENTION_NS: Final = (MAX_LIFETIME_S + CLOCK_SKEW_S) * SECOND_NS
 _MAX_KEYS: Final = 10
 
 

@@ -10,11 +10,11 @@ from typing import Final
 from manager.state.objects.cluster import Cluster
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.values import LabelSyntax, label_error, parse_duration, parse_label, unquote
+from skep.process.durations import DAY_NS
 from skep.vault.core.settings import ADDRESS
 
 ISSUER: Final = "skep.identity.issuer"
 KEY_ROTATION: Final = "skep.identity.key-rotation"
-DAY_NS: Final = 24 * 3600 * 10**9
 
 _DEFAULT_ROTATION_NS: Final = 30 * DAY_NS
 _ISSUER_SYNTAX: Final = LabelSyntax(

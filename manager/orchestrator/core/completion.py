@@ -11,9 +11,10 @@ from manager.state.objects.task import Task
 from skep.api.labels.compose import MAY_EXIT, is_on
 from skep.api.types.tasks import NODE_RESTARTED, RestartCondition, TaskState, TaskStatus
 from skep.api.wire_version import supported_version
+from skep.process.durations import SECOND_NS
 
 _REPORTS_SHUTDOWNS_VERSION: Final = 3
-_FIRST_REPORTS_NS: Final = 30 * 10**9
+_FIRST_REPORTS_NS: Final = 30 * SECOND_NS
 
 
 def has_completed(task: Task) -> bool:

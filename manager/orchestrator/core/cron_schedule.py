@@ -20,10 +20,10 @@ from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.values import unquote
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState
+from skep.process.durations import MINUTE_NS, SECOND_NS
 
 LABEL: Final = "skep.schedule"
-_NS_PER_S: Final = 10**9
-_ON_TIME_GRACE_NS: Final = 60 * _NS_PER_S
+_ON_TIME_GRACE_NS: Final = MINUTE_NS
 _MAX_QUOTED_LENGTH: Final = 64
 
 
@@ -48,9 +48,9 @@ class CronSchedule(Struct, frozen=True, kw_only=True):
 
     def next_ns(self, after_ns: int) -> int:
         """Return the first due time after `after_ns`; 0 for never."""
-        after = datetime.fromtimestamp(after_ns // _NS_PER_S, UTC).astimezone(ZoneInfo(self.zone))
+        after = datetime.fromtimestamp(after_ns // SECOND_NS, UTC).astimezone(ZoneInfo(self.zone))
         # In the repeated hour at the end of DST, cronsim first yields times that have passed.
-        times_ns = (int(time.timestamp()) * _NS_PER_S for time in CronSim(self.cron, after))
+        times_ns = (int(time.timestamp()) * SECOND_NS for time in CronSim(self.cron, after))
         return next((time_ns for time_ns in times_ns if time_ns > after_ns), 0)
 
 

@@ -15,8 +15,6 @@ from manager.state.objects.service import Service
 from skep.api.types.services import FailureAction, ServiceSpec, UpdateConfig, UpdateOrder
 from skep.api.types.tasks import RestartCondition, RestartPolicy, TaskSpec
 
-SECOND_NS = 10**9
-
 DEFAULT_UPDATE = UpdateConfig(
     Parallelism=1,
     FailureAction=FailureAction.PAUSE,

@@ -11,7 +11,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.orchestrator.core.defaults import SECOND_NS, UpdateSettings
+from manager.orchestrator.core.defaults import UpdateSettings
 from manager.orchestrator.core.dirty import needs_update
 from manager.orchestrator.core.draft import ServiceDraft
 from manager.orchestrator.core.handover import (
@@ -25,6 +25,7 @@ from manager.orchestrator.drain.core.moves import RETRY_DELAY_NS
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from skep.api.types.tasks import LEASE_ENDING, TaskState
+from skep.process.durations import SECOND_NS
 
 _BUDGET_POLL_NS: Final = SECOND_NS
 

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from manager.orchestrator.core.defaults import SECOND_NS
 from manager.orchestrator.core.draft import ServiceDraft, get_slot_key
 from manager.orchestrator.core.failover import may_overlap, may_stand_in
 from manager.orchestrator.core.restart import is_delayed
@@ -25,6 +24,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from skep.api.types.nodes import NodeState
 from skep.api.types.tasks import TaskState
+from skep.process.durations import SECOND_NS
 
 _BUDGET_POLL_NS: Final = SECOND_NS
 _SLOW_START_NS: Final = 10 * SECOND_NS

@@ -9,7 +9,6 @@ All state is stored in the tasks, so a new leader can continue a move.
 from __future__ import annotations
 
 from manager.inventory.core.mounts import has_data_on_node
-from manager.orchestrator.core.defaults import SECOND_NS
 from manager.orchestrator.core.dirty import is_dirty
 from manager.orchestrator.core.draft import ServiceDraft
 from manager.orchestrator.core.global_ import meets_constraints
@@ -21,6 +20,7 @@ from manager.scheduler.core.requirements import list_spread_labels
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
 from skep.api.types.tasks import TaskState
+from skep.process.durations import MINUTE_NS, SECOND_NS
 
 LABEL = "skep.rebalance"
 AUTO = "auto"
@@ -28,7 +28,7 @@ AUTO = "auto"
 STABLE_PERIOD_NS = 10 * SECOND_NS
 """How long all tasks must have run before a move, and so the minimum time between moves."""
 
-FAILED_NODE_COOLDOWN_NS = 600 * SECOND_NS
+FAILED_NODE_COOLDOWN_NS = 10 * MINUTE_NS
 """How long a node is avoided as a target after a task of the service failed there."""
 
 _FAILED_STATES = (TaskState.FAILED, TaskState.REJECTED, TaskState.ORPHANED)

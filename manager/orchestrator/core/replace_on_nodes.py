@@ -11,7 +11,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from manager.orchestrator.core.defaults import SECOND_NS, UpdateSettings
+from manager.orchestrator.core.defaults import UpdateSettings
 from manager.orchestrator.core.dirty import is_stale
 from manager.orchestrator.core.draft import ServiceDraft
 from manager.orchestrator.core.handover import fall_back_to_stop_first, replace_stop_first
@@ -23,6 +23,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from skep.api.types.cluster_networks import PublishMode
 from skep.api.types.tasks import TaskState
+from skep.process.durations import SECOND_NS
 
 _PLACEMENT_POLL_NS: Final = SECOND_NS
 

@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from manager.gateway.core.stop_delay import get_max_drain_ns
 from manager.orchestrator.core.actions import SetWaitReason
 from manager.orchestrator.core.crash_loops import EARLY_EXIT_NS, count_crashes
-from manager.orchestrator.core.defaults import SECOND_NS, RestartSettings, restart_policy
+from manager.orchestrator.core.defaults import RestartSettings, restart_policy
 from manager.orchestrator.core.draft import ServiceDraft, get_slot_key
 from manager.orchestrator.core.failover import has_claim, has_healthy_successor, may_stand_in
 from manager.orchestrator.core.move import is_move_in_progress
@@ -33,9 +33,10 @@ from manager.state.core.service_spec import stop_grace_ns
 from manager.state.objects.task import Task
 from skep.api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, RestartCondition, TaskState
 from skep.process.backoff import Backoff
+from skep.process.durations import MINUTE_NS, SECOND_NS
 from skep.process.times import from_api_time
 
-STOP_TIMEOUT_NS = 60 * SECOND_NS
+STOP_TIMEOUT_NS = MINUTE_NS
 """The minimum time that a replacement waits for an old task that does not stop."""
 
 _STOP_MARGIN_NS = 30 * SECOND_NS

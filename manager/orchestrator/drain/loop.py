@@ -22,10 +22,9 @@ from manager.state.objects.volume import Volume
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.types.nodes import DrainState
 from skep.process.clock import Clock
+from skep.process.durations import SECOND_NS
 
 log = structlog.get_logger(__name__)
-
-_NS_PER_S = 1e9
 
 
 class DrainLoop:
@@ -77,7 +76,7 @@ class DrainLoop:
                 if node is not None and node.drain is not None:
                     log.info("node.drain_advanced", node_id=node.id, state=node.drain.state.value)
         future_ns = [time_ns for time_ns in deadlines_ns.values() if time_ns > now_ns]
-        return (min(future_ns) - now_ns) / _NS_PER_S if future_ns else NEVER
+        return (min(future_ns) - now_ns) / SECOND_NS if future_ns else NEVER
 
     def _track(self, node: Node) -> None:
         if is_draining(node):

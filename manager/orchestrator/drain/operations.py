@@ -12,8 +12,9 @@ from manager.state.core.transaction import Transaction
 from manager.state.refs import resolve
 from skep.api.errors import InvalidArgument
 from skep.api.types.nodes import DrainRequest, DrainStatus
+from skep.process.durations import DAY_NS
 
-_MAX_DEADLINE_NS: Final = 7 * 24 * 3600 * 10**9
+_MAX_DEADLINE_NS: Final = 7 * DAY_NS
 
 
 async def drain_node(env: ClusterEnv, ref: str, request: DrainRequest) -> DrainStatus:

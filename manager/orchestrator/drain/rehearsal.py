@@ -31,8 +31,9 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.task import Task
 from skep.api.types.nodes import DrainRequest, DrainState, NodeState, NodeStatus
 from skep.api.types.tasks import ContainerStatus, TaskState, TaskStatus
+from skep.process.durations import MILLISECOND_NS
 
-_ROUND_NS: Final = 1_000_000
+_ROUND_NS: Final = MILLISECOND_NS
 _MAX_ROUNDS: Final = 5_000
 _MAX_VISITED_TASKS: Final = 500_000
 _MAX_IDLE_ROUNDS: Final = 30

@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from skep.api.errors import Unavailable
+from skep.process.backoff import Backoff
 
 _FREE_ATTEMPTS = 3
-_INITIAL_BACKOFF_S = 1.0
-_MAX_BACKOFF_S = 60.0
+_BACKOFF = Backoff(initial_s=1.0, max_s=60.0)
 
 
 class TooManyTries(Unavailable):
@@ -39,9 +39,7 @@ class UnlockBackoff:
         excess = failures - _FREE_ATTEMPTS
         if excess < 0:
             return UnlockBackoff(failures)
-        return UnlockBackoff(
-            failures, now_s + min(_INITIAL_BACKOFF_S * 2 ** min(excess, 10), _MAX_BACKOFF_S)
-        )
+        return UnlockBackoff(failures, now_s + _BACKOFF.delay_s(excess + 1))
 
 
 NO_FAILURES = UnlockBackoff()

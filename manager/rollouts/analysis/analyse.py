@@ -53,11 +53,11 @@ from manager.state.objects.service import Service
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import SkepError, Unavailable
 from skep.process.clock import Clock
+from skep.process.durations import SECOND_NS
 from skep.process.printable import sanitize_line
 
 log = structlog.get_logger(__name__)
 
-_NS_PER_S = 1e9
 _ALL_TRAFFIC_PERCENT = 100
 PASSED = Verdict()
 _SMOKE_POLL_S = 0.5
@@ -119,7 +119,7 @@ class AnalysisLoop:
         rollout = view.rollouts.get(service_id)
         if rollout is None or rollout.analysis is None:
             return  # the rollout has changed since it was scheduled
-        self._due_s[service_id] = self._clock.now_s() + rollout.analysis.interval_ns / _NS_PER_S
+        self._due_s[service_id] = self._clock.now_s() + rollout.analysis.interval_ns / SECOND_NS
         try:
             verdict = await self._evaluate(view, rollout, rollout.analysis)
             if verdict is None:

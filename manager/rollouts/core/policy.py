@@ -21,6 +21,7 @@ from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.values import parse_duration, unquote
 from skep.api.types.gateway import PORT_LABEL
 from skep.api.types.services import ServiceSpec
+from skep.process.durations import MINUTE_NS, SECOND_NS
 
 PREFIX: Final = "skep.rollout."
 # Special numbers of canary tasks: in proportion to the canary weight, and one for each replica.
@@ -28,8 +29,6 @@ MATCH_SHARE, FULL_SET = 0, -1
 MAX_LABEL_LENGTH: Final = 4096
 MAX_CHECKS: Final = 20
 MAX_CHECKS_LENGTH: Final = 8192
-_SECOND_NS: Final = 10**9
-_MINUTE_NS: Final = 60 * _SECOND_NS
 _CHECK_PREFIX: Final = "check."
 _FULL_SHARE: Final = 100
 _SMOKE_TEST_STEP: Final = Step(0, 0)
@@ -68,7 +67,7 @@ class RolloutPolicy(Struct, frozen=True, kw_only=True):
     steps: tuple[Step, ...] = ()
     canaries: int = MATCH_SHARE
     bake_ns: int = 0
-    deadline_ns: int = 60 * _MINUTE_NS
+    deadline_ns: int = 60 * MINUTE_NS
     pauses_on_failure: bool = False
     analysis: Analysis | None = None
 
@@ -181,13 +180,13 @@ def parse_rollout_policy(spec: ServiceSpec) -> RolloutPolicy:
 
 _DEFAULTS: Mapping[Strategy, Mapping[str, Any]] = {
     Strategy.CANARY: {
-        "steps": (Step(10, 5 * _MINUTE_NS), Step(50, 5 * _MINUTE_NS), Step(_FULL_SHARE)),
-        "bake_ns": 10 * _MINUTE_NS,
+        "steps": (Step(10, 5 * MINUTE_NS), Step(50, 5 * MINUTE_NS), Step(_FULL_SHARE)),
+        "bake_ns": 10 * MINUTE_NS,
     },
     Strategy.BLUE_GREEN: {
         "steps": (Step(_FULL_SHARE),),
         "canaries": FULL_SET,
-        "bake_ns": 30 * _MINUTE_NS,
+        "bake_ns": 30 * MINUTE_NS,
     },
 }
 
@@ -273,7 +272,7 @@ def _parse_resume(key: str, text: str) -> bool:
 
 def _parse_interval(key: str, text: str) -> int:
     interval_ns = _parse_duration(key, text)
-    if interval_ns < _SECOND_NS:
+    if interval_ns < SECOND_NS:
         raise _label_error(key, f"{text} is too short: the minimum is 1s")
     return interval_ns
 

@@ -17,11 +17,12 @@ from manager.state.objects.task import Task
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.types.runs import JobRunState, JobRunStatus
 from skep.api.types.tasks import TaskState
+from skep.process.durations import SECOND_NS
 
 _FAILED_STATES = (TaskState.FAILED, TaskState.REJECTED)
 _OWN_ENDS = (TaskState.COMPLETE, *_FAILED_STATES)
 # A run without tasks counts as active for this long, since the orchestrator is about to add them.
-_FIRST_TASK_NS = 5 * 10**9
+_FIRST_TASK_NS = 5 * SECOND_NS
 
 
 def require_run(service: Service) -> JobRun:

@@ -13,8 +13,9 @@ from manager.state.objects.node import Node
 from manager.state.objects.task import Task
 from skep.api.types.resources import GenericResource
 from skep.api.types.tasks import TaskState
+from skep.process.durations import MINUTE_NS
 
-FAILURE_WINDOW_NS = 5 * 60 * 10**9
+FAILURE_WINDOW_NS = 5 * MINUTE_NS
 MAX_FAILURES = 5
 """If this many tasks of a service fail on a node within the window, the node is chosen last."""
 

@@ -10,7 +10,7 @@ from collections.abc import Collection
 from typing import Final
 
 from manager.monitoring.events.core.updates import get_node_name
-from manager.orchestrator.core.defaults import SECOND_NS, update_policy
+from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.dependencies import describe_unmet_dependencies
 from manager.orchestrator.core.update_reasons import get_blocked_reason
 from manager.orchestrator.core.updater import is_update_paused, is_updating
@@ -29,11 +29,12 @@ from manager.state.objects.task import Task
 from skep.api.types.contents import RotationState, ServiceRotation
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.tasks import TaskState
+from skep.process.durations import MINUTE_NS, SECOND_NS
 from skep.process.printable import sanitize_line
 
 OBSTACLE_TIMEOUT_NS: Final = 30 * SECOND_NS
 """How long an update may stand still for a known reason, such as a task without a node."""
-SILENCE_TIMEOUT_NS: Final = 600 * SECOND_NS
+SILENCE_TIMEOUT_NS: Final = 10 * MINUTE_NS
 """How long it may stand still without one, as during the pull of a large image."""
 
 

@@ -25,11 +25,12 @@ from skep.api.access.principal import SYSTEM
 from skep.api.errors import SkepError
 from skep.api.types.contents import Cause
 from skep.process.clock import Clock
+from skep.process.durations import SECOND_NS
 
 log = structlog.get_logger(__name__)
 
 _BATCH_SIZE: Final = 50
-_RETRY_NS: Final = 5 * 10**9
+_RETRY_NS: Final = 5 * SECOND_NS
 # Timers use the monotonic clock. Waking regularly notices a step of the wall clock.
 _MAX_SLEEP_S: Final = 60.0
 

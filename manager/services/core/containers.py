@@ -13,8 +13,9 @@ from skep.api.templates.errors import TemplateError
 from skep.api.templates.limits import Budget
 from skep.api.types.container_spec import ContainerSpec, Privileges
 from skep.api.types.containers import HealthConfig
+from skep.process.durations import MILLISECOND_NS
 
-MIN_HEALTH_DURATION_NS = 10**6
+MIN_HEALTH_DURATION_NS = MILLISECOND_NS
 _MAX_HOSTNAME_BYTES = 64  # sethostname(2)
 
 # Sample values for validating templates. They have the maximum length, so that `slice` succeeds.

@@ -9,7 +9,6 @@ from typing import Final
 
 import msgspec
 
-from manager.orchestrator.core.defaults import SECOND_NS
 from manager.orchestrator.core.dependencies import (
     LABEL,
     Condition,
@@ -26,11 +25,12 @@ from manager.state.objects.service import Service
 from skep.api.errors import InvalidArgument
 from skep.api.types.projects import MAX_PROJECT_BYTES, StackProject
 from skep.api.types.stacks import StackSpec
+from skep.process.durations import DAY_NS, SECOND_NS
 
 OBJECT_LIMIT: Final = 250
 """The most objects of each kind. The leader checks and writes them in one transaction."""
 
-_MAX_DEADLINE_NS: Final = 7 * 24 * 3600 * SECOND_NS
+_MAX_DEADLINE_NS: Final = 7 * DAY_NS
 _NAME: Final = re.compile(r"[a-zA-Z0-9][-_.a-zA-Z0-9]{0,62}")
 
 

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from manager.orchestrator.core.completion import has_completed
-from manager.orchestrator.core.defaults import SECOND_NS, restart_policy
+from manager.orchestrator.core.defaults import restart_policy
 from manager.orchestrator.core.dependencies import Condition
 from manager.stacks.core.history import list_revisions
 from manager.stacks.core.members import list_dependencies_on
@@ -23,8 +23,9 @@ from skep.api.labels.compose import MAY_EXIT, is_on
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.stacks import NAMESPACE_LABEL, StackChange
 from skep.api.types.tasks import RestartCondition
+from skep.process.durations import MINUTE_NS
 
-_LONG_RUN_NS: Final = 300 * SECOND_NS
+_LONG_RUN_NS: Final = 5 * MINUTE_NS
 
 
 def list_completed_tasks(view: View | Transaction, service: Service, now_ns: int) -> list[Task]:

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from manager.dispatcher.core.network_members import is_target
 from manager.orchestrator.core.crash_loops import MAX_CRASHES
-from manager.orchestrator.core.defaults import SECOND_NS, update_policy
+from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.dependencies import describe_unmet_dependencies
 from manager.orchestrator.core.restart import is_finished
 from manager.orchestrator.core.updater import is_update_paused, is_updating
@@ -35,6 +35,7 @@ from manager.state.objects.task import Task
 from skep.api.types.services import UpdateState
 from skep.api.types.stacks import NAMESPACE_LABEL, DeployState, ServiceState
 from skep.api.types.tasks import TaskState
+from skep.process.durations import SECOND_NS
 from skep.process.printable import sanitize_line
 
 NO_NODE_NS: Final = 30 * SECOND_NS

@@ -11,7 +11,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.orchestrator.core.defaults import SECOND_NS
 from manager.orchestrator.core.view import may_keep_tasks
 from manager.stacks.core.history import find_latest
 from manager.stacks.core.trial import list_likely_nodes
@@ -24,6 +23,7 @@ from manager.state.objects.task import Task
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.stacks import NAMESPACE_LABEL, ServiceState
 from skep.api.types.tasks import TaskSpec, TaskState, TaskStatus
+from skep.process.durations import SECOND_NS
 from skep.process.times import to_api_time
 
 SLOW_NODE_NS: Final = 30 * SECOND_NS

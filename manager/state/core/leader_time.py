@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from skep.process.durations import HOUR_NS
+
 _SLEW_DIVISOR = 16
-_MAX_OFFSET_NS = 3600 * 10**9
+_MAX_OFFSET_NS = HOUR_NS
 
 
 class LeaderTime:

@@ -19,11 +19,11 @@ from skep.api.types.services import (
     UpdateOrder,
 )
 from skep.api.types.tasks import Placement, RestartCondition, RestartPolicy, RuntimeType, TaskSpec
+from skep.process.durations import SECOND_NS
 
-_SECOND_NS = 1_000_000_000
-STOP_GRACE_PERIOD_NS = 10 * _SECOND_NS
-RESTART_DELAY_NS = 5 * _SECOND_NS
-MONITOR_NS = 5 * _SECOND_NS
+STOP_GRACE_PERIOD_NS = 10 * SECOND_NS
+RESTART_DELAY_NS = 5 * SECOND_NS
+MONITOR_NS = 5 * SECOND_NS
 REPLICA_LIMIT = 100_000
 """The maximum number of tasks per service. It is the size benchmarked with 5,000 nodes."""
 

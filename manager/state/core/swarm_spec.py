@@ -14,10 +14,11 @@ from skep.api.types.swarm import (
     RaftConfig,
     SwarmSpec,
 )
+from skep.process.durations import DAY_NS
 
 CLUSTER_NAME = "default"
 DEFAULT_HEARTBEAT_NS = 5_000_000_000
-DEFAULT_CERT_EXPIRY_NS = 90 * 24 * 3600 * 1_000_000_000
+DEFAULT_CERT_EXPIRY_NS = 90 * DAY_NS
 
 DEFAULTS = SwarmSpec(
     Name=CLUSTER_NAME,

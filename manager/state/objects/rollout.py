@@ -11,8 +11,9 @@ from msgspec import Struct, field
 
 from manager.state.objects.meta import StoredObject
 from skep.api.types.rollouts import RolloutResult
+from skep.process.durations import SECOND_NS
 
-DEFAULT_INTERVAL_NS = 30 * 10**9
+DEFAULT_INTERVAL_NS = 30 * SECOND_NS
 
 
 class RolloutState(StrEnum):

@@ -13,9 +13,10 @@ from skep.api.addresses import parse_cidr
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import InvalidArgument
 from skep.api.types.swarm import CAConfig, SwarmSpec
+from skep.process.durations import HOUR_NS
 
 SWARM_NAME = "default"
-MIN_CERT_EXPIRY_NS = 3600 * 10**9
+MIN_CERT_EXPIRY_NS = HOUR_NS
 MAX_SUBNET_SIZE = 29
 DEFAULT_SUBNET_SIZE = 24
 DATA_PATH_PORTS = range(1024, 49152)

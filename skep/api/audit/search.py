@@ -17,11 +17,12 @@ from skep.api.audit.files import Series, iter_lines_backwards
 from skep.api.errors import InvalidArgument
 from skep.api.http.query import Arguments
 from skep.api.types.audit import MAX_RECORDS, AuditPage, AuditRecord
+from skep.process.durations import SECOND_NS
 from skep.process.times import from_api_time
 
 _DEFAULT_LIMIT: Final = 100
 _MAX_SERIES_BYTES: Final = 512 << 10  # the page of four series must fit into a gRPC message
-_MAX_TIME_NS: Final = 253_402_300_799 * 1_000_000_000  # the end of the year 9999
+_MAX_TIME_NS: Final = 253_402_300_799 * SECOND_NS  # the end of the year 9999
 _DECODER: Final = msgspec.json.Decoder(AuditRecord)
 # One search at a time, since decoding competes with the event loop for the interpreter.
 _THREAD: Final = ThreadPoolExecutor(1, thread_name_prefix="audit-search")
@@ -45,7 +46,7 @@ def parse_query(arguments: Arguments) -> AuditQuery:
 def encode_query(query: AuditQuery) -> bytes:
     """Return the parameters from which `parse_query` reads a search."""
     times = {
-        name: "{}.{:09}".format(*divmod(from_api_time(time), 1_000_000_000))
+        name: "{}.{:09}".format(*divmod(from_api_time(time), SECOND_NS))
         for name, time in (("since", query.since), ("until", query.until))
         if time
     }

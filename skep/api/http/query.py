@@ -15,6 +15,7 @@ from skep.api.http.bodies import read_body
 from skep.api.http.principals import get_annotations
 from skep.api.http.routing import Depends
 from skep.api.versions import Version
+from skep.process.durations import SECOND_NS
 
 _LENIENT_FALSE = frozenset({"", "0", "no", "false", "none"})
 _STRICT_TRUE = frozenset({"1", "t", "T", "true", "True", "TRUE"})
@@ -98,7 +99,7 @@ class Arguments:
             raise InvalidArgument(f'invalid value for "{name}": "{value[:64]}" is not a Unix time')
         seconds, fraction = match.groups()
         nanoseconds = int((fraction or "").ljust(9, "0"))
-        whole = int(seconds) * 1_000_000_000
+        whole = int(seconds) * SECOND_NS
         return whole - nanoseconds if seconds.startswith("-") else whole + nanoseconds
 
     def filters(self, name: str = "filters") -> Filters:

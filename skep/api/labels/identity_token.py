@@ -12,6 +12,7 @@ from msgspec import Struct
 from skep.api.labels.secret_variables import list_sources
 from skep.api.labels.values import LabelSyntax, label_error, parse_duration, parse_label, unquote
 from skep.api.types.services import ServiceSpec
+from skep.process.durations import SECOND_NS
 
 PREFIX: Final = "skep.identity."
 AUDIENCE: Final = "skep.identity.audience"
@@ -80,7 +81,7 @@ def _parse_lifetime_s(labels: Mapping[str, str]) -> int:
     text = unquote(labels.get(LIFETIME, ""))
     if not text:
         return _DEFAULT_LIFETIME_S
-    lifetime_s = (parse_duration(text[:100]) or 0) // 10**9
+    lifetime_s = (parse_duration(text[:100]) or 0) // SECOND_NS
     if not _MIN_LIFETIME_S <= lifetime_s <= MAX_LIFETIME_S:
         raise label_error(LIFETIME, f"write a duration from {_MIN_LIFETIME_S}s to 24h, such as 15m")
     return lifetime_s

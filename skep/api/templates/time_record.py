@@ -8,8 +8,8 @@ from datetime import UTC, datetime
 
 from skep.api.templates.limits import Budget
 from skep.api.templates.values import Function, Record, Value
+from skep.process.durations import SECOND_NS
 
-_NS_PER_S = 10**9
 # Maps the elements of Go's reference time layout to strftime. Longer keys precede their prefixes.
 _STRFTIME: Mapping[bytes, str] = {
     b"January": "%B", b"Jan": "%b", b"Monday": "%A", b"Mon": "%a", b"MST": "UTC", b"2006": "%Y",
@@ -25,7 +25,7 @@ _LAYOUT_ELEMENT = re.compile(
 
 def build_time_record(time_ns: int) -> Record:
     """Return a Unix time in nanoseconds as a `time.Time` value for templates."""
-    seconds, nanoseconds = divmod(time_ns, _NS_PER_S)
+    seconds, nanoseconds = divmod(time_ns, SECOND_NS)
     utc_time = datetime.fromtimestamp(seconds, UTC)
 
     def format_time(budget: Budget, layout: bytes) -> bytes:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from msgspec import Struct, field
 
+NANO_CPUS_PER_CPU = 10**9
+
 
 class NamedGenericResource(Struct, frozen=True, omit_defaults=True):
     """A single named item, such as a GPU by its UUID."""

@@ -12,6 +12,7 @@ from skep.api.types.networks import NetworkCreateRequest
 from skep.api.types.projects import StackProject
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec
+from skep.process.durations import MINUTE_NS
 
 NAMESPACE_LABEL = "com.docker.stack.namespace"
 """The label with which Docker marks the objects of a stack."""
@@ -19,7 +20,7 @@ NAMESPACE_LABEL = "com.docker.stack.namespace"
 IMAGE_LABEL = "com.docker.stack.image"
 """The label of a service with its image as the stack file names it, without a resolved digest."""
 
-DEFAULT_DEADLINE_NS = 600 * 10**9
+DEFAULT_DEADLINE_NS = 10 * MINUTE_NS
 """How long a deploy may go without progress, unless its request sets another time."""
 
 MAX_MESSAGE_LENGTH = 4000

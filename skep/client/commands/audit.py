@@ -14,6 +14,7 @@ from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_listing
 from skep.client.output.terminal import print_warning
 from skep.client.times import format_time, parse_since
+from skep.process.durations import SECOND_NS
 from skep.process.times import from_api_time
 
 _HEADINGS = ("TIME", "USER", "FROM", "ACTION", "OBJECT", "STACK", "RESULT", "DETAILS")
@@ -87,7 +88,7 @@ def _search(api: ApiClient, args: argparse.Namespace, count: float) -> AuditPage
         warnings |= dict.fromkeys(page.Warnings)
         if not (page.HasMore and page.Records) or len(records) >= count:
             return AuditPage(Records=records, HasMore=page.HasMore, Warnings=list(warnings))
-        query["until"] = "{}.{:09}".format(*divmod(from_api_time(records[-1].Time), 10**9))
+        query["until"] = "{}.{:09}".format(*divmod(from_api_time(records[-1].Time), SECOND_NS))
 
 
 def _format_row(record: AuditRecord) -> list[str]:

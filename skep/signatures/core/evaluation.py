@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from msgspec import Struct, field
 
 from skep.api.types.signers import Signer, SigstoreInstance
+from skep.process.durations import SECOND_NS
 from skep.signatures.core.cosign import parse_cosign_signature
 from skep.signatures.core.errors import SignatureRejected, make_printable
 from skep.signatures.core.keyless import match_identity, prepare_bundle_check
@@ -67,7 +68,7 @@ def _verify(
     if signer.Notation:
         claims = verify_notation_signature(proof, digest, signer.Notation, now)
         _check_annotations(claims.annotations, signer)
-        expires_ns = min(int(claims.expires.timestamp()) * 10**9, _LATEST_NS)
+        expires_ns = min(int(claims.expires.timestamp()) * SECOND_NS, _LATEST_NS)
         return Verified(
             signer=signer.Name,
             identity=make_printable(claims.subject),

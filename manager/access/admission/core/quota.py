@@ -34,11 +34,10 @@ from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import PermissionDenied
 from skep.api.go_text import parse_size
 from skep.api.types.access import AccessScope, Quota
-from skep.api.types.resources import Limit, ResourceObject, ResourceRequirements
+from skep.api.types.resources import NANO_CPUS_PER_CPU, Limit, ResourceObject, ResourceRequirements
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskSpec, TaskState
 
-_NANO: Final = 10**9
 _MAX_CPUS: Final = 10**9
 
 
@@ -68,7 +67,7 @@ def parse_quota(scope: AccessScope) -> QuotaLimits:
         raise InvalidSpec(f"the memory quota {quota.Memory[:100]!r} is not a size such as 8g")
     if (quota.Tasks or 0) < 0 or not 0 <= (quota.CPUs or 0) <= _MAX_CPUS:
         raise InvalidSpec(f"a quota must not be negative, or above {_MAX_CPUS} CPUs")
-    nano_cpus = None if quota.CPUs is None else round(quota.CPUs * _NANO)
+    nano_cpus = None if quota.CPUs is None else round(quota.CPUs * NANO_CPUS_PER_CPU)
     return QuotaLimits(quota.Tasks, nano_cpus, memory_bytes)
 
 
@@ -118,7 +117,7 @@ def check_quotas(review: Review) -> None:
 
 def iter_excesses(usage: QuotaUsage, limits: QuotaLimits) -> Iterator[str]:
     """Describe each amount that is above its limit."""
-    units = (("tasks", 1), ("CPUs", _NANO), ("MiB of memory", 1 << 20))
+    units = (("tasks", 1), ("CPUs", NANO_CPUS_PER_CPU), ("MiB of memory", 1 << 20))
     for used, limit, (unit, scale) in zip(usage, limits, units, strict=False):
         if limit is not None and used > limit:
             yield f"{used / scale:.10g} {unit}, but its quota allows {limit / scale:.10g}"

@@ -12,6 +12,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.access import StoredCredential
 from skep.api.errors import Conflict, InvalidArgument, Unauthenticated
 from skep.api.types.access import Credential, CredentialKind, User
+from skep.process.durations import SECOND_NS
 
 MAX_TOKENS_PER_USER: Final = 100
 MAX_CERTIFICATES_PER_USER: Final = 200
@@ -19,7 +20,6 @@ MAX_SESSIONS_PER_USER: Final = 50
 MAX_CREDENTIALS: Final = 20_000
 MAX_DESCRIPTION_CHARS: Final = 200
 
-NS_PER_S: Final = 1_000_000_000
 _HOUR_S: Final = 3600
 _DAY_S: Final = 24 * _HOUR_S
 _TOKEN_KINDS: Final = (CredentialKind.TOKEN, CredentialKind.ONE_TIME_TOKEN)
@@ -57,7 +57,7 @@ class Login(Struct, frozen=True):
 
 def get_now_s(tx: Transaction) -> int:
     """Return the leader's time, in seconds since the epoch."""
-    return tx.now_ns // NS_PER_S
+    return tx.now_ns // SECOND_NS
 
 
 def validate_lifetime(kind: CredentialKind, ttl_s: int) -> None:

@@ -12,6 +12,7 @@ from skep.api.errors import InvalidArgument
 from skep.api.labels.values import parse_duration
 from skep.api.oidc.discovery import is_loopback_redirect, is_secure_url
 from skep.api.types.providers import LoginProvider, Provider
+from skep.process.durations import SECOND_NS
 from skep.process.printable import sanitize_line
 
 DEFAULT_GROUPS_CLAIM: Final = "groups"
@@ -40,7 +41,7 @@ def get_lifetime_s(provider: Provider) -> int:
     """Return the lifetime of a login's certificate; 0 if the setting is invalid."""
     if not provider.Lifetime:
         return _PERSON_LIFETIME_S if provider.ClientID else _JOB_LIFETIME_S
-    return (parse_duration(provider.Lifetime) or 0) // 10**9
+    return (parse_duration(provider.Lifetime) or 0) // SECOND_NS
 
 
 def get_person_claims(provider: Provider) -> tuple[str, str]:

@@ -8,9 +8,10 @@ from manager.state.objects.node import Node
 from skep.api.types.cluster_events import ClusterEvent, ContainerEventBatch
 from skep.api.types.events import EventMessage
 from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.process.durations import SECOND_NS
 from skep.process.times import to_api_time
 
-_MAX_CLOCK_SKEW_NS = 1_000_000_000
+_MAX_CLOCK_SKEW_NS = SECOND_NS
 
 
 def convert_batch(

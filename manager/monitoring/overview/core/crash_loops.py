@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from manager.orchestrator.core.crash_loops import find_slow_loop, has_outlasted, is_in_slow_loop
-from manager.orchestrator.core.defaults import SECOND_NS
 from manager.reporting.finding import FindingSubject
 from manager.stacks.core.history import find_origin
 from manager.state.core.query import View
@@ -15,6 +14,7 @@ from manager.state.objects.task import Task
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.process.durations import SECOND_NS
 
 
 def list_looping_tasks(view: View, service: Service) -> list[Task]:

@@ -33,11 +33,12 @@ from skep.api.labels.compose import MAY_EXIT
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 from skep.api.types.tasks import CREDENTIALS_EXPIRED, UNHEALTHY, WAITS_FOR_REGISTRY, TaskState
+from skep.process.durations import MINUTE_NS, SECOND_NS
 
-SLOW_START_NS: Final = 5 * 60 * 10**9
+SLOW_START_NS: Final = 5 * MINUTE_NS
 """A task that has not started after this time is a problem, even without an error."""
 _SLOW_START: Final = "not started after five minutes"
-_DELAYED_START_NS: Final = 12 * 10**9
+_DELAYED_START_NS: Final = 12 * SECOND_NS
 """A task that no node works on after this time gets a warning. A pull may take longer."""
 _LEVELS: Final = tuple(Level)
 _CRASH_LOOP_EXITS: Final = 2

@@ -24,9 +24,9 @@ from skep.api.types.cluster_stats import (
 )
 from skep.api.types.nodes import NodeState
 from skep.api.types.usage import Usage
+from skep.process.durations import SECOND_NS
 from skep.process.times import to_api_time
 
-_NS_PER_S = 1_000_000_000
 _PROBLEMS = {
     ReportProblem.UNSUPPORTED: "the node sends no statistics: upgrade it to 0.3.0",
     ReportProblem.MALFORMED: "the node's last report was malformed",
@@ -47,7 +47,7 @@ class StatsView:
 
     def to_api_time(self, time_s: float) -> str:
         """Return the timestamp of a monotonic time, in whole seconds."""
-        return to_api_time(round(self.now_ns / _NS_PER_S + time_s - self.now_s) * _NS_PER_S)
+        return to_api_time(round(self.now_ns / SECOND_NS + time_s - self.now_s) * SECOND_NS)
 
 
 def render_node(view: StatsView, node: Node, tasks: TaskSum) -> NodeStats:

@@ -24,8 +24,9 @@ from manager.state.objects.volume import Volume
 from skep.api.types.cluster_volumes import PublishState
 from skep.api.types.nodes import DrainRequest, DrainState, NodeAvailability
 from skep.api.types.tasks import UNHEALTHY, TaskState
+from skep.process.durations import MINUTE_NS
 
-DEFAULT_DEADLINE_NS: Final = 300 * 10**9
+DEFAULT_DEADLINE_NS: Final = 5 * MINUTE_NS
 _MAX_FORCED_NAMES: Final = 100
 
 

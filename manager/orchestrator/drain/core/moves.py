@@ -13,7 +13,6 @@ from __future__ import annotations
 from typing import Final
 
 from manager.orchestrator.claims.core.labels import is_stateful
-from manager.orchestrator.core.defaults import SECOND_NS
 from manager.orchestrator.core.draft import ServiceDraft
 from manager.orchestrator.core.global_ import meets_constraints
 from manager.orchestrator.core.handover import can_start
@@ -31,12 +30,13 @@ from manager.state.core.node_status import is_awaited
 from manager.state.objects.task import Task
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.tasks import TaskState
+from skep.process.durations import MINUTE_NS, SECOND_NS
 
 RETRY_DELAY_NS: Final = 5 * SECOND_NS
 """The time between the failure of a replacement and the next attempt."""
 
 _SCHEDULER_DELAY_NS: Final = 2 * SECOND_NS
-_RECONNECT_TIMEOUT_NS: Final = 60 * SECOND_NS
+_RECONNECT_TIMEOUT_NS: Final = MINUTE_NS
 
 
 def move_drained_tasks(draft: ServiceDraft) -> None:

@@ -22,9 +22,10 @@ from manager.rollouts.core.machine import Verdict
 from manager.rollouts.core.results import CheckResult, CheckState
 from manager.state.objects.rollout import Rollout
 from skep.api.types.gateway import SideRequestCount
+from skep.process.durations import SECOND_NS
 
 _FULL_WEIGHT: Final = 100
-_LATENCY_BATCH_NS: Final = 10**9
+_LATENCY_BATCH_NS: Final = SECOND_NS
 
 _Check = ErrorComparison | StatusComparison | LatencyComparison | RequestLimit
 

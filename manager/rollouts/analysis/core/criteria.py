@@ -15,6 +15,7 @@ from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.values import label_error, parse_duration, unquote
 from skep.api.types.gateway import LATENCY_BOUNDS_MS
 from skep.api.types.services import ServiceSpec
+from skep.process.durations import MILLISECOND_NS, SECOND_NS
 
 COMPARE: Final = "skep.rollout.compare"
 MAX_ERRORS: Final = "skep.rollout.max-errors"
@@ -30,7 +31,6 @@ _OFF: Final = frozenset({"off", "false", "no", "none"})
 _ON: Final = frozenset({"on", "true", "yes"})
 _MAX_QUOTED_LENGTH: Final = 100
 _MAX_PERCENT: Final = 100
-_NS_PER_MS: Final = 10**6
 _PERCENT_PATTERN = re.compile(r"([0-9]{1,3}(?:\.[0-9]{1,4})?)\s*+%|(0)")
 _LATENCY_PATTERN = re.compile(r"(?:p([0-9]{1,2}(?:\.[0-9]{1,3})?)\s*+[:=<]\s*+)?(.+)")
 
@@ -53,7 +53,7 @@ class Criteria(Struct, frozen=True, kw_only=True):
     max_error_percent: float | None = None
     latency_limits: tuple[LatencyLimit, ...] = ()
     min_requests: int = 20
-    warm_up_ns: int = 10 * 10**9
+    warm_up_ns: int = 10 * SECOND_NS
 
 
 def check_criteria_labels(spec: ServiceSpec) -> None:
@@ -119,11 +119,11 @@ def _parse_latency_limit(text: str) -> LatencyLimit:
     match = _LATENCY_PATTERN.fullmatch(text)
     limit_ns = None if match is None else parse_duration(match[2])
     percentile = 0.0 if match is None else float(match[1] or 99)
-    if not limit_ns or not percentile or limit_ns > LATENCY_BOUNDS_MS[-1] * _NS_PER_MS:
+    if not limit_ns or not percentile or limit_ns > LATENCY_BOUNDS_MS[-1] * MILLISECOND_NS:
         raise _invalid_value_error(
             MAX_LATENCY, text, "a percentile and up to 30s, such as p99:500ms, or off"
         )
-    bucket = bisect_left(LATENCY_BOUNDS_MS, limit_ns / _NS_PER_MS)
+    bucket = bisect_left(LATENCY_BOUNDS_MS, limit_ns / MILLISECOND_NS)
     return LatencyLimit(percentile, LATENCY_BOUNDS_MS[bucket])
 
 

@@ -15,6 +15,7 @@ from manager.rollouts.analysis.core.criteria import STATUSES
 from manager.rollouts.analysis.core.evidence import Evidence
 from manager.rollouts.core.results import CheckResult
 from skep.api.types.gateway import RequestCount, StatusClass
+from skep.process.durations import SECOND_NS
 
 _MARGINS: Final = {
     StatusClass.REDIRECT: 0.05,
@@ -38,7 +39,7 @@ _MIN_HITS: Final = 10
 _STICKY_MARGIN: Final = 0.2
 _STICKY_MAX_GAIN: Final = 1.0
 _MIN_BASELINE_RESPONSES: Final = 20
-_MIN_OUTAGE_NS: Final = 3 * 10**9
+_MIN_OUTAGE_NS: Final = 3 * SECOND_NS
 
 
 class StatusComparison:

@@ -12,6 +12,8 @@ from typing import Final
 
 from cryptography import x509
 
+from skep.process.durations import SECOND_NS
+
 MAX_CERTIFICATES: Final = 500
 
 _PEM_BODY: Final = re.compile(rb"-----BEGIN CERTIFICATE-----([^-]*)")
@@ -30,7 +32,7 @@ def find_earliest_validity(data: bytes) -> tuple[int, int] | None:
         with suppress(ValueError, x509.InvalidVersion):
             certificate = x509.load_der_x509_certificate(der)
             start, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
-            periods.append((int(start.timestamp()) * 10**9, int(end.timestamp()) * 10**9))
+            periods.append((int(start.timestamp()) * SECOND_NS, int(end.timestamp()) * SECOND_NS))
     return min(periods, key=lambda period: period[1], default=None)
 
 

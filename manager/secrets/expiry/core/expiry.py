@@ -15,8 +15,9 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from skep.api.types.tasks import TaskSpec
+from skep.process.durations import DAY_NS
 
-_MAX_WARNING_NS: Final = 14 * 24 * 3600 * 10**9
+_MAX_WARNING_NS: Final = 14 * DAY_NS
 _MAX_CACHED_VERSIONS: Final = 20_000
 
 # Keyed by a version's id and its data's hash: unlike `lru_cache`, this keeps no data alive.

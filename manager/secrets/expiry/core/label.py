@@ -10,6 +10,7 @@ from msgspec import Struct
 
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.values import parse_duration, unquote
+from skep.process.durations import SECOND_NS
 
 EXPIRES: Final = "skep.expires"
 
@@ -83,4 +84,4 @@ def _parse_date(text: str) -> int:
     except ValueError:
         return 0
     seconds = int(date.replace(tzinfo=date.tzinfo or UTC).timestamp())
-    return seconds * 10**9 if date.year in _YEARS else 0
+    return seconds * SECOND_NS if date.year in _YEARS else 0

@@ -12,8 +12,9 @@ from manager.state.core.query import View
 from manager.state.objects.secret import Secret
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
+from skep.process.durations import MINUTE_NS
 
-_FAILURE_DELAY_NS: Final = 60 * 10**9
+_FAILURE_DELAY_NS: Final = MINUTE_NS
 
 
 def check_renewals(view: View, now_ns: int) -> Iterator[Finding]:

@@ -13,6 +13,7 @@ from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.values import label_error, parse_duration, unquote
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.secrets import SecretSpec
+from skep.process.durations import SECOND_NS
 
 DRIVER: Final = "generate"
 FORMAT: Final = "skep.generate"
@@ -30,7 +31,7 @@ _LABELS_BY_OPTION: Final = {
     "renew": RENEW,
     "timezone": TIMEZONE,
 }
-_MIN_INTERVAL_NS: Final = MIN_INTERVAL_S * 10**9
+_MIN_INTERVAL_NS: Final = MIN_INTERVAL_S * SECOND_NS
 _MAX_QUOTED_LENGTH: Final = 64
 
 

@@ -11,6 +11,7 @@ from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
 from skep.api.types.secrets import SecretSpec
+from skep.process.backoff import Backoff
 from skep.vault.core.sources import (
     PATH,
     VaultSource,
@@ -22,7 +23,7 @@ from skep.vault.core.sources import (
 # The rest of the interval is the time for the request and the commit.
 _PERIOD_SHARE: Final = 0.9
 _MAX_FIRST_DELAY_S: Final = 60.0
-_MAX_RETRY_DELAY_S: Final = 60.0
+_BACKOFF: Final = Backoff(initial_s=1.0, max_s=60.0)
 _MAX_TICK_S: Final = 3.0
 _TICKS_PER_INTERVAL: Final = 20
 
@@ -70,7 +71,7 @@ def compute_next_read_s(started_s: float, interval_s: float, failures: int) -> f
     """Return when to read again, after this many failures in a row."""
     period_s = interval_s * _PERIOD_SHARE
     if failures:
-        return started_s + min(period_s, 2.0 ** min(failures - 1, 10), _MAX_RETRY_DELAY_S)
+        return started_s + min(period_s, _BACKOFF.delay_s(failures))
     return _round_down(started_s + period_s, interval_s)
 
 

@@ -27,6 +27,7 @@ from skep.api.audit.core.selection import get_verb
 from skep.api.errors import PermissionDenied
 from skep.api.ids import short_id
 from skep.api.types.audit import AuditRecord
+from skep.process.durations import SECOND_NS
 from skep.process.times import to_api_time
 
 MAX_NAME_LENGTH: Final = 256
@@ -40,8 +41,8 @@ _OWNED_KINDS: Final = frozenset({"service", "container", "network", "volume", "s
 
 def format_time(time_ns: int) -> str:
     """Format a record's time."""
-    seconds, fraction = divmod(max(time_ns, 1), 1_000_000_000)
-    return f"{to_api_time(seconds * 1_000_000_000 + 1)[:19]}.{fraction:09}Z"
+    seconds, fraction = divmod(max(time_ns, 1), SECOND_NS)
+    return f"{to_api_time(seconds * SECOND_NS + 1)[:19]}.{fraction:09}Z"
 
 
 def build_record(

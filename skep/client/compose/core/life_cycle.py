@@ -11,11 +11,12 @@ from skep.api.labels.compose import MAY_EXIT
 from skep.api.types.containers import HealthConfig
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import RestartPolicy
+from skep.process.durations import MINUTE_NS, SECOND_NS
 
-START_PERIOD_NS: Final = 300 * 10**9
+START_PERIOD_NS: Final = 5 * MINUTE_NS
 """Compose never stops an unhealthy container. This is half of a deploy's default deadline."""
 
-_START_INTERVAL_NS: Final = 5 * 10**9  # the engine's default
+_START_INTERVAL_NS: Final = 5 * SECOND_NS  # the engine's default
 _SERVER_LABELS: Final = ("skep.autoscale.", "skep.http.", "skep.rollout.")
 
 

@@ -9,11 +9,12 @@ import pytest
 
 from manager.identity import keys, loop
 from manager.identity.core.documents import build_discovery_document, describe_keys
-from manager.identity.core.settings import DAY_NS, check_identity_labels
+from manager.identity.core.settings import check_identity_labels
 from manager.identity.core.status import check_signing_keys
 from manager.state.objects.signing_key import SigningKey
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import Conflict, NotFound
+from skep.process.durations import DAY_NS
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import SmallCluster, small_cluster
 

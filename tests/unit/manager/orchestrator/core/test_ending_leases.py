@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from manager.orchestrator.core.defaults import SECOND_NS
 from skep.api.types.services import ServiceMode, UpdateConfig, UpdateOrder
 from skep.api.types.tasks import LEASE_ENDING, RestartCondition, RestartPolicy, TaskState
+from skep.process.durations import SECOND_NS
 from tests.unit.manager.orchestrator.core.world import GLOBAL, World, replicas, spec
 
 START_FIRST = UpdateConfig(Parallelism=1, Order=UpdateOrder.START_FIRST)

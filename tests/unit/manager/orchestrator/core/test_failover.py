@@ -7,9 +7,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from manager.orchestrator.core.defaults import SECOND_NS
 from skep.api.types.services import UpdateConfig
 from skep.api.types.tasks import NODE_RESTARTED, RestartPolicy, TaskState
+from skep.process.durations import SECOND_NS
 from tests.unit.manager.orchestrator.core.world import World, replicas, spec
 
 S = TaskState

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from manager.orchestrator.core.defaults import SECOND_NS
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.tasks import Placement, RestartPolicy, TaskState
+from skep.process.durations import SECOND_NS
 from tests.unit.manager.orchestrator.core.world import GLOBAL, World, replicas, spec
 
 S = TaskState

@@ -8,12 +8,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from manager.orchestrator.core.actions import CreateTask
-from manager.orchestrator.core.defaults import SECOND_NS
 from manager.orchestrator.core.draft import get_slot_key
 from manager.orchestrator.core.omitted_slots import SlotKey
 from manager.state.objects.task import Task
 from skep.api.types.services import ServiceMode
 from skep.api.types.tasks import RestartPolicy, TaskState
+from skep.process.durations import SECOND_NS
 from tests.support.examples import scaled
 from tests.unit.manager.orchestrator.core.world import GLOBAL, World, replicas, spec
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from manager.orchestrator.core.defaults import SECOND_NS
 from skep.api.types.cluster_networks import EndpointSpec, PortConfig
 from skep.api.types.services import UpdateConfig
 from skep.api.types.tasks import (
@@ -15,6 +14,7 @@ from skep.api.types.tasks import (
     SpreadOver,
     TaskState,
 )
+from skep.process.durations import SECOND_NS
 from tests.unit.manager.orchestrator.core.world import GLOBAL, World, replicas, spec
 
 S = TaskState

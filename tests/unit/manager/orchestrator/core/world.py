@@ -18,7 +18,6 @@ from manager.orchestrator.core.actions import (
     SetDesiredState,
     SetUpdateStatus,
 )
-from manager.orchestrator.core.defaults import SECOND_NS
 from manager.orchestrator.core.reaper import reap
 from manager.orchestrator.core.reconcile import reconcile
 from manager.orchestrator.core.view import ServiceView, is_schedulable
@@ -37,6 +36,7 @@ from skep.api.types.services import (
     UpdateConfig,
 )
 from skep.api.types.tasks import RestartPolicy, TaskSpec, TaskState, TaskStatus
+from skep.process.durations import SECOND_NS
 from skep.process.times import to_api_time
 from tests.unit.manager.orchestrator.core.index_check import IndexCheck
 from tests.unit.manager.scheduler.core.samples import node
