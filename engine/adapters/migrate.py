@@ -13,7 +13,7 @@ from sqlalchemy import Connection, create_engine, insert, inspect, select, updat
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.pool import NullPool
 
-from engine.adapters.tables import METADATA, RECORDS, SCHEMA
+from engine.adapters.database_tables import METADATA, RECORDS, SCHEMA
 from skep.api.errors import Internal
 
 Step = Callable[[Connection], None]

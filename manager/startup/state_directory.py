@@ -15,7 +15,7 @@ from manager.raft.member_table import MemberAddress
 from manager.raft.storage.cipher import KeyringCipher
 from manager.raft.storage.interface import StoredLog
 from manager.raft.storage.keys import Keys
-from manager.raft.storage.log import SqliteRaftStorage, create_log, has_log, open_log
+from manager.raft.storage.sqlite_storage import SqliteRaftStorage, create_log, has_log, open_log
 from skep.api.errors import Conflict
 from skep.pki.certificate_files import CertificateFiles
 from skep.pki.certificates import Identity, load_certificate, parse_identity

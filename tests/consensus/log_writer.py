@@ -12,7 +12,7 @@ from pathlib import Path
 
 from manager.raft.core.messages import SnapshotMeta
 from manager.raft.storage.interface import StoredSnapshot, WriteBatch
-from manager.raft.storage.log import SqliteRaftStorage, create_log, has_log, open_log
+from manager.raft.storage.sqlite_storage import SqliteRaftStorage, create_log, has_log, open_log
 from tests.consensus.log_model import LogModel, chunks, model_at, next_kind, next_model
 from tests.fakes.cipher import OneKeyCipher
 

@@ -26,7 +26,7 @@ from manager.raft.consensus import Consensus
 from manager.raft.member_table import MemberAddress
 from manager.raft.settings import ConsensusSettings
 from manager.raft.storage.interface import StoredLog
-from manager.raft.storage.log import SqliteRaftStorage, create_log, has_log, open_log
+from manager.raft.storage.sqlite_storage import SqliteRaftStorage, create_log, has_log, open_log
 from manager.raft.transport.grpc_transport import GrpcRaftTransport
 from manager.raft.transport.rpc import RaftService
 from manager.server.membership_client import MembershipClient

@@ -15,7 +15,7 @@ import pytest
 
 from manager.raft.core.messages import SnapshotMeta
 from manager.raft.storage.interface import StoredLog
-from manager.raft.storage.log import open_log
+from manager.raft.storage.sqlite_storage import open_log
 from tests.consensus.log_model import LogModel, chunks, model_at, next_model
 from tests.fakes.cipher import OneKeyCipher
 

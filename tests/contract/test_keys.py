@@ -8,10 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from manager.raft.storage.cipher import OVERHEAD_BYTES, KeyringCipher, parse_key_number
-from manager.raft.storage.cipher_interface import DecryptionFailed
+from manager.raft.storage.cipher import (
+    OVERHEAD_BYTES,
+    DecryptionFailed,
+    KeyringCipher,
+    parse_key_number,
+)
 from manager.raft.storage.keys import Keys
-from manager.raft.storage.unlock_rate import TooManyTries
+from manager.raft.storage.unlock_backoff import TooManyTries
 from skep.api.swarm_errors import InvalidUnlockKey, SwarmLocked, SwarmNotLocked
 from skep.pki.keyring import DamagedKeys
 from skep.pki.tokens import new_unlock_key

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from manager.raft.core.messages import ConfState, Entry, EntryId, EntryKind, HardState, SnapshotMeta
-from manager.raft.storage.cipher_interface import DecryptionFailed
+from manager.raft.storage.cipher import DecryptionFailed
 from manager.raft.storage.interface import (
     LogDamaged,
     LogFailed,
@@ -21,7 +21,7 @@ from manager.raft.storage.interface import (
     StoredSnapshot,
     WriteBatch,
 )
-from manager.raft.storage.log import SqliteRaftStorage, create_log, open_log
+from manager.raft.storage.sqlite_storage import SqliteRaftStorage, create_log, open_log
 from tests.fakes.cipher import OneKeyCipher
 
 RAFT_ID = 2**64 - 17

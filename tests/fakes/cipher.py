@@ -7,7 +7,7 @@ import os
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from manager.raft.storage.cipher_interface import DecryptionFailed
+from manager.raft.storage.cipher import DecryptionFailed
 
 _NONCE_BYTES = 12
 

@@ -25,7 +25,7 @@ from engine.images.record import ImageRecord, LayerRecord
 from engine.networks.record import NetworkRecord, SandboxRecord
 from engine.volumes.record import VolumeRecord
 from manager.raft.member_table import MemberTable
-from manager.raft.storage.records import SnapshotRecord, StateRecord
+from manager.raft.storage.record_codec import SnapshotRecord, StateRecord
 from manager.state.core.tables import TABLES
 from manager.unlock.core.unlock_file import UnlockFile
 from skep.api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask

@@ -16,7 +16,7 @@ import hmac
 from collections.abc import Callable
 from pathlib import Path
 
-from manager.raft.storage.unlock_rate import NO_FAILURES, UnlockBackoff
+from manager.raft.storage.unlock_backoff import NO_FAILURES, UnlockBackoff
 from skep.api.swarm_errors import InvalidUnlockKey, SwarmLocked, SwarmNotLocked
 from skep.pki.keyring import (
     KEY_FILE,

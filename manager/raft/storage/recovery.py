@@ -17,11 +17,11 @@ from typing import Final
 import msgspec
 
 from manager.raft.core.messages import Entry, EntryId
-from manager.raft.storage.cipher_interface import DecryptionFailed
-from manager.raft.storage.file import RaftFile, connect
+from manager.raft.storage.cipher import DecryptionFailed
+from manager.raft.storage.commit_mark import CommitMark, MarkDamaged, MarkLocked, create_mark
+from manager.raft.storage.database import RaftFile, connect
 from manager.raft.storage.interface import LogDamaged, LogFailed, StoredLog, StoredSnapshot
-from manager.raft.storage.mark import CommitMark, MarkDamaged, MarkLocked, create_mark
-from manager.raft.storage.records import CorruptRecord, RecordCodec, StateRecord
+from manager.raft.storage.record_codec import CorruptRecord, RecordCodec, StateRecord
 from skep.process.atomic_files import fsync_paths
 from skep.process.lazy_imports import lazy_imports
 

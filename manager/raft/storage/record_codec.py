@@ -13,7 +13,7 @@ import zlib
 import msgspec
 
 from manager.raft.core.messages import Entry, EntryKind, HardState, SnapshotMeta
-from manager.raft.storage.cipher_interface import Cipher
+from manager.raft.storage.cipher import Cipher
 
 _ENTRY_LOCATION = struct.Struct(">cQQB")
 _CHUNK_LOCATION = struct.Struct(">cQQ")

@@ -18,9 +18,9 @@ from typing import Final
 from msgspec.structs import replace
 
 from manager.raft.core.messages import Entry, EntryId
+from manager.raft.storage.commit_mark import CommitMark
 from manager.raft.storage.interface import StoredSnapshot, WriteBatch
-from manager.raft.storage.mark import CommitMark
-from manager.raft.storage.records import RecordCodec, SnapshotRecord, StateRecord
+from manager.raft.storage.record_codec import RecordCodec, SnapshotRecord, StateRecord
 from skep.process.sqlite import OpenMode, open_database
 
 _INSERT_ENTRY = "INSERT INTO log (position, term, kind, payload, checksum) VALUES (?, ?, ?, ?, ?)"

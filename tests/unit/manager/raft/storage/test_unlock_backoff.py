@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from manager.raft.storage.unlock_rate import NO_FAILURES, TooManyTries, UnlockBackoff
+from manager.raft.storage.unlock_backoff import NO_FAILURES, TooManyTries, UnlockBackoff
 
 
 def after_failures(times: int, now_s: float = 0.0) -> UnlockBackoff:

@@ -18,8 +18,8 @@ from typing import TypeVar
 import structlog
 
 from manager.raft.core.messages import EntryId
-from manager.raft.storage.cipher_interface import Cipher, DecryptionFailed
-from manager.raft.storage.file import RaftFile
+from manager.raft.storage.cipher import Cipher, DecryptionFailed
+from manager.raft.storage.database import RaftFile
 from manager.raft.storage.interface import (
     LogDamaged,
     LogFailed,
@@ -27,7 +27,7 @@ from manager.raft.storage.interface import (
     StoredSnapshot,
     WriteBatch,
 )
-from manager.raft.storage.records import CorruptRecord, RecordCodec
+from manager.raft.storage.record_codec import CorruptRecord, RecordCodec
 from manager.raft.storage.recovery import create_file, has_file, open_file
 from manager.raft.storage.serial_executor import SerialExecutor
 from skep.process.tasks import finish_in_thread
