@@ -20,8 +20,8 @@ from manager.dispatcher.loop import DispatchLoop
 from manager.dispatcher.overlays import OverlayLoop
 from manager.gateway.acme_server import ConnectAcme
 from manager.gateway.certificate_loop import CertificateLoop
-from manager.identity.key_check import check_key
 from manager.identity.loop import SigningKeyLoop
+from manager.identity.vault import check_key
 from manager.leader.run_loops import Loop, TermLoops
 from manager.leader.service_loops import create_service_loops
 from manager.logs.broker import LogBroker

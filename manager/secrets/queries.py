@@ -14,7 +14,7 @@ from manager.secrets.core.progress import assess_rotation
 from manager.secrets.core.retention import list_keepers
 from manager.secrets.core.usage import collect_label_uses, list_users, list_uses
 from manager.secrets.expiry.core.expiry import get_expiry
-from manager.secrets.secrets_and_configs import SecretOrConfigKind
+from manager.secrets.kinds import SecretOrConfigKind
 from manager.secrets.vault.core.status import describe_current_problem
 from manager.state.core.query import View
 from manager.state.refs import resolve

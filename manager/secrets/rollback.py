@@ -14,10 +14,11 @@ from manager.routing.env import ClusterEnv
 from manager.secrets.core.history import T, list_versions
 from manager.secrets.core.names import VERSION_OF_LABEL, get_original_name, is_older_version
 from manager.secrets.core.versions import make_current
+from manager.secrets.distribute import distribute_version
 from manager.secrets.expiry.core.label import inherit_labels
-from manager.secrets.rotate import distribute_version, resolve_newest
-from manager.secrets.secrets_and_configs import SecretOrConfigKind
-from manager.secrets.vault.core.rollback import list_rollback_siblings
+from manager.secrets.kinds import SecretOrConfigKind
+from manager.secrets.rotate import resolve_newest
+from manager.secrets.vault.core.groups import list_rollback_siblings
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
 from skep.api.access.principal import Principal

@@ -3,25 +3,21 @@
 from __future__ import annotations
 
 import hmac
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 
 from msgspec.structs import replace
 
 from manager.routing.env import ClusterEnv
-from manager.secrets.core.history import T, get_number, list_older_versions
+from manager.secrets.core.history import T
 from manager.secrets.core.names import VERSION_OF_LABEL, get_original_name
-from manager.secrets.core.references_in_labels import check_new_version, find_label_referrers
 from manager.secrets.core.versions import make_current
-from manager.secrets.expiry.core.expiry import describe_expired
+from manager.secrets.distribute import distribute_version
 from manager.secrets.expiry.core.label import EXPIRES, check_expires, has_date, inherit_labels
-from manager.secrets.secrets_and_configs import SecretOrConfigKind, check_gateway_tls_use
+from manager.secrets.kinds import SecretOrConfigKind
 from manager.secrets.sources import Rotation, find_source
-from manager.secrets.update_services import update_services
 from manager.state.core.query import Rows
 from manager.state.core.transaction import Transaction
-from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
-from manager.state.objects.service import Service
 from manager.state.refs import resolve
 from skep.api.access.principal import Principal
 from skep.api.errors import Conflict, InvalidArgument
@@ -123,43 +119,6 @@ def store_version(
         warning = f"the date in {EXPIRES} stays with the old version: --expires sets a new one"
         return replace(response, Warnings=[*response.Warnings, warning])
     return response
-
-
-def distribute_version(
-    tx: Transaction,
-    kind: SecretOrConfigKind[T],
-    current: T,
-    author: str,
-    *,
-    is_new: bool,
-    siblings: Sequence[Secret | Config] = (),
-) -> RotateResponse:
-    """Check the current version against its users, and update the services that lack it.
-
-    siblings: current versions of other names, which each service gets in the same update.
-    """
-    rows = tx.rows(kind.table)
-    names: set[str] = set()
-    if is_new and isinstance(current, Secret):
-        check_new_version(tx, current)
-        names = set(find_label_referrers(tx, current))
-    tls_services, warnings = check_gateway_tls_use(tx, current)
-    names.update(tls_services)
-    versions: list[Secret | Config] = [current, *siblings]
-    new_ids = {
-        older.id: version.id
-        for version in versions
-        for older in list_older_versions(rows, version.spec.Name)
-    }
-    services: list[Service] = update_services(tx, new_ids, author)
-    return RotateResponse(
-        ID=current.id,
-        Version=get_number(rows, current),
-        Services=sorted(names.union(service.spec.Name for service in services)),
-        Jobs=sorted(service.spec.Name for service in services if service.job is not None),
-        Unchanged=not is_new,
-        Warnings=warnings or describe_expired(current, tx.now_ns),
-    )
 
 
 async def _choose_value(

@@ -10,16 +10,9 @@ from starlette.responses import Response
 from manager.routing.arguments import Query, body
 from manager.routing.envs import Cluster
 from manager.routing.object_version import parse_object_version
-from manager.secrets.configs import CONFIG
+from manager.secrets.kinds import CONFIG, SECRET, SecretOrConfigKind
+from manager.secrets.operations import create_object, inspect_object, list_objects, remove_object
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.secrets.secrets import SECRET
-from manager.secrets.secrets_and_configs import (
-    SecretOrConfigKind,
-    create_object,
-    inspect_object,
-    list_objects,
-    remove_object,
-)
 from manager.secrets.update import update_secret_or_config
 from manager.state.core.compatibility import get_level
 from skep.api.errors import InvalidArgument

@@ -7,14 +7,15 @@ from typing import Any
 from msgspec.structs import replace
 
 from manager.routing.env import ClusterEnv
+from manager.secrets.complete_spec import complete_spec, keeps_value
 from manager.secrets.core.names import ROTATE_LABEL, VERSION_OF_LABEL, is_older_version
 from manager.secrets.core.takeover import check_relabelling
 from manager.secrets.core.validate import check_changed_labels
 from manager.secrets.core.versions import make_current
-from manager.secrets.rotate import distribute_version, rotate_secret_or_config
-from manager.secrets.secrets import SECRET
-from manager.secrets.secrets_and_configs import SecretOrConfigKind, Spec, update_object
-from manager.secrets.source_specs import complete_spec, keeps_value
+from manager.secrets.distribute import distribute_version
+from manager.secrets.kinds import SECRET, SecretOrConfigKind, Spec
+from manager.secrets.operations import update_object
+from manager.secrets.rotate import rotate_secret_or_config
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
 from manager.state.refs import resolve

@@ -9,12 +9,10 @@ from fastapi import APIRouter, Request
 
 from manager.routing.arguments import body
 from manager.routing.envs import Cluster
-from manager.secrets.configs import CONFIG
-from manager.secrets.plan import plan_rotation
+from manager.secrets.dry_run import plan_rotation
+from manager.secrets.kinds import CONFIG, SECRET, SecretOrConfigKind
 from manager.secrets.queries import inspect_rotation, list_all_usage, list_history, list_usage
 from manager.secrets.rollback import roll_back_secret_or_config
-from manager.secrets.secrets import SECRET
-from manager.secrets.secrets_and_configs import SecretOrConfigKind
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
 from skep.api.http.principals import get_principal

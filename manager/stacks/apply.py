@@ -8,19 +8,14 @@ from msgspec.structs import replace
 
 from manager.gateway.core.admission import GatewayPortTaken, HostTaken
 from manager.networks.create import add_network, parse_network_request
-from manager.secrets.configs import CONFIG
 from manager.secrets.core.names import get_original_name, is_older_version
 from manager.secrets.core.references import with_versions
-from manager.secrets.secrets import SECRET
+from manager.secrets.kinds import CONFIG, SECRET
 from manager.stacks.changeset import Changeset
 from manager.stacks.contents import check_new_contents, get_kind, put_content, restore_content
 from manager.stacks.core.admission import check_project, iter_hopeless_dependencies
 from manager.stacks.core.hotfix import find_in_progress, with_rotations
-from manager.stacks.core.members import (
-    list_contents,
-    list_networks,
-    list_services,
-)
+from manager.stacks.core.members import list_contents, list_networks, list_services
 from manager.stacks.core.phases import with_single_attempts
 from manager.stacks.credentials import add_login_hazards, find_rotations, keep_credentials
 from manager.stacks.homes import check_new_services, settle_homes

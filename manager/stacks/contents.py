@@ -7,7 +7,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from manager.secrets.configs import CONFIG
+from manager.secrets.complete_spec import keeps_value
 from manager.secrets.core.history import get_current_since_ns, list_older_versions
 from manager.secrets.core.names import ROTATE_LABEL, get_original_name
 from manager.secrets.core.references import find_newest_versions
@@ -15,10 +15,9 @@ from manager.secrets.core.references_in_labels import check_new_version
 from manager.secrets.core.takeover import check_older_versions
 from manager.secrets.core.validate import check_changed_labels
 from manager.secrets.core.versions import make_current
+from manager.secrets.distribute import check_gateway_tls_use
 from manager.secrets.generate.core.settings import is_generated
-from manager.secrets.secrets import SECRET
-from manager.secrets.secrets_and_configs import SecretOrConfigKind, Spec, check_gateway_tls_use
-from manager.secrets.source_specs import keeps_value
+from manager.secrets.kinds import CONFIG, SECRET, SecretOrConfigKind, Spec
 from manager.stacks.changeset import Changeset
 from manager.stacks.credentials import add_secret_hazard, add_variable_hazards, keep_rotated_value
 from manager.state.core.compatibility import get_level

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from manager.secrets.complete_spec import keeps_value
 from manager.secrets.core.env_changes import (
     join_variable_names,
     list_changed_variables,
@@ -17,7 +18,6 @@ from manager.secrets.core.references import find_newest_versions, with_versions
 from manager.secrets.core.usage import list_services_using
 from manager.secrets.expiry.core.label import inherit_labels
 from manager.secrets.generate.core.settings import is_generated
-from manager.secrets.source_specs import keeps_value
 from manager.services.core.image_registry import get_registry
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.history import find_latest

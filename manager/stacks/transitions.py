@@ -12,7 +12,7 @@ from manager.networks.remove import delete_network
 from manager.secrets.core.names import get_original_name, is_older_version
 from manager.secrets.core.references import secret_and_config_ids
 from manager.secrets.core.versions import remove_version, retire_version
-from manager.secrets.secrets_and_configs import check_unused
+from manager.secrets.operations import check_unused
 from manager.services.remove import delete_service
 from manager.stacks.apply import apply_baseline
 from manager.stacks.changeset import Changeset
@@ -27,11 +27,7 @@ from manager.stacks.core.history import (
 )
 from manager.stacks.core.hotfix import end_replaced, list_written, take_over
 from manager.stacks.core.machine import advance, fail, without_next_steps
-from manager.stacks.core.members import (
-    list_contents,
-    list_services,
-    take_snapshot,
-)
+from manager.stacks.core.members import list_contents, list_services, take_snapshot
 from manager.stacks.core.progress import assess_deploy
 from manager.stacks.core.pulls import create_pull_tasks, remove_leftover_pull_tasks
 from manager.stacks.phases import write_step

@@ -14,10 +14,10 @@ from manager.ca.change import (
 from manager.ca.core.token_expiry import check_ttl_label
 from manager.gateway.core.acme_settings import check_acme_labels
 from manager.identity.core.settings import check_identity_labels
+from manager.identity.core.vault_settings import check_vault_labels
 from manager.rollouts.notifications.core import labels as notify_labels
 from manager.routing.env import ClusterEnv
 from manager.secrets.core.references_in_labels import check_named_secrets
-from manager.secrets.vault.core.settings import check_vault_labels
 from manager.state.cluster_object import get_cluster
 from manager.state.core.compatibility import get_level
 from manager.state.core.swarm_spec import merge_spec

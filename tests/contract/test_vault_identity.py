@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from manager.identity.key_check import check_key
 from manager.identity.keys import ensure_active_key
 from manager.identity.signing import generate_key
+from manager.identity.vault import check_key
 from tests.fakes.small_cluster import small_cluster
 from tests.support.vault_server import run_vault
 from tests.support.vault_setup import trust_cluster

@@ -16,8 +16,8 @@ from manager.gateway.core.orders import AcmeError, OrderProgress, OrderStatus, R
 from manager.gateway.core.routes import build_route
 from manager.gateway.core.status import build_gateway_status
 from manager.networks.create import add_network, new_ingress_network
-from manager.secrets.secrets import SECRET
-from manager.secrets.secrets_and_configs import create_object
+from manager.secrets.kinds import SECRET
+from manager.secrets.operations import create_object
 from manager.state.objects.certificate import Certificate, certificate_id
 from manager.swarm.update import RotationFlags, update_swarm
 from skep.api.types.gateway import HttpRoute

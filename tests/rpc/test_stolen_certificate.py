@@ -30,8 +30,8 @@ from manager.logs.broker import LogBroker, NobodyReads
 from manager.logs.core.selection import LogSelector
 from manager.logs.rpc import LogsService
 from manager.rollouts.analysis.core.reports import GatewayReports
-from manager.secrets.secrets import SECRET
-from manager.secrets.secrets_and_configs import create_object
+from manager.secrets.kinds import SECRET
+from manager.secrets.operations import create_object
 from manager.state.objects.task import Task
 from manager.tunnel.broker import NodeBroker
 from manager.tunnel.core.orders import SubscriptionMessage
@@ -46,10 +46,7 @@ from skep.api.types.tasks import Placement, TaskSpec, TaskState, TaskStatus
 from skep.pki.certificates import CertificateRole, Identity
 from tests.fakes.members import FakeNodeLookup
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
-from tests.rpc.servers import (
-    build_server,
-    serve_on_loopback,
-)
+from tests.rpc.servers import build_server, serve_on_loopback
 from tests.support.authority import Authority
 
 SECRET_DATA = b"correct horse battery staple"

@@ -7,8 +7,8 @@ from itertools import pairwise
 
 from manager.secrets.core.history import list_versions
 from manager.secrets.generate.core.renewals import compute_renewal_ns, describe_obstacle
-from manager.secrets.secrets import SECRET
-from manager.secrets.secrets_and_configs import create_object
+from manager.secrets.kinds import SECRET
+from manager.secrets.operations import create_object
 from manager.secrets.update import update_secret_or_config
 from manager.state.objects.secret import Secret
 from skep.api.access.principal import SYSTEM

@@ -5,7 +5,7 @@ from __future__ import annotations
 from math import ceil
 
 from manager.rollouts.core.reasons import GATE
-from manager.secrets.secrets import SECRET
+from manager.secrets.kinds import SECRET
 from manager.state.core.query import View
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service

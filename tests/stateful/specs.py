@@ -6,8 +6,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from manager.secrets.configs import CONFIG
-from manager.secrets.secrets import SECRET
+from manager.secrets.kinds import CONFIG, SECRET
 from manager.state.core.query import View
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret

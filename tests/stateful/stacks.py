@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from manager.secrets.core.references import without_versions
+from manager.secrets.kinds import SECRET
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.secrets.secrets import SECRET
 from manager.stacks.deploy import deploy_stack
 from manager.stacks.rollback import roll_back_stack
 from manager.state.objects.service import Service

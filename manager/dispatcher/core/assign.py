@@ -14,9 +14,9 @@ from typing import TypeAlias
 from msgspec import Struct
 
 from manager.allocator.core.tasks import has_addresses
+from manager.dispatcher.core.driver_values import DriverValues
 from manager.orchestrator.claims.core.task_mounts import with_kept_mounts
 from manager.rollouts.core.changes import active_rollout, stable_service
-from manager.secrets.drivers.core.values import DriverValues
 from manager.secrets.reload.core.progress import get_reload_number
 from manager.services.core.image_registry import get_registry
 from manager.state.core.cluster_network import find_network, network_to_api

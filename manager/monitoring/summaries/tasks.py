@@ -18,9 +18,9 @@ from manager.orchestrator.core.dirty import SideClassifier
 from manager.rollouts.core.changes import active_rollout, stable_service
 from manager.routing.env import ClusterEnv
 from manager.secrets.core.references import secret_and_config_ids
+from manager.secrets.kinds import SECRET
 from manager.secrets.queries import resolve_versions
 from manager.secrets.reload.core.progress import list_notified_ids
-from manager.secrets.secrets import SECRET
 from manager.state.core.query import View
 from manager.state.core.tables import NODES
 from manager.state.objects.owners import get_owner

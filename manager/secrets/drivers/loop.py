@@ -10,6 +10,7 @@ from typing import Final
 
 import structlog
 
+from manager.dispatcher.core.driver_values import ReuseScope
 from manager.dispatcher.loop import DispatchLoop
 from manager.loops.controller import NEVER, run_controller
 from manager.secrets.core.validate import SECRET_LIMIT_BYTES
@@ -21,7 +22,6 @@ from manager.secrets.drivers.core.protocol import (
     DriverResponse,
     build_request,
 )
-from manager.secrets.drivers.core.values import ReuseScope
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View
 from manager.state.core.tables import TASKS

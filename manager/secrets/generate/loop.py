@@ -13,8 +13,8 @@ from manager.loops.isolation import isolate
 from manager.secrets.generate.core.renewals import compute_renewal_ns, describe_obstacle
 from manager.secrets.generate.core.settings import is_generated, parse_settings
 from manager.secrets.generate.core.values import RandomBytes, generate_value
+from manager.secrets.kinds import SECRET
 from manager.secrets.rotate import store_version
-from manager.secrets.secrets import SECRET
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View
 from manager.state.core.tables import SECRETS

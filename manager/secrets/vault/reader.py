@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 from dataclasses import dataclass, field
-from importlib import import_module
 from typing import TYPE_CHECKING, Final
 
 from manager.identity.core.claims import build_sync_request
+from manager.identity.core.vault_settings import get_settings_inputs, load_settings
 from manager.identity.tokens import issue_token
+from manager.identity.vault import create_client
 from manager.secrets.vault.core.reading import VaultReading, to_reading
-from manager.secrets.vault.core.settings import get_settings_inputs, load_settings
 from manager.state.replicated_store import ReplicatedStore
 from skep.process.clock import Clock
 from skep.vault.core.hints import explain_login_error, explain_read_error
@@ -31,13 +31,6 @@ _MAX_TOKEN_AGE_S: Final = 3600.0
 # A denial may mean that the token was revoked, or that its role has got other policies since.
 _LOGIN_AFTER_DENIAL_S: Final = 30.0
 _MAX_LOGINS: Final = 10_000
-
-
-async def create_client(settings: VaultSettings) -> VaultClient:
-    """Return a client. Its module is slow to import, so that happens in a thread."""
-    module = await asyncio.to_thread(import_module, "skep.vault.client")
-    client: VaultClient = module.VaultClient(settings.address, settings.ca_pem, settings.namespace)
-    return client
 
 
 @dataclass(slots=True, repr=False)

@@ -31,7 +31,7 @@ from manager.monitoring.overview.core.networks import check_addresses, check_sub
 from manager.monitoring.overview.core.tasks import SlotCounts, check_credentials, check_tasks
 from manager.overload.core.findings import check_evictions, check_overload
 from manager.reporting.finding import FindingSubject
-from manager.secrets.expiry.core.findings import check_expiries
+from manager.secrets.findings import check_expiries
 from manager.secrets.generate.core.findings import check_renewals
 from manager.secrets.vault.core.status import check_synced_secrets, check_unstable_secrets
 from manager.state.core.query import View

@@ -6,7 +6,8 @@ import zlib
 from typing import Final, NamedTuple
 
 from manager.identity.core.claims import get_stack
-from manager.secrets.core.names import is_older_version
+from manager.secrets.core.history import list_versions
+from manager.secrets.core.names import get_original_name, is_older_version
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
@@ -53,6 +54,33 @@ def find_members(state: View | Transaction, group: SyncGroup) -> dict[str, Vault
     candidates = filter(is_current_synced, state.secrets.by(label=PATH))
     parsed = ((secret.spec.Name, *parse_member(secret)) for secret in candidates)
     return {name: source for name, own_group, source in parsed if own_group == group}
+
+
+def list_rollback_siblings(tx: Transaction, current: Secret, target: Secret) -> list[Secret]:
+    """Return the older versions that the group's other secrets had when `target` was replaced.
+
+    A group is rolled back together, so that a certificate keeps its key.
+    """
+    if not is_current_synced(current) or not target.records:
+        return []
+    name = get_original_name(current)
+    replaced_ns = min(
+        record.created_ns
+        for version in list_versions(tx.secrets, name)
+        for record in version.records
+        if record.number > target.records[-1].number
+    )
+    siblings = []
+    for other in sorted(find_members(tx, parse_member(current)[0]).keys() - {name}):
+        earlier = {
+            record.number: version
+            for version in list_versions(tx.secrets, other)
+            for record in version.records
+            if record.created_ns < replaced_ns
+        }
+        if earlier and is_older_version(sibling := earlier[max(earlier)]) and sibling.spec.Data:
+            siblings.append(sibling)
+    return siblings
 
 
 def has_same_value(stored: SecretSpec, new: SecretSpec) -> bool:

@@ -7,8 +7,8 @@ from manager.autoscale.core.events import to_scaling_event
 from manager.autoscale.status import NotAutoscaled, list_autoscalers
 from manager.rollouts.core.machine import RolloutCommand
 from manager.rollouts.operations import control_rollout
-from manager.secrets.secrets import SECRET
-from manager.secrets.secrets_and_configs import create_object
+from manager.secrets.kinds import SECRET
+from manager.secrets.operations import create_object
 from manager.services.create import create_service
 from manager.services.remove import remove_service
 from manager.state.core.tables import SERVICES

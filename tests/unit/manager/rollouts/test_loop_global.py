@@ -9,8 +9,8 @@ from manager.rollouts.core import reasons
 from manager.rollouts.core.machine import RolloutCommand
 from manager.rollouts.core.traffic import compute_target_weights
 from manager.rollouts.operations import inspect_rollout, retry_rollout
+from manager.secrets.kinds import SECRET
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.secrets.secrets import SECRET
 from manager.services.update import update_service
 from manager.state.objects.rollout import RolloutState
 from manager.tasks.filters import TaskFilters

@@ -6,11 +6,11 @@ from collections import Counter
 
 from msgspec.structs import replace
 
+from manager.secrets.kinds import SECRET
+from manager.secrets.operations import create_object
 from manager.secrets.queries import list_history
 from manager.secrets.rollback import roll_back_secret_or_config
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.secrets.secrets import SECRET
-from manager.secrets.secrets_and_configs import create_object
 from manager.services.update import roll_back_service
 from manager.state.objects.rollout import RolloutState
 from manager.state.objects.secret import Secret

@@ -7,10 +7,10 @@ from msgspec.structs import replace
 
 from manager.secrets.core.keep_label import KEEP_LABEL
 from manager.secrets.core.retention import split_surplus
+from manager.secrets.kinds import SECRET
+from manager.secrets.operations import create_object
 from manager.secrets.retention_loop import RELEASE_DELAY_S
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.secrets.secrets import SECRET
-from manager.secrets.secrets_and_configs import create_object
 from manager.services.remove import remove_service
 from manager.state.core.tables import SECRETS
 from manager.state.core.transaction import Transaction

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from manager.secrets.kinds import SECRET
+from manager.secrets.operations import create_object
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.secrets.secrets import SECRET
-from manager.secrets.secrets_and_configs import create_object
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import Conflict, NotFound
 from skep.api.types.secrets import SecretSpec

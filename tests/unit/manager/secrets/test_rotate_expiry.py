@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from manager.secrets.kinds import SECRET
 from manager.secrets.queries import list_history
 from manager.secrets.rollback import roll_back_secret_or_config
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.secrets.secrets import SECRET
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.contents import RotateResponse

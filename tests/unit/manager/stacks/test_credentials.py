@@ -10,11 +10,11 @@ from msgspec.structs import replace
 
 from manager.rollouts.core.machine import RolloutCommand
 from manager.secrets.core.old_values import MAX_REMOVED_VALUES
+from manager.secrets.kinds import SECRET
+from manager.secrets.operations import create_object, remove_object
 from manager.secrets.retention_loop import RELEASE_DELAY_S
 from manager.secrets.rollback import roll_back_secret_or_config
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.secrets.secrets import SECRET
-from manager.secrets.secrets_and_configs import create_object, remove_object
 from manager.services.revisions import roll_back_to_revision
 from manager.services.update import roll_back_service
 from manager.stacks.rollback import plan_rollback, roll_back_stack

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from manager.secrets.kinds import SECRET
+from manager.secrets.operations import create_object
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.secrets.secrets import SECRET
-from manager.secrets.secrets_and_configs import create_object
 from manager.stacks.deploy import DeployInProgress, JobInProgress
 from manager.stacks.status import list_history
 from skep.api.access.principal import SYSTEM

@@ -7,10 +7,10 @@ from msgspec.structs import replace
 
 from manager.nodes.update import update_node
 from manager.rollouts.core.machine import RolloutCommand
+from manager.secrets.kinds import SECRET
+from manager.secrets.operations import create_object, remove_object
 from manager.secrets.retention_loop import RELEASE_DELAY_S
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.secrets.secrets import SECRET
-from manager.secrets.secrets_and_configs import create_object, remove_object
 from manager.services.create import create_service
 from manager.services.remove import remove_service
 from manager.stacks.core.events import to_stack_event

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from manager.secrets.kinds import SECRET
+from manager.secrets.operations import create_object, remove_object
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.secrets.secrets import SECRET
-from manager.secrets.secrets_and_configs import create_object, remove_object
 from manager.services.create import create_service
 from manager.services.remove import remove_service
 from manager.stacks.status import inspect_stack, list_stacks

@@ -2,8 +2,8 @@
 
 import pytest
 
-from manager.secrets.secrets import SECRET
-from manager.secrets.secrets_and_configs import create_object
+from manager.secrets.kinds import SECRET
+from manager.secrets.operations import create_object
 from manager.upgrades.core.features import WriteRequest, find_missing_feature
 from manager.volumes.core.assignments import list_assigned_volumes
 from manager.volumes.operations import find_volume, to_api, update_volume

@@ -12,10 +12,9 @@ from msgspec.structs import replace
 from manager.access.store import restrict_env
 from manager.networks.create import create_network
 from manager.routing.env import ClusterEnv
-from manager.secrets.configs import CONFIG
+from manager.secrets.kinds import CONFIG, SECRET
+from manager.secrets.operations import create_object
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.secrets.secrets import SECRET
-from manager.secrets.secrets_and_configs import create_object
 from manager.services.create import create_service
 from manager.services.update import roll_back_service, update_service
 from manager.stacks.deploy import deploy_stack

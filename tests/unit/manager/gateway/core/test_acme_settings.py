@@ -11,9 +11,9 @@ from manager.gateway.core.acme_settings import (
     AcmeSettings,
     load_acme_settings,
 )
+from manager.secrets.kinds import SECRET
+from manager.secrets.operations import remove_object
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.secrets.secrets import SECRET
-from manager.secrets.secrets_and_configs import remove_object
 from manager.upgrades.core.features import WriteRequest, find_missing_feature
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import InvalidArgument

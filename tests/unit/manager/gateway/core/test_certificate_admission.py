@@ -11,10 +11,10 @@ from engine.gateway.core.haproxy.certificates import normalize
 from manager.gateway.core.certificate_admission import check_certificate
 from manager.gateway.core.labels import MAX_ENTRIES
 from manager.secrets.core.retention import split_surplus
+from manager.secrets.kinds import SECRET
+from manager.secrets.operations import remove_object
 from manager.secrets.queries import list_usage
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.secrets.secrets import SECRET
-from manager.secrets.secrets_and_configs import remove_object
 from manager.services.create import create_service
 from manager.services.remove import remove_service
 from manager.services.update import roll_back_service

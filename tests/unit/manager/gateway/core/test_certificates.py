@@ -7,9 +7,9 @@ from msgspec.structs import replace
 from agent.adapters.dispatcher_client import reassemble_updates
 from manager.dispatcher.overlay_messages import split_update
 from manager.gateway.core.certificates import find_affected_services
+from manager.secrets.kinds import SECRET
+from manager.secrets.operations import create_object
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.secrets.secrets import SECRET
-from manager.secrets.secrets_and_configs import create_object
 from manager.services.remove import remove_service
 from manager.state.core.tables import SECRETS
 from manager.state.core.watch import WatchFilter

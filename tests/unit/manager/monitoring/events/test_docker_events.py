@@ -9,8 +9,8 @@ from types import SimpleNamespace
 import msgspec
 
 from manager.monitoring.events.docker_events import stream_events
-from manager.secrets.secrets import SECRET
-from manager.secrets.secrets_and_configs import create_object
+from manager.secrets.kinds import SECRET
+from manager.secrets.operations import create_object
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.types.secrets import SecretSpec
 from tests.fakes.clock import FakeClock

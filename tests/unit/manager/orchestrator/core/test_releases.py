@@ -7,9 +7,9 @@ from collections.abc import Iterator
 import pytest
 from msgspec.structs import replace
 
+from manager.secrets.kinds import SECRET
+from manager.secrets.operations import create_object
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.secrets.secrets import SECRET
-from manager.secrets.secrets_and_configs import create_object
 from manager.services.update import roll_back_service
 from skep.api.access.principal import SYSTEM
 from skep.api.types.secrets import SecretSpec

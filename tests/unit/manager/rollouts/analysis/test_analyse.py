@@ -6,8 +6,8 @@ import pytest
 
 from manager.rollouts.core.machine import RolloutCommand
 from manager.rollouts.core.policy import parse_rollout_policy
+from manager.secrets.kinds import SECRET
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.secrets.secrets import SECRET
 from manager.state.objects.rollout import RolloutState
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import InvalidSpec

@@ -3,16 +3,12 @@
 from __future__ import annotations
 
 from manager.secrets.core.events import to_version_event
-from manager.secrets.secrets import SECRET
-from manager.secrets.secrets_and_configs import remove_object
+from manager.secrets.kinds import SECRET
+from manager.secrets.operations import remove_object
 from manager.state.core.tables import SECRETS
 from manager.state.core.watch import WatchFilter
 from tests.fakes.service_cluster import service_cluster
-from tests.unit.manager.secrets.harness import (
-    roll_back_secret,
-    rotate,
-    store_unnumbered_versions,
-)
+from tests.unit.manager.secrets.harness import roll_back_secret, rotate, store_unnumbered_versions
 
 
 async def test_only_new_versions_are_events() -> None:

@@ -4,21 +4,16 @@ from __future__ import annotations
 
 import pytest
 
+from manager.secrets.kinds import SECRET
+from manager.secrets.operations import create_object, remove_object
 from manager.secrets.queries import list_history
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.secrets.secrets import SECRET
-from manager.secrets.secrets_and_configs import create_object, remove_object
 from skep.api.cluster_errors import NoSuchSecret
 from skep.api.types.contents import Cause
 from skep.api.types.secrets import SecretSpec
 from tests.fakes.access import user
 from tests.fakes.service_cluster import service_cluster
-from tests.unit.manager.secrets.harness import (
-    numbers,
-    rotate,
-    start,
-    store_unnumbered_versions,
-)
+from tests.unit.manager.secrets.harness import numbers, rotate, start, store_unnumbered_versions
 
 
 async def test_history_has_number_author_cause_and_users() -> None:

@@ -7,9 +7,9 @@ from msgspec.structs import replace
 
 from manager.rollouts.core.machine import RolloutCommand
 from manager.rollouts.operations import control_rollout
+from manager.secrets.kinds import SECRET
+from manager.secrets.operations import create_object
 from manager.secrets.queries import inspect_rotation
-from manager.secrets.secrets import SECRET
-from manager.secrets.secrets_and_configs import create_object
 from skep.api.types.contents import RotationState, ServiceRotation
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import UpdateConfig

@@ -4,19 +4,13 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from manager.secrets.kinds import SECRET
+from manager.secrets.operations import create_object
 from manager.secrets.queries import list_all_usage, list_usage
-from manager.secrets.secrets import SECRET
-from manager.secrets.secrets_and_configs import create_object
 from skep.api.types.secrets import SecretSpec
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.orchestrator.core.world import replicas
-from tests.unit.manager.secrets.harness import (
-    CANARY,
-    rotate,
-    start,
-    wait_for_pause,
-    with_secret,
-)
+from tests.unit.manager.secrets.harness import CANARY, rotate, start, wait_for_pause, with_secret
 
 
 def summarize(cluster: ServiceCluster) -> list[tuple[int, str, str, str]]:

@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from manager.secrets.drivers.core.values import DriverValues
+from manager.dispatcher.core.driver_values import DriverValues
 from manager.secrets.drivers.loop import DriverLoop
+from manager.secrets.kinds import SECRET
+from manager.secrets.operations import create_object
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.secrets.secrets import SECRET
-from manager.secrets.secrets_and_configs import create_object
 from manager.services.remove import remove_service
 from skep.api.access.principal import SYSTEM
 from skep.api.plugins.discovery import PluginDirectories

@@ -12,9 +12,9 @@ from structlog.testing import capture_logs
 from manager.rollouts.core.machine import RolloutCommand
 from manager.secrets.generate.core.findings import check_renewals
 from manager.secrets.generate.core.renewals import compute_renewal_ns
+from manager.secrets.kinds import SECRET
+from manager.secrets.operations import remove_object
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.secrets.secrets import SECRET
-from manager.secrets.secrets_and_configs import remove_object
 from manager.services.create import create_service
 from manager.state.objects.secret import Secret
 from skep.api.access.principal import SYSTEM

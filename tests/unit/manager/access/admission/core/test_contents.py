@@ -4,10 +4,10 @@ import pytest
 from msgspec.structs import replace
 
 from manager.secrets.core.names import format_old_version_name
-from manager.secrets.plan import plan_rotation
+from manager.secrets.dry_run import plan_rotation
+from manager.secrets.kinds import SECRET
+from manager.secrets.operations import remove_object, update_object
 from manager.secrets.rollback import roll_back_secret_or_config
-from manager.secrets.secrets import SECRET
-from manager.secrets.secrets_and_configs import remove_object, update_object
 from manager.secrets.update import update_secret_or_config
 from manager.services.create import create_service
 from skep.api.access.principal import SYSTEM

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from manager.secrets.secrets import SECRET
-from manager.secrets.secrets_and_configs import create_object
+from manager.secrets.kinds import SECRET
+from manager.secrets.operations import create_object
 from manager.services.core.labels import check_service_labels
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.change_mode import MODE_LABEL, SIGNAL_LABEL, get_change_signal

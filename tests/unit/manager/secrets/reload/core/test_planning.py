@@ -10,10 +10,10 @@ from msgspec.structs import replace
 
 from manager.secrets.core.history import list_versions
 from manager.secrets.core.usage import list_uses
-from manager.secrets.plan import plan_rotation
+from manager.secrets.dry_run import plan_rotation
+from manager.secrets.kinds import SECRET
+from manager.secrets.operations import create_object
 from manager.secrets.reload.core.progress import get_reload_number, is_reloading, list_notified_ids
-from manager.secrets.secrets import SECRET
-from manager.secrets.secrets_and_configs import create_object
 from manager.state.objects.task import Task
 from manager.tasks.list import list_tasks
 from manager.tasks.render import to_api

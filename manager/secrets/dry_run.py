@@ -5,10 +5,10 @@ from __future__ import annotations
 from manager.routing.env import ClusterEnv
 from manager.secrets.core.history import T, list_older_versions
 from manager.secrets.core.usage import is_active
+from manager.secrets.kinds import SecretOrConfigKind
 from manager.secrets.reload.core.eligibility import is_reload
 from manager.secrets.reload.core.progress import list_notified_ids
 from manager.secrets.rotate import prepare_rotation
-from manager.secrets.secrets_and_configs import SecretOrConfigKind
 from manager.state.core.tables import ROLLOUTS, SERVICES
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service

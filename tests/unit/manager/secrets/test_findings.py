@@ -8,12 +8,11 @@ from msgspec.structs import replace
 from manager.monitoring.overview.core.cluster import Voter
 from manager.monitoring.overview.core.overview import Observations, build_overview
 from manager.rollouts.core.machine import RolloutCommand
-from manager.secrets.configs import CONFIG
-from manager.secrets.expiry.core.findings import check_expiries
+from manager.secrets.findings import check_expiries
+from manager.secrets.kinds import CONFIG, SECRET
 from manager.secrets.metrics import build_secret_gauges
+from manager.secrets.operations import create_object
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.secrets.secrets import SECRET
-from manager.secrets.secrets_and_configs import create_object
 from manager.services.create import create_service
 from manager.state.objects.secret import Secret
 from skep.api.access.principal import SYSTEM

@@ -1,4 +1,4 @@
-"""Ask Vault whether it trusts a key, before that key signs.
+"""Connect to the cluster's Vault, and ask whether it trusts a key before that key signs.
 
 A Vault with a fixed list of public keys does not learn of a new key. The check logs in with an
 audience that no role accepts: Vault verifies the signature first, so its refusal tells whether it
@@ -7,14 +7,15 @@ knows the key.
 
 from __future__ import annotations
 
+import asyncio
 from contextlib import suppress
-from typing import Final
+from importlib import import_module
+from typing import TYPE_CHECKING, Final
 
 from manager.gateway.core.ca_labels import get_swarm_labels
 from manager.identity.core.claims import TokenRequest
+from manager.identity.core.vault_settings import load_settings
 from manager.identity.tokens import issue_token
-from manager.secrets.vault.core.settings import load_settings
-from manager.secrets.vault.reader import create_client
 from manager.state.core.query import View
 from manager.state.objects.signing_key import SigningKey
 from manager.state.replicated_store import ReplicatedStore
@@ -24,8 +25,18 @@ from skep.vault.core.settings import ADDRESS, VaultSettings
 from skep.vault.core.sources import parse_source
 from skep.vault.errors import VaultRefused, VaultUnavailable
 
+if TYPE_CHECKING:
+    from skep.vault.client import VaultClient
+
 _REQUEST: Final = TokenRequest({"sub": "key-check", "kind": "key-check"}, "skep-key-check")
 _MAX_SECRET_ROLES: Final = 3
+
+
+async def create_client(settings: VaultSettings) -> VaultClient:
+    """Return a client. Its module is slow to import, so that happens in a thread."""
+    module = await asyncio.to_thread(import_module, "skep.vault.client")
+    client: VaultClient = module.VaultClient(settings.address, settings.ca_pem, settings.namespace)
+    return client
 
 
 async def check_key(store: ReplicatedStore, key: SigningKey) -> str:

@@ -7,18 +7,14 @@ versions are renamed, and carry the original name in their `VERSION_OF_LABEL` la
 from __future__ import annotations
 
 import hmac
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
-from typing import Any, Generic, TypeAlias
+from collections.abc import Sequence
 
 from msgspec.structs import replace
 
 from manager.gateway.core.ca_labels import check_ca_labels
-from manager.gateway.core.certificate_admission import (
-    check_certificate_secret,
-    list_services_using_certificate,
-)
+from manager.gateway.core.certificate_admission import list_services_using_certificate
 from manager.routing.env import ClusterEnv
+from manager.secrets.complete_spec import complete_spec
 from manager.secrets.core.history import T, list_older_versions
 from manager.secrets.core.names import VERSION_OF_LABEL
 from manager.secrets.core.references import secret_and_config_ids
@@ -26,10 +22,10 @@ from manager.secrets.core.references_in_labels import find_label_referrers
 from manager.secrets.core.takeover import check_older_versions
 from manager.secrets.core.validate import check_changed_labels
 from manager.secrets.core.versions import create_first_version, remove_version
-from manager.secrets.source_specs import complete_spec
+from manager.secrets.distribute import check_gateway_tls_use
+from manager.secrets.kinds import SecretOrConfigKind, Spec
 from manager.stacks.core.history import list_referring_revisions
 from manager.state.core.specs_in_use import task_specs_in_use
-from manager.state.core.tables import Table
 from manager.state.core.transaction import Transaction
 from manager.state.object_filters import NameFilters
 from manager.state.objects.config import Config
@@ -42,29 +38,8 @@ from skep.api.cluster_errors import OnlyLabelsChange, UsedByServices
 from skep.api.filters import Filters
 from skep.api.ids import new_object_id
 from skep.api.paging import Page, PageRequest
-from skep.api.types.configs import ConfigSpec
 from skep.api.types.objects import ClusterObject, IDResponse
 from skep.api.types.secrets import SecretSpec
-
-Spec: TypeAlias = SecretSpec | ConfigSpec
-
-
-@dataclass(frozen=True, slots=True)
-class SecretOrConfigKind(Generic[T]):
-    """The differences between secrets and configs.
-
-    factory:   returns a new object with an id and a spec.
-    check:     refuses an invalid spec. Errors: InvalidSpec.
-    to_api:    returns an object in the API's form.
-    is_hidden: returns whether an object is internal, and left out of listings.
-    """
-
-    table: Table[T]
-    spec: type[Spec]
-    factory: Callable[[str, Any], T]
-    check: Callable[[Any], None]
-    to_api: Callable[[T], ClusterObject]
-    is_hidden: Callable[[T], bool]
 
 
 async def create_object(
@@ -84,17 +59,6 @@ async def create_object(
 
     await env.store.update(change)
     return IDResponse(created.id)
-
-
-def check_gateway_tls_use(tx: Transaction, stored: Secret | Config) -> tuple[list[str], list[str]]:
-    """Reject a secret or config that would break the HTTP gateway's TLS certificates.
-
-    Returns two lists: the names of the services that use it as a certificate, and any warnings.
-
-    Errors:  InvalidArgument.
-    """
-    check_ca_labels(tx, stored.spec.Name)
-    return check_certificate_secret(tx, stored) if isinstance(stored, Secret) else ([], [])
 
 
 async def list_objects(

@@ -4,18 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from manager.secrets.plan import plan_rotation
-from manager.secrets.secrets import SECRET
+from manager.secrets.dry_run import plan_rotation
+from manager.secrets.kinds import SECRET
 from skep.api.errors import InvalidArgument
 from skep.api.types.contents import PlannedUpdate, UpdateAction
 from tests.fakes.service_cluster import service_cluster
 from tests.unit.manager.orchestrator.core.world import replicas
-from tests.unit.manager.secrets.harness import (
-    CANARY,
-    rotate,
-    start,
-    wait_for_tasks,
-)
+from tests.unit.manager.secrets.harness import CANARY, rotate, start, wait_for_tasks
 
 
 @pytest.mark.parametrize(("labels", "strategy"), [({}, ""), (CANARY, "canary")])

@@ -6,25 +6,82 @@ A service in a canary or blue-green rollout has two sides, stable and canary, an
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
+from manager.gateway.core.ca_labels import check_ca_labels
+from manager.gateway.core.certificate_admission import check_certificate_secret
 from manager.orchestrator.core.dirty import differs_beyond_versions
 from manager.orchestrator.core.updater import has_unfinished_update, is_update_paused
 from manager.rollouts.core.changes import active_rollout, record_service_change, stable_service
+from manager.secrets.core.history import T, get_number, list_older_versions
 from manager.secrets.core.references import secret_and_config_ids, with_versions
+from manager.secrets.core.references_in_labels import check_new_version, find_label_referrers
 from manager.secrets.core.usage import list_services_using
 from manager.secrets.core.variables import check_variable_values
+from manager.secrets.expiry.core.expiry import describe_expired
+from manager.secrets.kinds import SecretOrConfigKind
 from manager.services.update import next_spec_version, with_new_spec
 from manager.state.core.revisions import revisions_of
 from manager.state.core.specs_in_use import specs_in_use
 from manager.state.core.transaction import Transaction
+from manager.state.objects.config import Config
 from manager.state.objects.rollout import Rollout
+from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from skep.api.access.principal import SYSTEM
 from skep.api.labels.tasks import has_same_tasks
+from skep.api.types.contents import RotateResponse
 from skep.api.types.services import ServiceSpec
+
+
+def distribute_version(
+    tx: Transaction,
+    kind: SecretOrConfigKind[T],
+    current: T,
+    author: str,
+    *,
+    is_new: bool,
+    siblings: Sequence[Secret | Config] = (),
+) -> RotateResponse:
+    """Check the current version against its users, and update the services that lack it.
+
+    siblings: current versions of other names, which each service gets in the same update.
+    """
+    rows = tx.rows(kind.table)
+    names: set[str] = set()
+    if is_new and isinstance(current, Secret):
+        check_new_version(tx, current)
+        names = set(find_label_referrers(tx, current))
+    tls_services, warnings = check_gateway_tls_use(tx, current)
+    names.update(tls_services)
+    versions: list[Secret | Config] = [current, *siblings]
+    new_ids = {
+        older.id: version.id
+        for version in versions
+        for older in list_older_versions(rows, version.spec.Name)
+    }
+    services: list[Service] = update_services(tx, new_ids, author)
+    return RotateResponse(
+        ID=current.id,
+        Version=get_number(rows, current),
+        Services=sorted(names.union(service.spec.Name for service in services)),
+        Jobs=sorted(service.spec.Name for service in services if service.job is not None),
+        Unchanged=not is_new,
+        Warnings=warnings or describe_expired(current, tx.now_ns),
+    )
+
+
+def check_gateway_tls_use(tx: Transaction, stored: Secret | Config) -> tuple[list[str], list[str]]:
+    """Reject a secret or config that would break the HTTP gateway's TLS certificates.
+
+    Returns two lists: the names of the services that use it as a certificate, and any warnings.
+
+    Errors:  InvalidArgument.
+    """
+    check_ca_labels(tx, stored.spec.Name)
+    return check_certificate_secret(tx, stored) if isinstance(stored, Secret) else ([], [])
 
 
 def update_services(tx: Transaction, new_ids: Mapping[str, str], author: str) -> list[Service]:
