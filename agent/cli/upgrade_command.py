@@ -8,16 +8,16 @@ from __future__ import annotations
 import argparse
 import json
 import runpy
-import sqlite3
 import sys
 import tomllib
 from collections.abc import Iterator, Mapping
-from contextlib import closing, suppress
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import msgspec
+from sqlalchemy.exc import SQLAlchemyError
 
 from agent.adapters.unix_http import send_request
 from agent.cli.host_flag import add_host_flag, parse_socket_path
@@ -49,6 +49,7 @@ from skep.api.formats import CLUSTER_SCHEMA, FILES, MIN_RELEASE_BY_SCHEMA
 from skep.api.types.services import Service
 from skep.api.versions import SKEP_COMPONENT
 from skep.client.command import Command
+from skep.process.sqlite import open_database, read_version
 from skep.process.version import installed_version
 
 _INITIAL_FORMAT_VERSION = 1
@@ -285,11 +286,10 @@ def _read_json_version(path: Path) -> int | None:
 
 def _read_database_version(path: Path) -> int | None:
     try:
-        with closing(sqlite3.connect(f"{path.absolute().as_uri()}?mode=ro", uri=True)) as database:
-            row = database.execute("SELECT version FROM schema").fetchone()
-    except sqlite3.Error:
+        with open_database(path.absolute(), "ro") as connection:
+            return read_version(connection)
+    except SQLAlchemyError:
         return None
-    return int(row[0]) if row else None
 
 
 COMMAND = Command(

@@ -12,19 +12,21 @@ import asyncio
 import sqlite3
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing
-from functools import partial
+from contextlib import ExitStack
+from itertools import groupby
 from pathlib import Path
-from typing import Any
 
 import structlog
+from sqlalchemy import Connection, bindparam, delete, select
+from sqlalchemy.dialects.sqlite import insert
+from sqlalchemy.exc import OperationalError, SQLAlchemyError
 
+from engine.adapters.database_tables import MIGRATIONS, RECORDS
 from engine.adapters.disk_reserve import DiskReserve
-from engine.adapters.schema import ensure_schema
 from engine.adapters.syncfs import sync_filesystems
 from engine.ports.records import SYNCED_KINDS, RecordChange, RecordKind
 from skep.api.errors import Internal
-from skep.process.sqlite import open_database
+from skep.process.sqlite import NewerSchema, describe_error, find_corruption, migrate, open_database
 
 log = structlog.get_logger(__name__)
 
@@ -35,12 +37,13 @@ _PRAGMAS = (
     "wal_autocheckpoint = 2000",
     "cache_size = -4000",
 )
-_SELECT = "SELECT key, document FROM records WHERE kind = ?"
-_UPSERT = (
-    "INSERT INTO records (kind, key, document) VALUES (?, ?, ?) "
-    "ON CONFLICT (kind, key) DO UPDATE SET document = excluded.document"
+_INSERT = insert(RECORDS)
+_UPSERT = _INSERT.on_conflict_do_update(
+    index_elements=RECORDS.primary_key, set_={"document": _INSERT.excluded.document}
 )
-_DELETE = "DELETE FROM records WHERE kind = ? AND key = ?"
+_DELETE = delete(RECORDS).where(
+    RECORDS.c.kind == bindparam("kind"), RECORDS.c.key == bindparam("key")
+)
 
 
 class DatabaseRecords:
@@ -49,7 +52,7 @@ class DatabaseRecords:
     def __init__(
         self,
         path: Path,
-        connection: sqlite3.Connection,
+        connection: Connection,
         executor: ThreadPoolExecutor,
         file_directories: Sequence[Path],
     ) -> None:
@@ -110,9 +113,11 @@ class DatabaseRecords:
             self._writer = None
 
     def _load(self, kind: RecordKind) -> dict[str, bytes]:
+        query = select(RECORDS.c.key, RECORDS.c.document).where(RECORDS.c.kind == kind)
         try:
-            return dict(self._connection.execute(_SELECT, (kind,)))
-        except sqlite3.Error as error:
+            with self._connection.begin():
+                return {row.key: row.document for row in self._connection.execute(query)}
+        except SQLAlchemyError as error:
             raise _translate_error(self._path, error) from error
 
     def _write(self, changes: Sequence[RecordChange]) -> None:
@@ -120,25 +125,29 @@ class DatabaseRecords:
         try:
             try:
                 self._commit(changes)
-            except sqlite3.OperationalError as error:
+            except OperationalError as error:
                 if not (_is_disk_full(error) and self._reserve.release()):
                     raise
                 log.warning("records.disk_full", path=str(self._path))
                 self._commit(changes)
-        except sqlite3.Error as error:
+        except SQLAlchemyError as error:
             raise _translate_error(self._path, error) from error
         self._reserve.allocate()
 
     def _commit(self, changes: Sequence[RecordChange]) -> None:
         """Commit the changes atomically; consecutive upserts or deletes share one statement."""
         synchronous = "FULL" if any(change.kind in SYNCED_KINDS for change in changes) else "NORMAL"
-        with self._connection:
+        with self._connection.begin():
             # SQLite begins the transaction at the first write, so the pragma is still allowed here.
             if synchronous != self._synchronous:
-                self._connection.execute(f"PRAGMA synchronous = {synchronous}")
+                self._connection.exec_driver_sql(f"PRAGMA synchronous = {synchronous}")
                 self._synchronous = synchronous
-            for statement, rows in _group_statements(changes):
-                self._connection.executemany(statement, rows)
+            for is_delete, group in groupby(changes, lambda change: change.document is None):
+                rows = [
+                    {"kind": change.kind, "key": change.key, "document": change.document}
+                    for change in group
+                ]
+                self._connection.execute(_DELETE if is_delete else _UPSERT, rows)
 
     def _close(self) -> None:
         self._executor.shutdown(wait=True)
@@ -162,38 +171,25 @@ async def open_records(path: Path, file_directories: Sequence[Path] = ()) -> Dat
     return DatabaseRecords(path, connection, executor, file_directories)
 
 
-def _open(path: Path) -> sqlite3.Connection:
+def _open(path: Path) -> Connection:
     try:
         path.parent.mkdir(mode=0o711, parents=True, exist_ok=True)
         path.touch(mode=0o600, exist_ok=True)
         with ExitStack() as on_error:
-            connection = on_error.enter_context(closing(_connect(path)))
-            (check_result,) = connection.execute("PRAGMA quick_check(1)").fetchone()
-            if check_result != "ok":
-                raise _corruption_error(path, str(check_result))
-            ensure_schema(connection, partial(_connect, path))
+            connection = on_error.enter_context(open_database(path, "rw", _PRAGMAS))
+            with connection.begin():
+                if corruption := find_corruption(connection):
+                    raise _corruption_error(path, corruption)
+            migrate(connection, MIGRATIONS)
             on_error.pop_all()
-    except (sqlite3.Error, OSError) as error:
+    except NewerSchema as error:
+        raise Internal(
+            f"the engine's database has version {error.version}, but this Skep supports up to "
+            f"version {len(MIGRATIONS)}: run the newer Skep that wrote it"
+        ) from error
+    except (SQLAlchemyError, OSError) as error:
         raise _translate_error(path, error) from error
     return connection
-
-
-def _connect(path: Path) -> sqlite3.Connection:
-    return open_database(path, "rwc", _PRAGMAS)
-
-
-def _group_statements(changes: Sequence[RecordChange]) -> list[tuple[str, list[tuple[Any, ...]]]]:
-    batches: list[tuple[str, list[tuple[Any, ...]]]] = []
-    for change in changes:
-        row: tuple[Any, ...]
-        statement, row = _UPSERT, (change.kind, change.key, change.document)
-        if change.document is None:
-            statement, row = _DELETE, row[:2]
-        if batches and batches[-1][0] == statement:
-            batches[-1][1].append(row)
-        else:
-            batches.append((statement, [row]))
-    return batches
 
 
 def _resolve_future(committed: asyncio.Future[None], failure: Internal | None) -> None:
@@ -206,7 +202,9 @@ def _resolve_future(committed: asyncio.Future[None], failure: Internal | None) -
 
 
 def _is_disk_full(error: Exception) -> bool:
-    return getattr(error, "sqlite_errorcode", None) == sqlite3.SQLITE_FULL
+    return isinstance(error, OperationalError) and (
+        getattr(error.orig, "sqlite_errorcode", None) == sqlite3.SQLITE_FULL
+    )
 
 
 def _corruption_error(path: Path, detail: str) -> Internal:
@@ -219,7 +217,7 @@ def _corruption_error(path: Path, detail: str) -> Internal:
 
 
 def _translate_error(path: Path, error: Exception) -> Internal:
-    reason = str(error)
+    reason = describe_error(error)
     if "malformed" in reason or "not a database" in reason:
         return _corruption_error(path, reason)
     if _is_disk_full(error):

@@ -1,4 +1,4 @@
-"""The tables of engine.db.
+"""The table of engine.db and tasks.db, and its migrations.
 
 Each record is a JSON-encoded Struct from api/ or engine/. Only its kind and key have their own
 columns, because the database is read once at startup, and all queries are served from memory.
@@ -6,15 +6,13 @@ columns, because the database is read once at startup, and all queries are serve
 
 from __future__ import annotations
 
-from sqlalchemy import Column, Integer, LargeBinary, MetaData, String, Table
+from collections.abc import Sequence
+
+from sqlalchemy import Column, Connection, LargeBinary, MetaData, String, Table
+
+from skep.process.sqlite import Migration
 
 METADATA = MetaData()
-
-SCHEMA = Table(
-    "schema",
-    METADATA,
-    Column("version", Integer, nullable=False),
-)
 
 RECORDS = Table(
     "records",
@@ -24,3 +22,11 @@ RECORDS = Table(
     Column("document", LargeBinary, nullable=False),
     sqlite_with_rowid=False,
 )
+
+
+def _create_records(connection: Connection) -> None:
+    """Version 1: one table of documents."""
+    RECORDS.create(connection, checkfirst=True)
+
+
+MIGRATIONS: Sequence[Migration] = (_create_records,)

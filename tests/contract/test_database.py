@@ -7,15 +7,19 @@ import os
 import signal
 import sqlite3
 import sys
+import traceback
 from pathlib import Path
 
 import pytest
-from sqlalchemy import Connection, create_engine, text
+from sqlalchemy import Connection, inspect, text
+from sqlalchemy.exc import OperationalError
 
+from engine.adapters import database
 from engine.adapters.database import open_records
-from engine.adapters.migrate import STEPS, migrate
+from engine.adapters.database_tables import MIGRATIONS
 from engine.ports.records import RecordChange
 from skep.api.errors import Internal
+from skep.process.sqlite import migrate, open_database, read_version
 
 _WRITE_FOREVER = """
 import asyncio, sys
@@ -123,13 +127,68 @@ async def test_pending_migrations_are_applied_once(tmp_path: Path) -> None:
     records = await open_records(path)
     await records.apply([RecordChange("volume", "data", b"{}")])
     await records.close()
-    engine = create_engine(f"sqlite:///{path}")
-    steps = (*STEPS, second_step)
-    with engine.begin() as connection:
-        assert 2 == migrate(connection, steps)
-        assert 2 == migrate(connection, steps)
-        assert 1 == connection.execute(text("SELECT count(*) FROM records")).scalar_one()
-    engine.dispose()
+    with open_database(path, "rw") as connection:
+        migrate(connection, (*MIGRATIONS, second_step))
+        migrate(connection, (*MIGRATIONS, second_step))
+
+        assert read_version(connection) == 2
+        assert connection.scalar(text("SELECT count(*) FROM records")) == 1
+
+
+def test_failed_migration_leaves_no_table(tmp_path: Path) -> None:
+    def fail(connection: Connection) -> None:
+        connection.execute(text("DROP TABLE missing"))
+
+    (tmp_path / "engine.db").touch()
+    with open_database(tmp_path / "engine.db", "rw") as connection:
+        with pytest.raises(OperationalError, match="no such table: missing"):
+            migrate(connection, (*MIGRATIONS, fail))
+
+        assert inspect(connection).get_table_names() == []
+
+
+async def test_failed_write_changes_nothing_and_reveals_no_value(tmp_path: Path) -> None:
+    path = tmp_path / "engine.db"
+    records = await open_records(path)
+    await records.apply([RecordChange("volume", "data", b"{}")])
+    with open_database(path, "rw") as connection:
+        connection.execute(
+            text("CREATE TRIGGER fail BEFORE INSERT ON records BEGIN SELECT RAISE(FAIL, 'no'); END")
+        )
+    password = "hunter2"
+
+    with pytest.raises(Internal) as caught:
+        await records.apply(
+            [RecordChange("volume", "data", None), RecordChange("volume", password, b"{}")]
+        )
+
+    assert caught.value.message == f"the engine's database {path} failed: no"
+    assert password not in "".join(traceback.format_exception(caught.value))
+    assert await records.load("volume") == {"data": b"{}"}
+    await records.close()
+
+
+async def test_full_disk_is_reported_and_a_later_write_succeeds(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(database, "_PRAGMAS", (*database._PRAGMAS, "max_page_count = 20"))
+    records = await open_records(tmp_path / "engine.db")
+    await records.apply([RecordChange("volume", "first", b"{}")])
+
+    with pytest.raises(Internal, match="no space left on device"):
+        await records.apply([RecordChange("volume", "large", bytes(1 << 20))])
+    await records.apply([RecordChange("volume", "last", b"{}")])
+
+    assert set(await records.load("volume")) == {"first", "last"}
+    await records.close()
+
+
+async def test_path_may_contain_the_special_characters_of_a_url(tmp_path: Path) -> None:
+    path = tmp_path / "a b?c#d%20é" / "engine.db"
+
+    await (await open_records(path)).close()
+
+    assert path.read_bytes().startswith(b"SQLite format 3")
 
 
 async def test_unwritable_path_is_reported(tmp_path: Path) -> None:

@@ -10,22 +10,20 @@ import re
 import sqlite3
 from collections.abc import Mapping
 from contextlib import closing
-from functools import partial
 from pathlib import Path
 
 import pytest
 
 from agent.adapters import overlay_journal
 from agent.core.node_state import VERSION as NODE_VERSION
-from engine.adapters import schema as engine_schema
-from engine.adapters.migrate import STEPS as ENGINE_STEPS
-from engine.adapters.migrate import migrate_file
-from manager.raft.storage import recovery, tables
+from engine.adapters.database_tables import MIGRATIONS as ENGINE_MIGRATIONS
+from manager.raft.storage.tables import MIGRATIONS as RAFT_MIGRATIONS
 from manager.state.core import additions
 from manager.state.core.migrate import SCHEMA
 from skep.api import wire_version
 from skep.api.formats import CLUSTER_SCHEMA, FILES
 from skep.pki.keyring import KeyFile
+from skep.process.sqlite import migrate, open_database
 from tests.formats.shapes import FORMATS, Shape, shape_of
 
 RELEASES = sorted((Path(__file__).parents[1] / "data" / "formats").glob("*.txt"))
@@ -33,17 +31,43 @@ FORMATS_PAGE = Path(__file__).parents[2] / "docs" / "formats.md"
 
 # The version of each format in the code; the docs and the upgrade check must agree with it.
 VERSIONS: Mapping[str, int] = {
-    "engine.db": len(ENGINE_STEPS),
-    "tasks.db": len(ENGINE_STEPS),
+    "engine.db": len(ENGINE_MIGRATIONS),
+    "tasks.db": len(ENGINE_MIGRATIONS),
     "overlay.journal": overlay_journal.VERSION,
     "node.json": NODE_VERSION,
     "keys.json": KeyFile(kek_digest="", keys=()).version,
-    "raft.db": recovery.FILE_VERSION,
+    "raft.db": len(RAFT_MIGRATIONS),
     "cluster state": SCHEMA,
     "node messages": wire_version.VERSION,
 }
 # Formats that mixed versions read register each added field with the version that added it.
 REGISTERED_FIELDS = {"cluster state": additions.FIELDS, "node messages": wire_version.ADDED_FIELDS}
+
+ENGINE_DB_VERSION_1 = """
+CREATE TABLE schema (version INTEGER NOT NULL);
+CREATE TABLE records (
+    kind VARCHAR NOT NULL, "key" VARCHAR NOT NULL, document BLOB NOT NULL, PRIMARY KEY (kind, "key")
+) WITHOUT ROWID;
+INSERT INTO schema VALUES (1);
+"""
+RAFT_DB_VERSION_1 = """
+CREATE TABLE schema (version INTEGER NOT NULL);
+CREATE TABLE state (
+    id INTEGER NOT NULL, payload BLOB NOT NULL, checksum INTEGER NOT NULL, PRIMARY KEY (id)
+);
+CREATE TABLE log (
+    position INTEGER NOT NULL, term INTEGER NOT NULL, kind INTEGER NOT NULL, payload BLOB NOT NULL,
+    checksum INTEGER NOT NULL, PRIMARY KEY (position)
+);
+CREATE TABLE snapshot (
+    handle INTEGER NOT NULL, payload BLOB NOT NULL, checksum INTEGER NOT NULL, PRIMARY KEY (handle)
+);
+CREATE TABLE piece (
+    handle INTEGER NOT NULL, number INTEGER NOT NULL, payload BLOB NOT NULL,
+    checksum INTEGER NOT NULL, PRIMARY KEY (handle, number)
+);
+INSERT INTO schema VALUES (1);
+"""
 
 
 def read_shapes(release: Path) -> dict[str, Shape]:
@@ -106,23 +130,19 @@ def test_docs_list_every_format_with_its_version() -> None:
     assert {name: str(version) for name, version in VERSIONS.items()}.items() <= rows.items()
 
 
-def test_raft_file_is_opened_with_the_version_and_tables_of_its_migrations() -> None:
-    assert len(tables.MIGRATIONS) == recovery.FILE_VERSION
-    assert tables.METADATA.tables.keys() == recovery.TABLE_NAMES
-
-
 @pytest.mark.parametrize(
-    ("script", "migrate"),
-    [(engine_schema.CREATE_SCRIPT, migrate_file), (recovery.CREATE_SCRIPT, tables.migrate)],
+    ("migrations", "released"),
+    [(ENGINE_MIGRATIONS, ENGINE_DB_VERSION_1), (RAFT_MIGRATIONS, RAFT_DB_VERSION_1)],
     ids=["engine.db", "raft.db"],
 )
-def test_new_database_equals_the_result_of_all_migrations(tmp_path: Path, script, migrate) -> None:
-    def dump(path: Path) -> list[str]:
-        with closing(sqlite3.connect(path)) as connection:
-            return [re.sub(r"\s", "", statement) for statement in connection.iterdump()]
+def test_new_database_equals_a_migrated_one_of_the_first_release(
+    tmp_path: Path, migrations, released: str
+) -> None:
+    def dump_migrated(path: Path, script: str) -> list[str]:
+        with closing(sqlite3.connect(path)) as database:
+            database.executescript(script)
+            with open_database(path, "rw") as connection:
+                migrate(connection, migrations)
+            return [re.sub(r"\s", "", statement) for statement in database.iterdump()]
 
-    with closing(sqlite3.connect(tmp_path / "new.db")) as connection:
-        connection.executescript(script)
-    migrate(partial(sqlite3.connect, tmp_path / "migrated.db"))
-
-    assert dump(tmp_path / "new.db") == dump(tmp_path / "migrated.db")
+    assert dump_migrated(tmp_path / "new.db", "") == dump_migrated(tmp_path / "old.db", released)

@@ -4,48 +4,40 @@ SQLite in WAL mode with synchronous=FULL: a commit ends with an fsync of the wri
 Checkpoints run here, because SQLite's own hook ignores a failed fsync. Only one thread may write;
 `read_chunk` and `checkpoint` have their own connection for a second thread.
 
-Snapshots are stored in chunks, in the table `piece`. raft_tables.py defines the tables with
-SQLAlchemy; the statements here use the sqlite3 driver, which takes a third of the time.
 """
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Sequence
-from pathlib import Path
-from typing import Final
+from typing import Any
 
 from msgspec.structs import replace
+from sqlalchemy import (
+    ColumnElement,
+    Connection,
+    and_,
+    bindparam,
+    delete,
+    insert,
+    select,
+    tuple_,
+    update,
+)
 
 from manager.raft.core.messages import Entry, EntryId
 from manager.raft.storage.commit_mark import CommitMark
 from manager.raft.storage.interface import StoredSnapshot, WriteBatch
 from manager.raft.storage.record_codec import RecordCodec, SnapshotRecord, StateRecord
-from skep.process.sqlite import OpenMode, open_database
+from manager.raft.storage.tables import CHUNK, LOG, SNAPSHOT, STATE
 
-_INSERT_ENTRY = "INSERT INTO log (position, term, kind, payload, checksum) VALUES (?, ?, ?, ?, ?)"
-_UPDATE_STATE = "UPDATE state SET payload = ?, checksum = ? WHERE id = 1"
-_INSERT_SNAPSHOT = "INSERT INTO snapshot (handle, payload, checksum) VALUES (?, ?, ?)"
-_INSERT_CHUNK = "INSERT INTO piece (handle, number, payload, checksum) VALUES (?, ?, ?, ?)"
-_SELECT_CHUNK = "SELECT payload, checksum FROM piece WHERE handle = ? AND number = ?"
-_SELECT_ENTRIES = (
-    "SELECT position, term, kind, payload, checksum FROM log WHERE position > ? "
-    "ORDER BY position LIMIT ?"
-)
-_SELECT_NEXT_CHUNK = (
-    "SELECT handle, number, payload, checksum FROM piece WHERE (handle, number) > (?, ?) "
-    "ORDER BY handle, number LIMIT 1"
-)
-_SELECT_SNAPSHOT = "SELECT payload, checksum FROM snapshot WHERE handle = ?"
-_UPDATE_ENTRY = "UPDATE log SET payload = ?, checksum = ? WHERE position = ?"
-_UPDATE_SNAPSHOT = "UPDATE snapshot SET payload = ?, checksum = ? WHERE handle = ?"
-_UPDATE_CHUNK = "UPDATE piece SET payload = ?, checksum = ? WHERE handle = ? AND number = ?"
-# Position of the payload in a row of `_INSERT_ENTRY` and `_SELECT_ENTRIES`.
-_PAYLOAD_COLUMN: Final = 3
+# Every write runs these two statements, and building one takes longer than running it.
+_INSERT_ENTRIES = insert(LOG)
+_UPDATE_STATE = update(STATE).where(STATE.c.id == 1)
+
 _CHECKPOINT_BYTES = 4 << 20
 _PAGE_BYTES = 4096
 _JOURNAL_LIMIT_BYTES = 16 << 20
-_PRAGMAS = (
+WRITE_PRAGMAS = (
     "journal_mode = WAL",
     "synchronous = FULL",
     "wal_autocheckpoint = 0",
@@ -56,12 +48,12 @@ _PRAGMAS = (
 
 
 class RaftFile:
-    """An open raft.db. raft_open.py creates the instance after verifying the file's content."""
+    """An open raft.db. recovery.py creates the instance after verifying the file's content."""
 
     def __init__(
         self,
-        writer: sqlite3.Connection,
-        reader: sqlite3.Connection,
+        writer: Connection,
+        reader: Connection,
         codec: RecordCodec,
         mark: CommitMark,
         state: StateRecord,
@@ -81,7 +73,7 @@ class RaftFile:
     def write(self, batch: WriteBatch) -> None:
         """Write a batch in one transaction."""
         state = self._state
-        with self._writer:
+        with self._writer.begin():
             if batch.snapshot is not None:
                 state = self._replace_log(state, batch.snapshot)
             if batch.entries:
@@ -93,16 +85,16 @@ class RaftFile:
 
     def write_chunk(self, handle: int, number: int, chunk: bytes) -> None:
         """Store a chunk of a staged snapshot."""
-        payload, checksum = self._codec.seal_chunk(handle, number, chunk)
-        with self._writer:
-            self._writer.execute(_INSERT_CHUNK, (handle, number, payload, checksum))
-        self._wal_bytes += len(payload) + _PAGE_BYTES
+        sealed = self._codec.seal_chunk(handle, number, chunk)
+        with self._writer.begin():
+            self._writer.execute(insert(CHUNK), {"handle": handle, "number": number, **sealed})
+        self._wal_bytes += len(sealed["payload"]) + _PAGE_BYTES
 
     def save_snapshot(self, snapshot: StoredSnapshot) -> bool:
         """Commit the staged snapshot; return False if a newer one has already replaced the log."""
         if snapshot.meta.index < self._state.start_index:
             return False
-        with self._writer:
+        with self._writer.begin():
             state = self._put_state(self._put_snapshot(self._state, snapshot))
         self._on_commit(state)
         return True
@@ -111,11 +103,9 @@ class RaftFile:
         """Delete the entries up to an index, unless a received snapshot has replaced the log."""
         if index <= self._state.start_index:
             return
-        with self._writer:
-            (term,) = self._writer.execute(
-                "SELECT term FROM log WHERE position = ?", (index,)
-            ).fetchone()
-            self._writer.execute("DELETE FROM log WHERE position <= ?", (index,))
+        with self._writer.begin():
+            term = self._writer.scalars(select(LOG.c.term).where(LOG.c.position == index)).one()
+            self._writer.execute(delete(LOG).where(LOG.c.position <= index))
             state = self._put_state(replace(self._state, start_index=index, start_term=term))
         self._on_commit(state)
 
@@ -124,27 +114,28 @@ class RaftFile:
 
         Returns the index of the last re-encrypted entry, or None if there were no entries.
         """
-        with self._writer:
-            rows = self._writer.execute(_SELECT_ENTRIES, (after, count)).fetchall()
-            if not rows:
+        query = select(LOG).where(LOG.c.position > after).order_by(LOG.c.position).limit(count)
+        with self._writer.begin():
+            entries = [self._codec.open_entry(*row) for row in self._writer.execute(query).all()]
+            if not entries:
                 return None
-            for row in rows:
-                entry = self._codec.open_entry(*row)
-                index, _term, _kind, payload, checksum = self._codec.seal_entry(entry)
-                self._writer.execute(_UPDATE_ENTRY, (payload, checksum, index))
+            self._writer.execute(
+                update(LOG).where(LOG.c.position == bindparam("index")),
+                [{"index": entry.index, **self._codec.seal_entry(entry)} for entry in entries],
+            )
             state = self._put_state(self._state)
         self._on_commit(state)
-        self._wal_bytes += sum(len(row[_PAYLOAD_COLUMN]) for row in rows)
-        return int(rows[-1][0])
+        self._wal_bytes += sum(len(entry.data) for entry in entries)
+        return entries[-1].index
 
     def reseal_snapshot(self) -> None:
         """Re-encrypt the snapshot's header with the newest key."""
         handle = self._state.snapshot
-        with self._writer:
-            if row := self._writer.execute(_SELECT_SNAPSHOT, (handle,)).fetchone():
-                record = self._codec.open_snapshot(handle, *row)
-                sealed = self._codec.seal_snapshot(handle, record)
-                self._writer.execute(_UPDATE_SNAPSHOT, (*sealed, handle))
+        is_current = SNAPSHOT.c.handle == handle
+        with self._writer.begin():
+            if row := self._writer.execute(select(SNAPSHOT).where(is_current)).first():
+                sealed = self._codec.seal_snapshot(handle, self._codec.open_snapshot(*row))
+                self._writer.execute(update(SNAPSHOT).where(is_current), sealed)
             state = self._put_state(self._state)
         self._on_commit(state)
 
@@ -154,35 +145,38 @@ class RaftFile:
         Returns its handle and number, None if there is none. Includes chunks of staged snapshots,
         which may have been started with an older key.
         """
-        with self._writer:
-            row = self._writer.execute(_SELECT_NEXT_CHUNK, after).fetchone()
+        key = (CHUNK.c.handle, CHUNK.c.number)
+        query = select(CHUNK).where(tuple_(*key) > after).order_by(*key).limit(1)
+        with self._writer.begin():
+            row = self._writer.execute(query).first()
             if row is None:
                 return None
-            handle, number, *old_record = row
-            chunk = self._codec.open_chunk(handle, number, *old_record)
+            handle, number = row.handle, row.number
+            chunk = self._codec.open_chunk(*row)
             sealed = self._codec.seal_chunk(handle, number, chunk)
-            self._writer.execute(_UPDATE_CHUNK, (*sealed, handle, number))
+            self._writer.execute(update(CHUNK).where(_is_chunk(handle, number)), sealed)
         self._wal_bytes += len(chunk)
         return handle, number
 
     def delete_chunks(self, handle: int, count: int) -> bool:
         """Delete up to `count` chunks of a handle; return whether there may be more."""
         assert handle != self._state.snapshot, "cannot drop the current snapshot"
-        with self._writer:
+        has_handle = CHUNK.c.handle == handle
+        numbers = select(CHUNK.c.number).where(has_handle).order_by(CHUNK.c.number).limit(count)
+        with self._writer.begin():
             deleted = self._writer.execute(
-                "DELETE FROM piece WHERE handle = ? AND number IN "
-                "(SELECT number FROM piece WHERE handle = ? ORDER BY number LIMIT ?)",
-                (handle, handle, count),
+                delete(CHUNK).where(has_handle, CHUNK.c.number.in_(numbers))
             ).rowcount
         self._wal_bytes += _PAGE_BYTES
         return deleted == count
 
     def read_chunk(self, handle: int, number: int) -> bytes:
         """Return a snapshot chunk. Errors: LookupError, CorruptRecord, DecryptionFailed."""
-        row = self._reader.execute(_SELECT_CHUNK, (handle, number)).fetchone()
+        with self._reader.begin():
+            row = self._reader.execute(select(CHUNK).where(_is_chunk(handle, number))).first()
         if row is None:
             raise LookupError(handle, number)
-        return self._codec.open_chunk(handle, number, *row)
+        return self._codec.open_chunk(*row)
 
     def checkpoint(self) -> None:
         """Copy the write-ahead log's pages into the database.
@@ -209,24 +203,33 @@ class RaftFile:
         self._writer.close()
         self._mark.close()
 
-    def _checkpoint(self, connection: sqlite3.Connection, mode: str) -> None:
+    def _checkpoint(self, connection: Connection, mode: str) -> None:
         self._wal_bytes = 0
-        connection.execute(f"PRAGMA wal_checkpoint({mode})").fetchall()
+        with connection.begin():
+            connection.exec_driver_sql(f"PRAGMA wal_checkpoint({mode})").all()
         self._mark.sync()
 
     def _append(self, state: StateRecord, entries: Sequence[Entry]) -> StateRecord:
         first, last = entries[0].index, entries[-1]
         assert state.start_index < first <= state.last_index + 1, "entries leave a gap in the log"
         if first <= state.last_index:
-            self._writer.execute("DELETE FROM log WHERE position >= ?", (first,))
-        rows = [self._codec.seal_entry(entry) for entry in entries]
-        self._writer.executemany(_INSERT_ENTRY, rows)
-        self._wal_bytes += sum(len(row[_PAYLOAD_COLUMN]) for row in rows) + _PAGE_BYTES
+            self._writer.execute(delete(LOG).where(LOG.c.position >= first))
+        rows: list[dict[str, Any]] = [
+            {
+                "position": entry.index,
+                "term": entry.term,
+                "kind": int(entry.kind),
+                **self._codec.seal_entry(entry),
+            }
+            for entry in entries
+        ]
+        self._writer.execute(_INSERT_ENTRIES, rows)
+        self._wal_bytes += sum(len(row["payload"]) for row in rows) + _PAGE_BYTES
         return replace(state, last_index=last.index, last_term=last.term)
 
     def _replace_log(self, state: StateRecord, snapshot: StoredSnapshot) -> StateRecord:
         last = EntryId(index=snapshot.meta.index, term=snapshot.meta.term)
-        self._writer.execute("DELETE FROM log")
+        self._writer.execute(delete(LOG))
         return replace(
             self._put_snapshot(state, snapshot),
             start_index=last.index,
@@ -241,9 +244,9 @@ class RaftFile:
             encoded_member_table=snapshot.encoded_member_table,
             chunk_count=snapshot.chunk_count,
         )
-        payload, checksum = self._codec.seal_snapshot(snapshot.handle, record)
-        self._writer.execute("DELETE FROM snapshot")
-        self._writer.execute(_INSERT_SNAPSHOT, (snapshot.handle, payload, checksum))
+        sealed = self._codec.seal_snapshot(snapshot.handle, record)
+        self._writer.execute(delete(SNAPSHOT))
+        self._writer.execute(insert(SNAPSHOT), {"handle": snapshot.handle, **sealed})
         return replace(state, snapshot=snapshot.handle)
 
     def _put_state(self, state: StateRecord) -> StateRecord:
@@ -257,6 +260,5 @@ class RaftFile:
         self._wal_bytes += 2 * _PAGE_BYTES
 
 
-def connect(path: Path, mode: OpenMode) -> sqlite3.Connection:
-    """Open the file. The mode "ro" leaves even a damaged write-ahead log unchanged."""
-    return open_database(path, mode, () if mode == "ro" else _PRAGMAS)
+def _is_chunk(handle: int, number: int) -> ColumnElement[bool]:
+    return and_(CHUNK.c.handle == handle, CHUNK.c.number == number)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import struct
 import zlib
+from typing import TypedDict
 
 import msgspec
 
@@ -53,8 +54,13 @@ class SnapshotRecord(msgspec.Struct, frozen=True, array_like=True):
     chunk_count: int = msgspec.field(name="pieces")
 
 
-Sealed = tuple[bytes, int]
-"""An encrypted payload and its checksum."""
+class Sealed(TypedDict):
+    """The two columns that every table has: an encrypted payload, and its checksum."""
+
+    payload: bytes
+    checksum: int
+
+
 _state_decoder = msgspec.msgpack.Decoder(StateRecord)
 _snapshot_decoder = msgspec.msgpack.Decoder(SnapshotRecord)
 _encoder = msgspec.msgpack.Encoder()
@@ -74,12 +80,10 @@ class RecordCodec:
         """Return the state. Errors: CorruptRecord, DecryptionFailed."""
         return _state_decoder.decode(self._open(payload, checksum, _STATE_LOCATION, "the state"))
 
-    def seal_entry(self, entry: Entry) -> tuple[int, int, int, bytes, int]:
-        """Encrypt an entry; return its row: index, term, kind, payload and checksum."""
+    def seal_entry(self, entry: Entry) -> Sealed:
+        """Encrypt an entry; return its payload and checksum."""
         location = _ENTRY_LOCATION.pack(b"e", entry.index, entry.term, entry.kind)
-        plaintext = _KEY_LENGTH.pack(len(entry.key)) + entry.key + entry.data
-        payload, checksum = self._seal(plaintext, location)
-        return entry.index, entry.term, int(entry.kind), payload, checksum
+        return self._seal(_KEY_LENGTH.pack(len(entry.key)) + entry.key + entry.data, location)
 
     def open_entry(self, index: int, term: int, kind: int, payload: bytes, checksum: int) -> Entry:
         """Decrypt the entry in a row. Errors: CorruptRecord, DecryptionFailed."""
@@ -121,7 +125,7 @@ class RecordCodec:
 
     def _seal(self, plaintext: bytes, location: bytes) -> Sealed:
         payload = self._cipher.seal(plaintext, location)
-        return payload, zlib.crc32(payload, zlib.crc32(location))
+        return {"payload": payload, "checksum": zlib.crc32(payload, zlib.crc32(location))}
 
     def _open(self, payload: bytes, checksum: int, location: bytes, description: str) -> bytes:
         if not isinstance(payload, bytes) or checksum != zlib.crc32(payload, zlib.crc32(location)):

@@ -7,61 +7,30 @@ acknowledged entries breaks consensus for the whole cluster, while one missing m
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
-from functools import partial
+from contextlib import contextmanager
 from pathlib import Path
-from sqlite3 import Connection
-from sqlite3 import Error as SqliteError
-from typing import Final
 
 import msgspec
+from sqlalchemy import Connection, delete, func, insert, inspect, select
+from sqlalchemy.exc import SQLAlchemyError
 
 from manager.raft.core.messages import Entry, EntryId
 from manager.raft.storage.cipher import DecryptionFailed
 from manager.raft.storage.commit_mark import CommitMark, MarkDamaged, MarkLocked, create_mark
-from manager.raft.storage.database import RaftFile, connect
+from manager.raft.storage.database import WRITE_PRAGMAS, RaftFile
 from manager.raft.storage.interface import LogDamaged, LogFailed, StoredLog, StoredSnapshot
 from manager.raft.storage.record_codec import CorruptRecord, RecordCodec, StateRecord
+from manager.raft.storage.tables import CHUNK, LOG, METADATA, MIGRATIONS, SNAPSHOT, STATE
 from skep.process.atomic_files import fsync_paths
-from skep.process.lazy_imports import lazy_imports
-
-with lazy_imports():
-    from manager.raft.storage import tables as raft_tables
-
-FILE_VERSION: Final = 1
-"""The number of migrations in raft_tables.py, which is imported only to apply them."""
-TABLE_NAMES: Final = frozenset({"schema", "state", "log", "snapshot", "piece"})
-CREATE_SCRIPT: Final = f"""
-BEGIN;
-CREATE TABLE schema (version INTEGER NOT NULL);
-CREATE TABLE state (
-    id INTEGER NOT NULL, payload BLOB NOT NULL, checksum INTEGER NOT NULL, PRIMARY KEY (id)
-);
-CREATE TABLE log (
-    position INTEGER NOT NULL, term INTEGER NOT NULL, kind INTEGER NOT NULL, payload BLOB NOT NULL,
-    checksum INTEGER NOT NULL, PRIMARY KEY (position)
-);
-CREATE TABLE snapshot (
-    handle INTEGER NOT NULL, payload BLOB NOT NULL, checksum INTEGER NOT NULL, PRIMARY KEY (handle)
-);
-CREATE TABLE piece (
-    handle INTEGER NOT NULL, number INTEGER NOT NULL, payload BLOB NOT NULL,
-    checksum INTEGER NOT NULL, PRIMARY KEY (handle, number)
-);
-INSERT INTO schema VALUES ({FILE_VERSION});
-COMMIT;
-"""  # noqa: S608 - the only value is a constant
-"""The SQL that SQLAlchemy generates for raft_tables.py; a test compares the two."""
-_SELECT_TABLES: Final = "SELECT name FROM sqlite_master WHERE type = 'table'"
-
-
-class NewerFileVersion(Exception):
-    """A newer release wrote the file."""
-
-    def __init__(self, version: int) -> None:
-        super().__init__(
-            f"it has version {version}, this release supports up to version {FILE_VERSION}"
-        )
+from skep.process.sqlite import (
+    SCHEMA,
+    NewerSchema,
+    describe_error,
+    find_corruption,
+    migrate,
+    open_database,
+    read_version,
+)
 
 
 def create_file(path: Path, codec: RecordCodec, raft_id: int) -> None:
@@ -77,15 +46,16 @@ def create_file(path: Path, codec: RecordCodec, raft_id: int) -> None:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         create_mark(_mark_path(path))
         path.touch(mode=0o600)
-        with closing(connect(path, "rw")) as connection, connection:
-            connection.executescript(CREATE_SCRIPT)
-            connection.execute(
-                "INSERT INTO state (id, payload, checksum) VALUES (1, ?, ?)",
-                codec.seal_state(StateRecord(raft_id=raft_id)),
-            )
+        with open_database(path, "rw", WRITE_PRAGMAS) as connection:
+            migrate(connection, MIGRATIONS)
+            with connection.begin():
+                state = codec.seal_state(StateRecord(raft_id=raft_id))
+                connection.execute(insert(STATE).values(id=1, **state))
         fsync_paths(path.parent)
-    except (SqliteError, OSError) as error:
-        raise LogFailed(f"the raft log {path} cannot be created: {error}") from error
+    except (SQLAlchemyError, OSError) as error:
+        raise LogFailed(
+            f"the raft log {path} cannot be created: {describe_error(error)}"
+        ) from error
 
 
 def has_file(path: Path) -> bool:
@@ -93,13 +63,13 @@ def has_file(path: Path) -> bool:
     if not path.exists():
         return False
     try:
-        with closing(connect(path, "ro")) as connection:
-            tables = {name for (name,) in connection.execute(_SELECT_TABLES)}
-            if "state" not in tables:
+        with open_database(path, "ro") as connection:
+            tables = set(inspect(connection).get_table_names())
+            if STATE.name not in tables:
                 # A database with other tables belongs to another program.
-                return not tables <= TABLE_NAMES
-            return connection.execute("SELECT 1 FROM state").fetchone() is not None
-    except SqliteError:
+                return not tables <= {SCHEMA.name, *METADATA.tables}
+            return connection.execute(select(STATE.c.id)).first() is not None
+    except SQLAlchemyError:
         return True
 
 
@@ -115,54 +85,46 @@ def open_file(path: Path, codec: RecordCodec) -> tuple[RaftFile, StoredLog]:
             raise CorruptRecord(f"lacks its companion {_mark_path(path)}")
         mark = CommitMark(_mark_path(path))
         try:
-            version, state, stored = _verify(path, codec, mark)
-            if version < FILE_VERSION:
-                raft_tables.migrate(partial(connect, path, "rw"))
+            state, stored = _verify(path, codec, mark)
             return _open(path, codec, mark, state), stored
         except BaseException:
             mark.close()
             raise
 
 
-def _verify(path: Path, codec: RecordCodec, mark: CommitMark) -> tuple[int, StateRecord, StoredLog]:
-    """Return the file's version and its verified content, without even checkpointing the WAL."""
-    with closing(connect(path, "ro")) as connection:
-        (check_result,) = connection.execute("PRAGMA quick_check(1)").fetchone()
-        if check_result != "ok":
-            raise CorruptRecord(f"is damaged ({check_result})")
-        version = _read_version(connection)
+def _verify(path: Path, codec: RecordCodec, mark: CommitMark) -> tuple[StateRecord, StoredLog]:
+    """Return the file's verified content, without even checkpointing the WAL."""
+    with open_database(path, "ro") as connection:
+        if corruption := find_corruption(connection):
+            raise CorruptRecord(f"is damaged ({corruption})")
+        version = read_version(connection)
+        if version is None:
+            raise CorruptRecord("has no valid version")
+        if version > len(MIGRATIONS):
+            raise NewerSchema(version, len(MIGRATIONS))
         state, stored = _read(connection, codec)
     if state.sequence < mark.read():
         raise CorruptRecord("has lost records that were acknowledged")
-    return version, state, stored
-
-
-def _read_version(connection: Connection) -> int:
-    match connection.execute("SELECT version FROM schema").fetchall():
-        case [(int(version),)]:
-            if version > FILE_VERSION:
-                raise NewerFileVersion(version)
-            return version
-        case _:
-            raise CorruptRecord("has no valid version")
+    return state, stored
 
 
 def _open(path: Path, codec: RecordCodec, mark: CommitMark, state: StateRecord) -> RaftFile:
-    """Open the file for writing, and delete the chunks of an interrupted snapshot."""
-    writer = connect(path, "rw")
+    """Open the file for writing, migrate it, and delete the chunks of an interrupted snapshot."""
+    writer = open_database(path, "rw", WRITE_PRAGMAS)
     try:
-        with writer:
-            for statement in ("DELETE FROM snapshot", "DELETE FROM piece"):
-                writer.execute(f"{statement} WHERE handle != ?", (state.snapshot,))
+        migrate(writer, MIGRATIONS)
+        with writer.begin():
+            for table in (SNAPSHOT, CHUNK):
+                writer.execute(delete(table).where(table.c.handle != state.snapshot))
         mark.write(state.sequence)
-        return RaftFile(writer, connect(path, "rw"), codec, mark, state)
+        return RaftFile(writer, open_database(path, "rw", WRITE_PRAGMAS), codec, mark, state)
     except BaseException:
         writer.close()
         raise
 
 
 def _read(connection: Connection, codec: RecordCodec) -> tuple[StateRecord, StoredLog]:
-    row = connection.execute("SELECT payload, checksum FROM state").fetchone()
+    row = connection.execute(select(STATE.c.payload, STATE.c.checksum)).first()
     if row is None:
         raise CorruptRecord("has no state")
     state = codec.open_state(*row)
@@ -177,17 +139,17 @@ def _read_entries(
     connection: Connection, codec: RecordCodec, state: StateRecord
 ) -> Iterator[Entry]:
     expected_index, term = state.start_index + 1, state.start_term
-    rows = connection.execute(
-        "SELECT position, term, kind, payload, checksum FROM log ORDER BY position"
-    )
-    for row in rows:
-        entry = codec.open_entry(*row)
-        if entry.index != expected_index:
-            raise CorruptRecord(f"lacks entry {expected_index}")
-        if entry.term < term:
-            raise CorruptRecord(f"has entry {entry.index} of term {entry.term} after term {term}")
-        expected_index, term = expected_index + 1, entry.term
-        yield entry
+    with connection.execute(select(LOG).order_by(LOG.c.position)) as rows:
+        for row in rows:
+            entry = codec.open_entry(*row)
+            if entry.index != expected_index:
+                raise CorruptRecord(f"lacks entry {expected_index}")
+            if entry.term < term:
+                raise CorruptRecord(
+                    f"has entry {entry.index} of term {entry.term} after term {term}"
+                )
+            expected_index, term = expected_index + 1, entry.term
+            yield entry
     if (expected_index - 1, term) != (state.last_index, state.last_term):
         raise CorruptRecord(f"ends at entry {expected_index - 1} and not at {state.last_index}")
 
@@ -195,15 +157,11 @@ def _read_entries(
 def _read_snapshot(connection: Connection, codec: RecordCodec, handle: int) -> StoredSnapshot:
     if not handle:
         return StoredSnapshot()
-    row = connection.execute(
-        "SELECT payload, checksum FROM snapshot WHERE handle = ?", (handle,)
-    ).fetchone()
+    row = connection.execute(select(SNAPSHOT).where(SNAPSHOT.c.handle == handle)).first()
     if row is None:
         raise CorruptRecord("lacks its snapshot")
-    record = codec.open_snapshot(handle, *row)
-    (count,) = connection.execute(
-        "SELECT count(*) FROM piece WHERE handle = ?", (handle,)
-    ).fetchone()
+    record = codec.open_snapshot(*row)
+    count = connection.scalar(select(func.count()).where(CHUNK.c.handle == handle))
     if count != record.chunk_count:
         raise CorruptRecord(f"has {count} of the {record.chunk_count} chunks of its snapshot")
     return StoredSnapshot(record.meta, record.encoded_member_table, record.chunk_count, handle)
@@ -240,7 +198,7 @@ def _translate_errors(path: Path) -> Iterator[None]:
         raise LogDamaged(f"the raft log {path} is in use by another process") from error
     except MarkDamaged as error:
         raise _build_damage_error(path, f"has a damaged companion {_mark_path(path)}") from error
-    except NewerFileVersion as error:
+    except NewerSchema as error:
         raise LogDamaged(f"the raft log {path} is of a newer release: {error}") from error
     except DecryptionFailed as error:
         raise LogDamaged(
@@ -253,8 +211,8 @@ def _translate_errors(path: Path) -> Iterator[None]:
         ) from error
     except CorruptRecord as error:
         raise _build_damage_error(path, str(error)) from error
-    except (SqliteError, OSError) as error:
-        raise _build_damage_error(path, f"cannot be read ({error})") from error
+    except (SQLAlchemyError, OSError) as error:
+        raise _build_damage_error(path, f"cannot be read ({describe_error(error)})") from error
 
 
 def _build_damage_error(path: Path, reason: str) -> LogDamaged:

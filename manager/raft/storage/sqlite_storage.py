@@ -12,10 +12,10 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
-from sqlite3 import Error as SqliteError
 from typing import TypeVar
 
 import structlog
+from sqlalchemy.exc import SQLAlchemyError
 
 from manager.raft.core.messages import EntryId
 from manager.raft.storage.cipher import Cipher, DecryptionFailed
@@ -30,6 +30,7 @@ from manager.raft.storage.interface import (
 from manager.raft.storage.record_codec import CorruptRecord, RecordCodec
 from manager.raft.storage.recovery import create_file, has_file, open_file
 from manager.raft.storage.serial_executor import SerialExecutor
+from skep.process.sqlite import describe_error
 from skep.process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
@@ -105,8 +106,8 @@ class SqliteRaftStorage:
             return await loop.run_in_executor(
                 self._read_executor, self._file.read_chunk, handle, number
             )
-        except (CorruptRecord, DecryptionFailed, SqliteError) as error:
-            raise LogDamaged(f"the raft log {self._path}: {error}") from error
+        except (CorruptRecord, DecryptionFailed, SQLAlchemyError) as error:
+            raise LogDamaged(f"the raft log {self._path}: {describe_error(error)}") from error
 
     async def close(self) -> None:
         """Finish pending writes and close the log."""
@@ -148,8 +149,8 @@ class SqliteRaftStorage:
             raise self._failure
         try:
             return work()
-        except (SqliteError, OSError, CorruptRecord, DecryptionFailed) as error:
-            self._failure = LogFailed(f"the raft log {self._path} failed: {error}")
+        except (SQLAlchemyError, OSError, CorruptRecord, DecryptionFailed) as error:
+            self._failure = LogFailed(f"the raft log {self._path} failed: {describe_error(error)}")
             raise self._failure from error
 
     def _close(self) -> None:

@@ -1,34 +1,19 @@
 """The tables of raft.db, and their migrations.
 
-All confidential or integrity-protected data is in encrypted payloads (see raft_records.py); the
+All confidential or integrity-protected data is in encrypted payloads (see record_codec.py); the
 other columns are only lookup keys. The single row of `state` summarizes the file, and every
 transaction rewrites it.
 """
 
 from __future__ import annotations
 
-import sqlite3
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
-from sqlalchemy import (
-    Column,
-    Connection,
-    Integer,
-    LargeBinary,
-    MetaData,
-    Table,
-    create_engine,
-    insert,
-    inspect,
-    select,
-    update,
-)
-from sqlalchemy.exc import DBAPIError
-from sqlalchemy.pool import NullPool
+from sqlalchemy import Column, Connection, Integer, LargeBinary, MetaData, Table
+
+from skep.process.sqlite import Migration
 
 METADATA = MetaData()
-
-SCHEMA = Table("schema", METADATA, Column("version", Integer, nullable=False))
 
 STATE = Table(
     "state",
@@ -71,29 +56,4 @@ def _create_initial_tables(connection: Connection) -> None:
     METADATA.create_all(connection, tables=[STATE, LOG, SNAPSHOT, CHUNK])
 
 
-# Never change a released migration: existing files may still need it. A new one also changes
-# `FILE_VERSION` and `CREATE_SCRIPT` in raft_open.py.
-MIGRATIONS: Sequence[Callable[[Connection], None]] = (_create_initial_tables,)
-
-
-def migrate(open_database: Callable[[], sqlite3.Connection]) -> None:
-    """Apply the pending migrations to a new or older file. Errors: sqlite3.Error."""
-    engine = create_engine("sqlite://", creator=open_database, poolclass=NullPool)
-    try:
-        with engine.begin() as connection:
-            _apply_migrations(connection)
-    except DBAPIError as error:
-        raise sqlite3.DatabaseError(str(error.orig)) from error
-
-
-def _apply_migrations(connection: Connection) -> None:
-    version = 0
-    if inspect(connection).has_table(SCHEMA.name):
-        version = connection.execute(select(SCHEMA.c.version)).scalar_one()
-    else:
-        METADATA.create_all(connection, tables=[SCHEMA])
-        connection.execute(insert(SCHEMA).values(version=0))
-    for migration in MIGRATIONS[version:]:
-        migration(connection)
-    if version < len(MIGRATIONS):
-        connection.execute(update(SCHEMA).values(version=len(MIGRATIONS)))
+MIGRATIONS: Sequence[Migration] = (_create_initial_tables,)

@@ -10,7 +10,7 @@ GUARDS = (
     "engine.containers.confinement",
     "engine.images.access",
 )
-UNUSED_LIBRARIES = ("aiohttp", "click", "multiprocessing", "re2", "sqlalchemy")
+UNUSED_LIBRARIES = ("aiohttp", "click", "multiprocessing", "re2")
 
 
 def list_loaded(code: str, prefixes: tuple[str, ...]) -> list[str]:
