@@ -37,7 +37,7 @@ class LazyImageVerifier:
 
     async def _load(self) -> RegistryImageVerifier:
         if self._verifier is None:
-            name = "manager.adapters.image_verifier"
+            name = "manager.trust.image_verifier"
             module = await asyncio.to_thread(importlib.import_module, name)
             self._verifier = self._verifier or module.RegistryImageVerifier(*self._arguments)
         return self._verifier

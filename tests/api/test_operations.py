@@ -60,7 +60,7 @@ def get_routes(process: str) -> list[tuple[str, str]]:
         )
         return [route for route in routes if route[1] != "/{rest:path}"]  # it only responds 501
     packages = ("agent", "engine") if process == "daemon" else ("manager",)
-    routers = find_routers("api", *packages)
+    routers = find_routers("skep/api", *packages)
     return list_routes(route for router in routers for route in router.routes)
 
 

@@ -403,7 +403,7 @@ async def test_vault_gets_the_client_certificate_in_certs_d(tmp_path, monkeypatc
     tls = create_server_context(tmp_path)
     tls.load_verify_locations(cadata=CA.chain.decode())
     tls.verify_mode = ssl.CERT_REQUIRED
-    monkeypatch.setattr("vault.client.CERTS_DIRECTORIES", (tmp_path,))
+    monkeypatch.setattr("skep.vault.client.CERTS_DIRECTORIES", (tmp_path,))
     with serve_answers(lambda _: Answer(200, b'{"data": {"a": "b"}}'), tls) as port:
         async with VaultClient(f"https://{HIDDEN_HOST}:{port}", CA.chain) as client:
             with pytest.raises(VaultUnavailable):

@@ -30,7 +30,7 @@ def keys(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture
 def certs_d(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """Return an empty certs.d that the client reads."""
-    monkeypatch.setattr("registry.session.CERTS_DIRECTORIES", (tmp_path,))
+    monkeypatch.setattr("skep.registry.session.CERTS_DIRECTORIES", (tmp_path,))
     return tmp_path
 
 

@@ -172,7 +172,7 @@ async def test_call_that_is_reset_just_before_a_violation_is_cancelled(server, p
 async def test_ipv4_client_of_a_dual_stack_socket_has_its_plain_address(server, monkeypatch):
     address = (f"::ffff:{HOST}", 0)
     dual_stack = socket.create_server(address, family=socket.AF_INET6, dualstack_ipv6=True)
-    monkeypatch.setattr("transport.server.bind", lambda _: asyncio.sleep(0, [dual_stack]))
+    monkeypatch.setattr("skep.transport.server.bind", lambda _: asyncio.sleep(0, [dual_stack]))
     async with (
         server.serve("") as port,
         open_manager_channel(f"{HOST}:{port}", CREDENTIALS) as channel,

@@ -174,8 +174,10 @@ async def test_ping_on_a_distant_link_may_be_retransmitted(
     async with serve_on_loopback(server) as address, open_channel(address, credentials) as channel:
         await channel.channel_ready()
         (connection,) = server.connections
-        monkeypatch.setattr("transport.connection.measure_round_trip_s", lambda _: round_trip_s)
-        monkeypatch.setattr("transport.connection.measure_silence_s", lambda _: 2.5)
+        monkeypatch.setattr(
+            "skep.transport.connection.measure_round_trip_s", lambda _: round_trip_s
+        )
+        monkeypatch.setattr("skep.transport.connection.measure_silence_s", lambda _: 2.5)
 
         assert (connection._compute_ping_wait_s(2.5) <= 0) == is_overdue
 

@@ -24,7 +24,7 @@ class LazyIdTokenVerifier:
     async def verify(self, text: str, provider: Provider) -> IdToken:
         """Verify a provider's token. Errors: InvalidIdToken, ProviderUnavailable."""
         if self._verifier is None:
-            name = "manager.adapters.id_token_verifier"
+            name = "manager.access.oidc.id_token_verifier"
             module = await asyncio.to_thread(importlib.import_module, name)
             self._verifier = self._verifier or module.create_verifier(self._clock)
         return await self._verifier.verify(text, provider)

@@ -412,15 +412,15 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldClass]]]] = {
     "engine.containers.prune": {
         "ContainerPruneResponse": classify("ContainersDeleted"),
     },
-    "manager.cluster.status": {
+    "manager.swarm.status": {
         "ManagerReport": classify("NodeID Hostname Address Version", AutoUnlockError=MESSAGE, Error=MESSAGE),
         "ClusterStatus": classify("ClusterID NodeID LeaderID"),
     },
-    "registry.core.manifest": {
+    "skep.registry.core.manifest": {
         "OciPlatform": classify("architecture os os_version os_features variant"),
         "Descriptor": classify("mediaType digest artifactType", urls=MESSAGE, annotations=CREDENTIALS),
     },
-    "registry.core.search": {
+    "skep.registry.core.search": {
         "SearchResult": classify("name description"),
     },
 }
