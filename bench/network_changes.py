@@ -26,11 +26,11 @@ from engine.ports.overlay import NftTransaction
 from manager.dispatcher.agent_sessions import AgentSessions
 from manager.dispatcher.overlay_messages import split_update
 from manager.dispatcher.overlays import OverlayLoop
-from manager.state.core.node_status import Registration
 from manager.state.objects.network import Network
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task, TaskNetwork
+from manager.state.queries.node_status import Registration
 from protos.overlay import from_wire
 from protos.skep.v1 import overlay_pb2 as wire
 from skep.api.types.cluster_networks import (

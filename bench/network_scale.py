@@ -20,11 +20,11 @@ from manager.allocator.loop import AllocateLoop
 from manager.dispatcher.overlay_messages import split_update
 from manager.dispatcher.overlays import OverlayLoop
 from manager.networks.create import add_network, new_ingress_network
-from manager.state.core.node_status import Registration, mark_ready
 from manager.state.core.transaction import Transaction
 from manager.state.objects.network import Network
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import Registration, mark_ready
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.types.cluster_networks import (
     ClusterIPAMConfig,

@@ -14,7 +14,6 @@ from manager.gateway.allocate import GatewayAllocator
 from manager.loops.controller import NEVER, run_controller
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action
-from manager.state.core.node_status import mark_mesh_error
 from manager.state.core.query import View
 from manager.state.core.tables import NETWORKS, NODES, SERVICES, TASKS
 from manager.state.core.transaction import Transaction
@@ -23,6 +22,7 @@ from manager.state.objects.network import Network
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task, TaskNetwork
+from manager.state.queries.node_status import mark_mesh_error
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import SkepError
 from skep.api.types.cluster_networks import Endpoint

@@ -11,7 +11,7 @@ import structlog
 from manager.autoscale.core.policy import AutoscalePolicy
 from manager.autoscale.core.reading import Reading, read_query_value
 from manager.rollouts.metrics_provider import MetricsProvider
-from manager.secrets.core.references_in_labels import read_credentials
+from manager.secrets.core.label_references import read_credentials
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import SkepError
 from skep.api.types.autoscale import Metric

@@ -10,7 +10,7 @@ from manager.raft.leader_interface import Leadership
 from manager.routing.env import ClusterEnv
 from manager.rpc.auth import caller
 from manager.state.cluster_object import get_cluster
-from manager.state.core.compatibility import is_withheld
+from manager.state.queries.compatibility import is_withheld
 from protos.skep.v1.ca_pb2 import (
     AdoptUnlockKeyRequest,
     AdoptUnlockKeyResponse,

@@ -29,9 +29,7 @@ from manager.raft.outcomes import NotLeader
 from manager.rollouts.core.connections import ConnectionReports
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action
-from manager.state.core.compatibility import get_level
 from manager.state.core.errors import LaggedBehind
-from manager.state.core.node_status import Registration, mark_left, mark_paused, mark_ready
 from manager.state.core.query import View
 from manager.state.core.swarm_spec import DEFAULT_HEARTBEAT_NS
 from manager.state.core.tables import ACCESS_SETTINGS, CLUSTERS, NODES
@@ -39,6 +37,8 @@ from manager.state.core.transaction import Transaction
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.cluster import Cluster
 from manager.state.objects.node import Node
+from manager.state.queries.compatibility import get_level
+from manager.state.queries.node_status import Registration, mark_left, mark_paused, mark_ready
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import NotFound, SkepError
 from skep.api.ids import new_object_id

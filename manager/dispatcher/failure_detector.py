@@ -17,7 +17,9 @@ from manager.overload.core.evictions import EvictionQueue
 from manager.overload.core.lag import LagMeter
 from manager.overload.core.node_clock import NodeClock
 from manager.state.core.additions import FIELDS
-from manager.state.core.node_status import (
+from manager.state.core.transaction import Transaction
+from manager.state.objects.node import Node
+from manager.state.queries.node_status import (
     is_live,
     is_paused,
     mark_disconnected,
@@ -26,8 +28,6 @@ from manager.state.core.node_status import (
     mark_unknown,
     mark_unreachable,
 )
-from manager.state.core.transaction import Transaction
-from manager.state.objects.node import Node
 from manager.state.replicated_store import ReplicatedStore
 from skep.process.clock import Clock
 

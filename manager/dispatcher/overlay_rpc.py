@@ -11,7 +11,7 @@ from manager.networks.attachments import AttachmentRequest, attach, prune_attach
 from manager.raft.outcomes import NotLeader
 from manager.rollouts.analysis.core.reports import GatewayReports
 from manager.rpc.auth import caller
-from manager.state.core.cluster_network import network_to_api
+from manager.state.queries.cluster_network import network_to_api
 from manager.state.replicated_store import ReplicatedStore
 from protos.overlay import attachment_to_wire, report_from_wire
 from protos.skep.v1 import overlay_pb2 as wire

@@ -36,7 +36,6 @@ from manager.loops.controller import NEVER, run_controller
 from manager.orchestrator.core.view import is_down_but_serving
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action
-from manager.state.core.node_status import is_awaited, is_paused, is_unreachable
 from manager.state.core.query import View
 from manager.state.core.tables import (
     ACCESS_SETTINGS,
@@ -56,6 +55,7 @@ from manager.state.objects.network import Network
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import is_awaited, is_paused, is_unreachable
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.types.access import AccessScope
 from skep.api.types.overlay import OverlayUpdate

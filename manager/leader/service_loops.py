@@ -27,8 +27,6 @@ from manager.rollouts.loop import RolloutLoop
 from manager.rollouts.metrics_provider import MetricsProvider
 from manager.rollouts.notifications.loop import NotificationLoop
 from manager.scheduler.loop import ScheduleLoop
-from manager.secrets.core.history import T
-from manager.secrets.core.names import is_older_version
 from manager.secrets.generate.core.settings import is_generated
 from manager.secrets.retention_loop import RetentionLoop
 from manager.state.core.tables import (
@@ -41,6 +39,8 @@ from manager.state.core.tables import (
     STACK_REVISIONS,
     Table,
 )
+from manager.state.queries.secret_names import is_older_version
+from manager.state.queries.secret_versions import T
 from manager.state.replicated_store import ReplicatedStore
 from manager.tunnel.tunnels import OpenStream
 from skep.process.clock import Clock

@@ -20,9 +20,9 @@ from manager.routing.manager_env import ManagerEnv
 from manager.secrets.metrics import build_secret_gauges
 from manager.services.render import compute_service_status
 from manager.state.core.query import View
-from manager.state.core.task_summaries import TaskSummaries
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.task_summaries import TaskSummaries
 from skep.api.types.tasks import TaskState
 
 _FAILED_STATES = (TaskState.FAILED, TaskState.REJECTED)

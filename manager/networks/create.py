@@ -10,9 +10,9 @@ from manager.allocator.core.networks import allocate_network, has_ipv4, record_l
 from manager.networks.core.validate import check_network_spec
 from manager.routing.env import ClusterEnv
 from manager.services.core.ignored import list_ignored_network_fields
-from manager.state.core.compatibility import get_level
 from manager.state.core.transaction import Transaction
 from manager.state.objects.network import Network
+from manager.state.queries.compatibility import get_level
 from manager.upgrades.core.features import NODE_LOCAL_DRIVERS, FeatureUnavailable
 from skep.api.cluster_errors import NameConflict
 from skep.api.compatibility import CompatibilityLevel

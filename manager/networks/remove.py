@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from manager.allocator.core.vips import is_on_ingress
 from manager.routing.env import ClusterEnv
-from manager.state.core.specs_in_use import specs_in_use
 from manager.state.core.tables import NETWORKS
 from manager.state.core.transaction import Transaction
 from manager.state.objects.network import Network
 from manager.state.objects.task import Task
+from manager.state.queries.specs_in_use import specs_in_use
 from manager.state.refs import resolve
 from skep.api.cluster_errors import IngressUsed, NetworkUsed
 from skep.api.types.tasks import TaskState

@@ -12,10 +12,10 @@ from manager.orchestrator.drain.core.lifecycle import follow_availability
 from manager.raft.core.managers import RaftMember, can_remove_member
 from manager.routing.env import ClusterEnv
 from manager.state.core.additions import FIELDS
-from manager.state.core.compatibility import get_level
 from manager.state.core.tables import NODES
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
+from manager.state.queries.compatibility import get_level
 from manager.state.refs import resolve
 from manager.state.versions import effective_version
 from skep.api.cluster_errors import LastManager, NodeWithoutEngine, QuorumLoss

@@ -14,11 +14,11 @@ from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action
 from manager.state.core.query import View
 from manager.state.core.tables import NODES, TASKS
-from manager.state.core.task_state import apply_status
 from manager.state.core.transaction import Transaction
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
+from manager.state.queries.task_state import apply_status
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.types.tasks import TaskState
 from skep.process.clock import Clock

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from manager.access.core.placement import find_scope, restrict_nodes
 from manager.orchestrator.claims.core.homes import has_claims
 from manager.orchestrator.claims.core.labels import is_stateful
 from manager.orchestrator.claims.core.overlap import starts_first_by_default, with_safe_order
@@ -29,7 +28,6 @@ from manager.rollouts.core.changes import active_rollout, is_latest_update, stab
 from manager.scheduler.core.requirements import list_cluster_mounts
 from manager.stacks.core.history import has_new_defaults
 from manager.state.core.additions import FIELDS
-from manager.state.core.compatibility import is_withheld
 from manager.state.core.query import Rows, View
 from manager.state.core.tables import slot_key
 from manager.state.objects.cluster import Cluster
@@ -37,6 +35,8 @@ from manager.state.objects.node import Node
 from manager.state.objects.rollout import RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.compatibility import is_withheld
+from manager.state.queries.scopes import find_scope, restrict_nodes
 from skep.api.compatibility import DRAIN_ORDER
 
 DEFAULT_HISTORY_LIMIT = 5

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from manager.orchestrator.core.draft import get_slot_key
+from manager.orchestrator.core.reload_progress import get_ready_ns
 from manager.orchestrator.service_views import get_abort_time_ns, list_slot_tasks, should_rebalance
-from manager.secrets.reload.core.progress import get_ready_ns
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action as StoreAction
 from manager.state.core.query import View

@@ -6,8 +6,8 @@ from functools import partial
 from typing import Final
 
 from manager.overload.core.lag import LagMeter
-from manager.state.core.node_status import mark_overloaded
 from manager.state.core.transaction import Transaction
+from manager.state.queries.node_status import mark_overloaded
 from manager.state.replicated_store import ReplicatedStore
 from skep.process.clock import Clock
 

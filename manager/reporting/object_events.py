@@ -13,10 +13,10 @@ from msgspec import Struct
 
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action
-from manager.state.core.node_status import is_marked_overloaded
 from manager.state.objects.network import Network
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
+from manager.state.queries.node_status import is_marked_overloaded
 from skep.api.types.services import ServiceSpec
 
 _ACTIONS = {Action.CREATE: "create", Action.UPDATE: "update", Action.REMOVE: "remove"}

@@ -17,10 +17,10 @@ from manager.rollouts.analysis.core.monitor import (
     RolloutMonitor,
     get_rollout_metrics,
 )
-from manager.rollouts.core.reasons import is_halted
 from manager.rollouts.core.results import CheckState
 from manager.state.core.query import View
 from manager.state.objects.rollout import Rollout, RolloutState
+from manager.state.queries.rollout_reasons import is_halted
 from skep.api.types.rollouts import RolloutSide
 
 _Sample = tuple[str, tuple[str, ...], float | None]

@@ -20,7 +20,6 @@ from manager.rollouts.core.changes import (
 )
 from manager.rollouts.core.history import get_strategy_name
 from manager.rollouts.core.machine import RolloutCommand, apply_command
-from manager.rollouts.core.reasons import is_halted
 from manager.rollouts.core.smoke import check_smoke_test_passed
 from manager.rollouts.core.state_id import STATE_ID_SCHEMA, compute_state_id, is_failing
 from manager.routing.env import ClusterEnv
@@ -31,6 +30,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.rollout_reasons import is_halted
 from skep.api.access.principal import Principal
 from skep.api.errors import Conflict, NotFound
 from skep.api.types.rollouts import (

@@ -8,7 +8,6 @@ from itertools import chain, islice
 import structlog
 from msgspec.structs import replace
 
-from manager.access.core.placement import get_task_constraints
 from manager.access.core.state import get_access_policy
 from manager.inventory.core.preference import list_data_nodes
 from manager.loops.controller import NEVER, run_controller
@@ -39,6 +38,7 @@ from manager.state.objects.claim import Claim
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
 from manager.state.objects.volume import Volume
+from manager.state.queries.scopes import get_task_constraints
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.types.tasks import TaskState, TaskStatus
 from skep.process.clock import Clock

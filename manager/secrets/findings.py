@@ -7,15 +7,15 @@ from collections.abc import Iterator, Mapping, Sequence
 from msgspec import Struct
 
 from manager.reporting.finding import FindingSubject, join_names
-from manager.secrets.core.names import get_kind_name, get_original_name, is_older_version
-from manager.secrets.core.references import secret_and_config_ids
 from manager.secrets.core.usage import iter_certificate_uses
 from manager.secrets.expiry.core.expiry import Expiry, get_expiry
 from manager.secrets.generate.core.renewals import compute_renewal_ns
 from manager.state.core.query import View
-from manager.state.core.specs_in_use import task_specs_in_use
+from manager.state.core.secret_references import secret_and_config_ids
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
+from manager.state.queries.secret_names import get_kind_name, get_original_name, is_older_version
+from manager.state.queries.specs_in_use import task_specs_in_use
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 

@@ -10,9 +10,7 @@ import structlog
 from manager.loops.controller import run_controller
 from manager.loops.delay_queue import DelayQueue
 from manager.loops.isolation import RETRY_S, isolate
-from manager.secrets.core.history import T
 from manager.secrets.core.keep_label import KEEP_LABEL
-from manager.secrets.core.names import VERSION_OF_LABEL, get_original_name
 from manager.secrets.core.retention import split_surplus
 from manager.secrets.core.versions import RECORDS_SCHEMA, remove_version
 from manager.state.core.apply import StoreEvent
@@ -32,6 +30,8 @@ from manager.state.core.watch import WatchFilter
 from manager.state.objects.cluster import Cluster
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
+from manager.state.queries.secret_names import VERSION_OF_LABEL, get_original_name
+from manager.state.queries.secret_versions import T
 from manager.state.replicated_store import ReplicatedStore
 from skep.process.clock import Clock
 

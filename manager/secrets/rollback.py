@@ -11,8 +11,6 @@ from typing import Final
 from msgspec.structs import replace
 
 from manager.routing.env import ClusterEnv
-from manager.secrets.core.history import T, list_versions
-from manager.secrets.core.names import VERSION_OF_LABEL, get_original_name, is_older_version
 from manager.secrets.core.versions import make_current
 from manager.secrets.distribute import distribute_version
 from manager.secrets.expiry.core.label import inherit_labels
@@ -21,6 +19,8 @@ from manager.secrets.rotate import resolve_newest
 from manager.secrets.vault.core.groups import list_rollback_siblings
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
+from manager.state.queries.secret_names import VERSION_OF_LABEL, get_original_name, is_older_version
+from manager.state.queries.secret_versions import T, list_versions
 from skep.api.access.principal import Principal
 from skep.api.errors import Conflict, NotFound
 from skep.api.types.contents import Cause, RotateResponse

@@ -14,7 +14,7 @@ from manager.secrets.kinds import CONFIG, SECRET, SecretOrConfigKind
 from manager.secrets.operations import create_object, inspect_object, list_objects, remove_object
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.secrets.update import update_secret_or_config
-from manager.state.core.compatibility import get_level
+from manager.state.queries.compatibility import get_level
 from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import EmptyResponse, JsonResponse
 from skep.api.http.lists import PageResponse, describe_list, parse_page

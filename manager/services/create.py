@@ -11,7 +11,6 @@ from manager.orchestrator.claims.core.warnings import list_create_warnings
 from manager.orchestrator.core.cron_schedule import parse_schedule
 from manager.orchestrator.core.dependencies import check_cycles
 from manager.routing.env import ClusterEnv
-from manager.secrets.core.references import describe_older_versions
 from manager.secrets.expiry.core.expiry import describe_expired_references
 from manager.services.core.services import check_service_spec
 from manager.services.references import (
@@ -21,11 +20,12 @@ from manager.services.references import (
     list_mount_type_warnings,
     resolve_networks,
 )
-from manager.state.core.compatibility import get_level
-from manager.state.core.revisions import record_revision
+from manager.state.core.secret_references import describe_older_versions
 from manager.state.core.service_spec import normalize_spec
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import JobRun, Service
+from manager.state.queries.compatibility import get_level
+from manager.state.queries.revisions import record_revision
 from manager.trust.admission import ImageChange, admit_image
 from skep.api.access.principal import SYSTEM, Principal
 from skep.api.ids import new_object_id

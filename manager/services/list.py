@@ -9,10 +9,10 @@ from manager.routing.env import ClusterEnv
 from manager.services.render import compute_service_status, to_api
 from manager.state.core.query import View
 from manager.state.core.tables import SERVICES
-from manager.state.core.task_summaries import TaskSummaries
 from manager.state.object_filters import NameFilters
 from manager.state.objects.service import Service as StoredService
 from manager.state.paging import select_rows
+from manager.state.queries.task_summaries import TaskSummaries
 from skep.api.filters import Filters
 from skep.api.paging import Page, PageRequest
 from skep.api.types.services import Service, ServiceMode, ServiceStatus

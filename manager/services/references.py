@@ -11,19 +11,19 @@ from manager.allocator.core.ingress_labels import health_ports
 from manager.gateway.core.admission import check_hosts
 from manager.networks.core.validate import NODE_LOCAL_DRIVERS
 from manager.routing.env import ClusterEnv
-from manager.secrets.core.names import get_original_name
-from manager.secrets.core.references_in_labels import check_named_secrets
+from manager.secrets.core.label_references import check_named_secrets
 from manager.secrets.core.variables import check_variable_values
 from manager.secrets.reload.core.admission import check_variable_templates
-from manager.state.core.cluster_network import find_network
 from manager.state.core.endpoint_keys import list_port_keys
 from manager.state.core.query import View
-from manager.state.core.specs_in_use import find_endpoint_users, specs_in_use
 from manager.state.core.tables import NETWORKS
 from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
+from manager.state.queries.cluster_network import find_network
+from manager.state.queries.secret_names import get_original_name
+from manager.state.queries.specs_in_use import find_endpoint_users, specs_in_use
 from manager.state.refs import resolve
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.cluster_errors import IngressAttachment, PublishedPortTaken, ReferencesMissing

@@ -6,6 +6,11 @@ from msgspec.structs import replace
 
 from manager.gateway.core.certificate_admission import check_certificate
 from manager.orchestrator.core.immediate import make_immediate
+from manager.orchestrator.core.kept_secrets import (
+    describe_kept_secrets,
+    keeps_secrets,
+    with_present_secrets,
+)
 from manager.rollouts.core.changes import (
     active_rollout,
     as_revision,
@@ -13,12 +18,6 @@ from manager.rollouts.core.changes import (
     with_revision_labels,
 )
 from manager.routing.env import ClusterEnv
-from manager.secrets.core.kept_versions import (
-    describe_kept_secrets,
-    keeps_secrets,
-    with_present_secrets,
-)
-from manager.secrets.core.references import find_newest_versions, with_versions
 from manager.services.references import check_ports, check_references
 from manager.services.refs import resolve_service
 from manager.services.update import (
@@ -28,10 +27,11 @@ from manager.services.update import (
     with_new_spec,
 )
 from manager.state.core.query import View
-from manager.state.core.revisions import record_revision, revisions_of
+from manager.state.core.secret_references import find_newest_versions, with_versions
 from manager.state.core.transaction import Transaction
 from manager.state.objects.revision import Revision
 from manager.state.objects.service import Service
+from manager.state.queries.revisions import record_revision, revisions_of
 from manager.trust.admission import ImageAdmission, ImageChange, admit_image
 from manager.upgrades.core.features import IMMEDIATE_ROLLBACKS, FeatureUnavailable
 from skep.api.access.principal import Principal

@@ -19,12 +19,12 @@ from manager.orchestrator.core.blocked_update import explain_blocked_update
 from manager.orchestrator.core.cron_schedule import LABEL as SCHEDULE_LABEL
 from manager.orchestrator.core.cron_schedule import run_if_forced
 from manager.orchestrator.core.dependencies import check_cycles
+from manager.orchestrator.core.kept_secrets import describe_kept_secrets, find_rollback_spec
+from manager.orchestrator.core.update_order import keep_unset_order
 from manager.rollouts.analysis.core.monitor import RolloutMonitor
 from manager.rollouts.core.admission import admit_rollout
 from manager.rollouts.core.changes import abort, active_rollout, record_service_change
 from manager.routing.env import ClusterEnv
-from manager.secrets.core.kept_versions import describe_kept_secrets, find_rollback_spec
-from manager.secrets.core.references import describe_older_versions, without_versions
 from manager.secrets.expiry.core.expiry import describe_expired_references
 from manager.services.core.services import check_service_spec
 from manager.services.references import (
@@ -36,14 +36,14 @@ from manager.services.references import (
 )
 from manager.services.refs import resolve_service
 from manager.stacks.core.history import has_new_defaults
-from manager.stacks.core.order import keep_unset_order
-from manager.state.core.compatibility import get_level
-from manager.state.core.revisions import record_revision
+from manager.state.core.secret_references import describe_older_versions, without_versions
 from manager.state.core.service_spec import normalize_spec
 from manager.state.core.tables import SERVICES
 from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import JobRun, Service
+from manager.state.queries.compatibility import get_level
+from manager.state.queries.revisions import record_revision
 from manager.state.versions import effective_version
 from manager.trust.admission import ImageChange, admit_image
 from skep.api.access.principal import SYSTEM, Principal

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from fastapi import APIRouter
 
-from manager.inventory.services import list_service_volumes
 from manager.routing.envs import Cluster
+from manager.services.volumes import list_service_volumes
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
 from skep.api.types.service_volumes import ServiceVolumes

@@ -15,17 +15,17 @@ from manager.orchestrator.core.blocked_update import explain_lack_of_room
 from manager.orchestrator.core.defaults import UpdateSettings, get_service_policy
 from manager.orchestrator.core.dependencies import find_service, parse_dependencies
 from manager.orchestrator.core.immediate import is_immediate
+from manager.orchestrator.core.update_order import explain_conflict, explain_no_overlap
+from manager.orchestrator.core.wanted_slots import count_wanted_tasks
 from manager.orchestrator.drain.core import budget
 from manager.orchestrator.drain.core.order import takes_traffic
 from manager.rollouts.core.changes import active_rollout
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.ended import has_ended_server, list_completed_tasks
 from manager.stacks.core.members import list_services
-from manager.stacks.core.order import explain_conflict, explain_no_overlap
-from manager.stacks.core.slots import count_wanted_tasks
-from manager.state.core.mounts import list_mounts
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
+from manager.state.queries.mounts import list_mounts
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.services import UpdateState
 from skep.api.types.stacks import StackDefaults, TaskForecast

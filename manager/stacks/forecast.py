@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from manager.inventory.core.hazards import list_data_hazards
+from manager.orchestrator.data_loss.core.hazards import list_data_hazards
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.members import list_services
 from manager.stacks.core.trial import forecast_tasks

@@ -14,8 +14,7 @@ from msgspec.structs import replace
 from manager.orchestrator.claims.core.binding import store_claim
 from manager.orchestrator.core.defaults import restart_policy
 from manager.orchestrator.core.dependencies import Condition, meets_condition
-from manager.secrets.core.history import T, get_current_since_ns
-from manager.secrets.core.names import get_original_name
+from manager.orchestrator.core.wanted_slots import count_wanted_tasks
 from manager.stacks.apply import write_objects
 from manager.stacks.changeset import Changeset
 from manager.stacks.contents import get_kind
@@ -23,13 +22,14 @@ from manager.stacks.core.hotfix import list_versions_of
 from manager.stacks.core.members import list_services, take_snapshot
 from manager.stacks.core.phases import DependencyGraph, build_graph, order_steps
 from manager.stacks.core.pulls import plan_pulls
-from manager.stacks.core.slots import count_wanted_tasks
 from manager.stacks.credentials import with_deployed_secrets
 from manager.state.core.additions import FIELDS
 from manager.state.core.query import Rows
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.stack import DeployStep, StackRevision, StackSnapshot, WatchedService
+from manager.state.queries.secret_names import get_original_name
+from manager.state.queries.secret_versions import T, get_current_since_ns
 from manager.trust.core.checks import get_image, record_check
 from skep.api.types.assignments import Confinement
 from skep.api.types.stacks import (

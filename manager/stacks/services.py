@@ -8,6 +8,7 @@ from manager.autoscale.core.count import is_scaled_automatically, keep_count
 from manager.orchestrator.claims.core.writers import check_writers
 from manager.orchestrator.core.cron_schedule import LABEL as SCHEDULE_LABEL
 from manager.orchestrator.core.dependencies import Condition, meets_condition
+from manager.orchestrator.core.update_order import keep_unset_order
 from manager.orchestrator.core.updater import is_updating
 from manager.rollouts.core.changes import active_rollout, store_rollout, supersede_rollout
 from manager.rollouts.core.history import get_strategy_name
@@ -24,15 +25,14 @@ from manager.stacks.changeset import Changeset
 from manager.stacks.core.diff import diff_specs, keep_equivalent_tasks
 from manager.stacks.core.ended import has_ended_server
 from manager.stacks.core.members import with_network_names
-from manager.stacks.core.order import keep_unset_order
 from manager.stacks.core.progress import has_stalled
-from manager.state.core.compatibility import get_level
-from manager.state.core.revisions import record_revision
 from manager.state.core.service_spec import normalize_spec
 from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.stack import SavedService
+from manager.state.queries.compatibility import get_level
+from manager.state.queries.revisions import record_revision
 from manager.upgrades.core.features import FeatureUnavailable, WriteRequest, find_missing_feature
 from skep.api.cluster_errors import ReferencesMissing
 from skep.api.errors import Conflict

@@ -9,8 +9,6 @@ from msgspec.structs import replace
 
 from manager.gateway.core.ca_labels import check_ca_labels
 from manager.networks.remove import delete_network
-from manager.secrets.core.names import get_original_name, is_older_version
-from manager.secrets.core.references import secret_and_config_ids
 from manager.secrets.core.versions import remove_version, retire_version
 from manager.secrets.operations import check_unused
 from manager.services.remove import delete_service
@@ -31,10 +29,12 @@ from manager.stacks.core.members import list_contents, list_services, take_snaps
 from manager.stacks.core.progress import assess_deploy
 from manager.stacks.core.pulls import create_pull_tasks, remove_leftover_pull_tasks
 from manager.stacks.phases import write_step
+from manager.state.core.secret_references import secret_and_config_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.objects.stack import StackRevision, StackSnapshot
+from manager.state.queries.secret_names import get_original_name, is_older_version
 from skep.api.errors import SkepError
 from skep.api.ids import new_object_id
 from skep.api.types.stacks import DeployState, FailedTask

@@ -10,7 +10,7 @@ from manager.monitoring.events.docker_events import stream_events
 from manager.reporting.object_events import ObjectEvent
 from manager.routing.arguments import body
 from manager.routing.envs import Cluster, Manager
-from manager.state.core.compatibility import get_level
+from manager.state.queries.compatibility import get_level
 from manager.swarm.backup import back_up
 from manager.swarm.compatibility import set_level
 from manager.swarm.status import ClusterStatus, get_cluster_status

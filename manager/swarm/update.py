@@ -1,30 +1,27 @@
 """`docker swarm update`: change the spec, and rotate join tokens, the unlock key or the root CA."""
 
 from __future__ import annotations
-
-from msgspec import Struct
-from msgspec.structs import replace
-
-from manager.ca.change import (
-    apply_ca_config,
-    normalise_ca_config,
-    with_new_tokens,
-    without_signing_key,
-)
+from manager.ca.change import apply_ca_config
+from manager.ca.change import normalise_ca_config
+from manager.ca.change import with_new_tokens
+from manager.ca.change import without_signing_key
 from manager.ca.core.token_expiry import check_ttl_label
 from manager.gateway.core.acme_settings import check_acme_labels
 from manager.identity.core.settings import check_identity_labels
 from manager.identity.core.vault_settings import check_vault_labels
 from manager.rollouts.notifications.core import labels as notify_labels
 from manager.routing.env import ClusterEnv
-from manager.secrets.core.references_in_labels import check_named_secrets
+from manager.secrets.core.label_references import check_named_secrets
 from manager.state.cluster_object import get_cluster
-from manager.state.core.compatibility import get_level
 from manager.state.core.swarm_spec import merge_spec
 from manager.state.core.transaction import Transaction
 from manager.state.objects.cluster import Cluster
+from manager.state.queries.compatibility import get_level
 from manager.swarm.core.validate import check_swarm_spec
-from manager.upgrades.core.features import NOTIFICATIONS, FeatureUnavailable
+from manager.upgrades.core.features import FeatureUnavailable
+from manager.upgrades.core.features import NOTIFICATIONS
+from msgspec import Struct
+from msgspec.structs import replace
 from skep.api.cluster_errors import StaleVersion
 from skep.api.labels.check import LabelScope
 from skep.api.labels.log import check_and_log_labels

@@ -7,8 +7,8 @@ from functools import cache
 from msgspec.structs import replace
 
 from manager.gateway.core.serving import list_serving_tasks
+from manager.orchestrator.core.reload_progress import is_reloading
 from manager.routing.env import ClusterEnv
-from manager.secrets.reload.core.progress import is_reloading
 from manager.state.objects.task import Task as StoredTask
 from manager.tasks.filters import TaskFilters
 from manager.tasks.refs import resolve_task

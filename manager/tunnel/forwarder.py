@@ -13,9 +13,9 @@ from starlette.responses import Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from manager.dispatcher.core.member_names import get_container_id
-from manager.state.core.node_status import is_unreachable
 from manager.state.core.query import View
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import is_unreachable
 from manager.tasks.render import to_api
 from manager.tunnel.core.references import is_task_reference, require_exec_task, require_task
 from manager.tunnel.relay import RequestRelay, build_request_head

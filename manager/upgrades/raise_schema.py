@@ -13,8 +13,8 @@ import structlog
 from manager.ports.manager_status import StatusSource
 from manager.raft.core.managers import RaftMember
 from manager.raft.members_interface import RaftMembers
-from manager.state.core.compatibility import raise_schema_and_keep_level
 from manager.state.core.migrate import SCHEMA
+from manager.state.queries.compatibility import raise_schema_and_keep_level
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import Unavailable
 from skep.process.clock import Clock

@@ -13,7 +13,7 @@ from manager.routing.env import ClusterEnv
 from manager.routing.envs import Cluster, Manager
 from manager.routing.manager_env import ManagerEnv
 from manager.routing.object_version import parse_object_version
-from manager.state.core.compatibility import get_level
+from manager.state.queries.compatibility import get_level
 from skep.api.access.rights import AdminRequired
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import NoSuchVolume, Unavailable

@@ -34,11 +34,11 @@ from manager.scheduler.loop import ScheduleLoop
 from manager.secrets.retention_loop import RetentionLoop
 from manager.services.create import create_service
 from manager.services.update import update_service
-from manager.state.core.node_status import Registration
 from manager.state.core.tables import SECRETS
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import Registration
 from skep.api.errors import SkepError
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.nodes import EngineDescription, NodeDescription

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 from agent.tasks.claimed_volumes import ClaimedVolumeMissing
 from manager.dispatcher.core.assign import AssignedObject, AssignmentKey
-from manager.state.core.node_status import Registration
+from manager.state.queries.node_status import Registration
 from skep.api.errors import SkepError
 from skep.api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from skep.api.types.cluster_networks import ClusterNetwork

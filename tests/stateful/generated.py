@@ -5,12 +5,12 @@ from __future__ import annotations
 from contextlib import suppress
 from itertools import pairwise
 
-from manager.secrets.core.history import list_versions
 from manager.secrets.generate.core.renewals import compute_renewal_ns, describe_obstacle
 from manager.secrets.kinds import SECRET
 from manager.secrets.operations import create_object
 from manager.secrets.update import update_secret_or_config
 from manager.state.objects.secret import Secret
+from manager.state.queries.secret_versions import list_versions
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import StaleVersion
 from skep.api.types.objects import Driver

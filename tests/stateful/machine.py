@@ -33,8 +33,8 @@ from manager.services.remove import remove_service
 from manager.services.revisions import roll_back_to_revision
 from manager.services.update import roll_back_service, update_service
 from manager.stacks.deploy import DeployInProgress, StackRefused
-from manager.state.core.revisions import revisions_of
 from manager.state.objects.service import Service
+from manager.state.queries.revisions import revisions_of
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import (
     InvalidSpec,

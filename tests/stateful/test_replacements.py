@@ -10,8 +10,8 @@ from msgspec.structs import replace
 from manager.monitoring.overview.core.deploys import check_update
 from manager.monitoring.overview.core.tasks import check_credentials
 from manager.stacks.deploy import deploy_stack
-from manager.state.core.node_status import mark_paused
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import mark_paused
 from manager.tasks.render import to_api
 from skep.api.access.principal import SYSTEM
 from skep.api.types.resources import ResourceObject, ResourceRequirements

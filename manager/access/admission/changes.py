@@ -13,9 +13,9 @@ from manager.access.admission.core.one_offs import admit_one_off
 from manager.access.admission.core.quota import check_quotas
 from manager.access.admission.core.review import Review
 from manager.access.admission.core.services import admit_service, choose_confinement
-from manager.access.core.nodes import may_run_on
 from manager.access.core.state import get_access_policy
 from manager.orchestrator.claims.core.homes import list_claim_services
+from manager.scheduler.core.scopes import may_run_on
 from manager.state.core.transaction import Transaction
 from manager.state.objects.claim import Claim
 from manager.state.objects.owners import get_owner

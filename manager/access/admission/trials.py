@@ -13,7 +13,6 @@ from manager.access.admission.core.references import check_new_contents
 from manager.access.admission.core.services import only_scales_or_restarts
 from manager.autoscale.core.count import keep_count
 from manager.routing.env import ClusterEnv
-from manager.secrets.core.history import list_versions
 from manager.secrets.core.versions import make_current
 from manager.services.references import resolve_networks
 from manager.state.core.query import View
@@ -23,6 +22,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
+from manager.state.queries.secret_versions import list_versions
 from skep.api.access.redactor import hide_values
 from skep.api.access.rights import Rights
 from skep.api.ids import new_object_id

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 import msgspec
 from msgspec.structs import replace
 
-from manager.access.core.nodes import may_run_on
+from manager.scheduler.core.scopes import may_run_on
 from manager.state.core.query import View
 from manager.state.objects.access import AccessSettings, StoredCredential, StoredUser
 from manager.state.objects.node import Node

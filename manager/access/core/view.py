@@ -11,7 +11,6 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import cached_property, partial
 from typing import Any, Final, Generic
 
-from manager.secrets.core.names import VERSION_OF_LABEL
 from manager.secrets.vault.core.problems import SERVER_PROBLEM_ID
 from manager.state.core.memos import Memo
 from manager.state.core.query import Rows, RowSource, View
@@ -36,6 +35,7 @@ from manager.state.core.tables import (
     Table,
 )
 from manager.state.objects.owners import get_owner
+from manager.state.queries.secret_names import VERSION_OF_LABEL
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.types.access import AccessScope
 

@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from manager.autoscale.core.reading import Reading
-from manager.state.core.node_status import is_live
 from manager.state.core.query import View
+from manager.state.queries.node_status import is_live
 from skep.api.types.autoscale import Metric
 from skep.api.types.gateway import GatewayReport, ServiceRequests
 

@@ -14,12 +14,12 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from manager.secrets.core.names import get_original_name
-from manager.secrets.core.references import with_versions
 from manager.secrets.drivers.core.admission import is_plugin_secret
 from manager.state.core.query import View
+from manager.state.core.secret_references import with_versions
 from manager.state.objects.secret import Secret
 from manager.state.objects.task import Task
+from manager.state.queries.secret_names import get_original_name
 from skep.api.labels.change_mode import is_reloadable
 from skep.api.types.assignments import AssignedSecret
 from skep.api.types.tasks import TaskState

@@ -15,7 +15,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from manager.access.core.placement import find_hidden_alias
 from manager.allocator.core.ingress_labels import health_port, is_local_only
 from manager.allocator.core.port_addresses import map_port_subnets
 from manager.allocator.core.vips import get_network_attachments, group_vip_addresses
@@ -32,6 +31,7 @@ from manager.state.objects.network import Network
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task, TaskNetwork
+from manager.state.queries.scopes import find_hidden_alias
 from skep.api.labels.compose import EARLY_NAMES, is_on
 from skep.api.types.cluster_networks import PortConfig, PublishMode
 from skep.api.types.gateway import PORT_LABEL, gateway_id

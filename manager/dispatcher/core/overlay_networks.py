@@ -30,11 +30,11 @@ from manager.dispatcher.core.probe_partners import PartnerRing
 from manager.orchestrator.core.view import is_up
 from manager.rollouts.core.changes import active_rollout
 from manager.rollouts.core.traffic import side_ids, split_side_id
-from manager.state.core.cluster_network import network_to_api
 from manager.state.core.node_local import NODE_LOCAL_NETWORKS
 from manager.state.core.query import View
 from manager.state.objects.network import Network
 from manager.state.objects.task import Task
+from manager.state.queries.cluster_network import network_to_api
 from skep.api.node_networks import is_node_local
 
 _TASKS_PER_STEP = 100

@@ -6,9 +6,9 @@ from functools import lru_cache
 
 from msgspec.structs import replace
 
-from manager.secrets.reload.core.progress import record_progress
-from manager.state.core.task_state import apply_status
+from manager.orchestrator.core.reload_progress import record_progress
 from manager.state.objects.task import Task
+from manager.state.queries.task_state import apply_status
 from skep.api.errors import Forbidden, InvalidArgument
 from skep.api.types.claims import KEEPS_UNNAMED_LABEL
 from skep.api.types.tasks import TaskState, TaskStatus

@@ -6,16 +6,16 @@ from collections.abc import Iterator
 
 from manager.allocator.core.ingress_labels import health_ports
 from manager.allocator.core.vips import get_network_attachments, is_on_ingress
-from manager.gateway.core import split
 from manager.gateway.core.certificate_label import list_host_names, parse_certificate_label
 from manager.gateway.core.labels import HOST, PORT, http_settings, parse_http_labels
 from manager.gateway.core.networks import list_overlays
+from manager.rollouts.core import http_split
 from manager.rollouts.core.changes import active_rollout, stable_service
 from manager.state.core.endpoint_keys import ANY_HOST_KEY, format_host_key, list_port_keys
 from manager.state.core.node_local import NODE_LOCAL_NETWORKS
-from manager.state.core.specs_in_use import find_endpoint_users, specs_in_use
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
+from manager.state.queries.specs_in_use import find_endpoint_users, specs_in_use
 from skep.api.errors import Conflict
 from skep.api.labels.tasks import has_same_template
 from skep.api.labels.values import label_error
@@ -59,8 +59,8 @@ def check_http_labels(spec: ServiceSpec) -> None:
 
 def check_split_labels(spec: ServiceSpec) -> None:
     """Validate a rollout's header, cookie and sticky session labels. Errors: InvalidSpec."""
-    split.parse_split_rules(spec.Labels)
-    for label in split.LABELS:
+    http_split.parse_split_rules(spec.Labels)
+    for label in http_split.LABELS:
         if label in spec.Labels and PORT not in spec.Labels:
             raise label_error(label, f"it needs {PORT}, so that the gateway sees the requests")
 

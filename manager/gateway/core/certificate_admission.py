@@ -27,10 +27,10 @@ from manager.gateway.core.usability import (
     list_defects,
     list_downgrades,
 )
-from manager.state.core.specs_in_use import specs_in_use
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
+from manager.state.queries.specs_in_use import specs_in_use
 from skep.api.errors import InvalidArgument
 from skep.api.labels.values import label_error
 from skep.api.types.services import ServiceSpec

@@ -21,10 +21,8 @@ from manager.gateway.core.certificate_label import (
 from manager.gateway.core.certificate_secrets import load_secret_certificate
 from manager.gateway.core.networks import select_host_route_network
 from manager.gateway.core.pem import CertificateBundle
-from manager.secrets.core.names import get_original_name
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action
-from manager.state.core.node_status import is_live
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.certificate import (
@@ -36,6 +34,8 @@ from manager.state.objects.certificate import (
 )
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
+from manager.state.queries.node_status import is_live
+from manager.state.queries.secret_names import get_original_name
 from skep.api.engineless import has_engine
 from skep.api.types.gateway import HostCertificate, HttpRoute
 from skep.api.types.services import ServiceSpec

@@ -26,10 +26,10 @@ from manager.gateway.core.certificates import (
 )
 from manager.gateway.core.labels import PORT, http_settings
 from manager.gateway.core.orders import compute_retry_time_ns
-from manager.state.core.node_status import is_live
 from manager.state.core.query import View
 from manager.state.objects.certificate import certificate_id
 from manager.state.objects.service import Service
+from manager.state.queries.node_status import is_live
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.gateway import GatewayReport
 from skep.api.types.gateway_status import GatewayStatus, RouteStatus

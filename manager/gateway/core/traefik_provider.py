@@ -19,7 +19,6 @@ from typing import Final
 from manager.allocator.core.vips import list_service_networks
 from manager.dispatcher.core.network_members import is_target_of
 from manager.gateway.core.labels import HttpSettings, http_settings
-from manager.gateway.core.split import build_split
 from manager.gateway.core.traefik_labels import (
     HTTP_PROVIDER,
     Options,
@@ -35,6 +34,7 @@ from manager.gateway.core.traefik_options import (
     translate,
 )
 from manager.rollouts.core.changes import active_rollout, split_canary_and_stable
+from manager.rollouts.core.http_split import build_split
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task

@@ -11,13 +11,13 @@ from manager.allocator.core.vips import (
     is_on_ingress,
     list_service_networks,
 )
-from manager.gateway.core import split
 from manager.gateway.core.labels import PORT, http_settings
 from manager.gateway.core.traefik_labels import HTTP_PROVIDER, TraefikLabels, traefik_labels
 from manager.gateway.core.traefik_options import ROUTER_OPTIONS, SERVICE_OPTIONS, translate
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.replicated import get_replicas
 from manager.orchestrator.core.view import is_up
+from manager.rollouts.core import http_split
 from manager.rollouts.core.changes import active_rollout
 from manager.rollouts.core.policy import Strategy, parse_rollout_policy
 from manager.state.core.transaction import Transaction
@@ -162,7 +162,7 @@ def _iter_provider_warnings(spec: ServiceSpec, traefik: TraefikLabels) -> Iterat
     if skipped:
         names = _format_names(skipped)
         yield f"Traefik's HTTP provider does not get {names}: remove them, or {remedy}"
-    if split.HEADER in spec.Labels or split.COOKIE in spec.Labels:
+    if http_split.HEADER in spec.Labels or http_split.COOKIE in spec.Labels:
         for name, options in traefik.routers.items():
             missing = translate(options, ROUTER_OPTIONS)[1] or (
                 [] if "rule" in options else ["rule"]

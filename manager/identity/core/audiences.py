@@ -6,10 +6,10 @@ import json
 from contextlib import suppress
 
 from manager.identity.core.claims import TokenRequest, describe_task
-from manager.secrets.core.references import secret_and_config_ids
 from manager.state.core.query import View
-from manager.state.core.task_state import is_terminal
+from manager.state.core.secret_references import secret_and_config_ids
 from manager.state.objects.task import Task
+from manager.state.queries.task_state import is_terminal
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import Forbidden
 from skep.api.labels.identity_token import LOGIN_LIFETIME_S, VAULT_AUDIENCE, parse_token_settings

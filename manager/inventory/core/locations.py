@@ -9,13 +9,13 @@ from collections.abc import Iterable
 
 from msgspec import Struct
 
-from manager.access.core.placement import may_use_volume
 from manager.inventory.core.changes import find_inventory
 from manager.inventory.core.mounts import list_task_mounts
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node_volume import node_volume_id
 from manager.state.objects.task import Task
+from manager.state.queries.scopes import may_use_volume
 from skep.api.types.node_volumes import VolumeStorage
 from skep.api.types.tasks import TaskState
 

@@ -11,10 +11,10 @@ from manager.orchestrator.core.view import is_up
 from manager.raft.core.managers import RaftMember
 from manager.routing.env import ClusterEnv
 from manager.services.render import counts_as_running
-from manager.state.core.node_status import is_disconnected
 from manager.state.core.query import View
 from manager.state.core.tables import NODES
 from manager.state.objects.node import Node
+from manager.state.queries.node_status import is_disconnected
 from manager.state.refs import resolve
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.summaries import NodeSelection, NodeSummary, SummaryPage

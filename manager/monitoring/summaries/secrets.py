@@ -10,10 +10,7 @@ from typing import Final
 from manager.monitoring.summaries.core.query import SummaryQuery
 from manager.monitoring.summaries.steps import render_page, select_by_name
 from manager.routing.env import ClusterEnv
-from manager.secrets.core.history import get_current_since_ns, get_number, list_versions
-from manager.secrets.core.names import get_original_name, is_older_version
-from manager.secrets.core.references import secret_and_config_ids
-from manager.secrets.core.references_in_labels import SWARM_REFERRER
+from manager.secrets.core.label_references import SWARM_REFERRER
 from manager.secrets.core.usage import (
     LabelUses,
     collect_label_uses,
@@ -24,9 +21,12 @@ from manager.secrets.drivers.core.admission import is_plugin_secret
 from manager.secrets.expiry.core.expiry import get_expiry
 from manager.secrets.generate.core.settings import is_generated
 from manager.state.core.query import View
+from manager.state.core.secret_references import secret_and_config_ids
 from manager.state.core.tables import SECRETS
 from manager.state.objects.owners import get_owner
 from manager.state.objects.secret import Secret
+from manager.state.queries.secret_names import get_original_name, is_older_version
+from manager.state.queries.secret_versions import get_current_since_ns, get_number, list_versions
 from manager.state.refs import resolve
 from skep.api.types.summaries import SecretSummary, SummaryPage
 from skep.process.times import to_api_time

@@ -18,11 +18,11 @@ from manager.orchestrator.core.view import is_down_but_serving, is_temporarily_d
 from manager.orchestrator.drain.core.lifecycle import is_healthy
 from manager.scheduler.core.pipeline import fits_any
 from manager.scheduler.core.requirements import list_cluster_mounts
-from manager.state.core.compatibility import is_withheld
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.compatibility import is_withheld
 from skep.api.compatibility import ABSENT_DAEMON_UPDATES
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.tasks import TaskState

@@ -25,14 +25,14 @@ from manager.orchestrator.core.actions import (
     SetUpdateStatus,
     SetWaitReason,
 )
+from manager.orchestrator.core.kept_secrets import find_rollback_spec
 from manager.orchestrator.core.releases import with_started_release
+from manager.orchestrator.core.reload_progress import request_reload
 from manager.orchestrator.core.task_version import with_wire_version
-from manager.secrets.core.kept_versions import find_rollback_spec
-from manager.secrets.reload.core.progress import request_reload
-from manager.state.core.revisions import delete_revisions, record_revision
-from manager.state.core.task_state import apply_status
 from manager.state.core.transaction import Transaction
 from manager.state.objects.task import Task
+from manager.state.queries.revisions import delete_revisions, record_revision
+from manager.state.queries.task_state import apply_status
 from skep.api.types.tasks import TaskState, TaskStatus
 from skep.process.times import to_api_time
 

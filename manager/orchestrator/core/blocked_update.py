@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from manager.access.core.placement import restrict_nodes
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.dirty import needs_update
 from manager.orchestrator.core.draft import get_slot_key
+from manager.orchestrator.core.rollout_nodes import build_sample_task, list_rollout_nodes
 from manager.rollouts.core.changes import active_rollout
-from manager.rollouts.core.nodes import build_sample_task, list_rollout_nodes
 from manager.scheduler.core.node_info import NodeInfo
 from manager.scheduler.core.pipeline import FilterPipeline
 from manager.scheduler.core.requirements import (
@@ -23,6 +22,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.scopes import restrict_nodes
 from skep.api.types.services import UpdateState
 from skep.api.types.tasks import TaskState
 

@@ -9,9 +9,9 @@ from msgspec.structs import replace
 from manager.allocator.core.vips import needs_ingress_for_gateway
 from manager.orchestrator.claims.core.labels import is_stateful, is_stateful_task
 from manager.orchestrator.core.new_task import NO_ENDPOINT
+from manager.orchestrator.core.reload_progress import get_reload_error
 from manager.scheduler.core.constraint import is_met, parse_constraints
-from manager.secrets.core.references import secret_and_config_ids, without_versions
-from manager.secrets.reload.core.progress import get_reload_error
+from manager.state.core.secret_references import secret_and_config_ids, without_versions
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task

@@ -24,9 +24,9 @@ from manager.orchestrator.core.defaults import UpdateSettings, get_service_polic
 from manager.orchestrator.core.dirty import SideClassifier
 from manager.orchestrator.core.new_task import new_task
 from manager.orchestrator.core.omitted_slots import MAX_SLOTS_PER_PASS, OmittedSlots, SlotKey
+from manager.orchestrator.core.reload_progress import request_reload
 from manager.orchestrator.core.view import NewId, ServiceView, is_up
 from manager.scheduler.core.pipeline import fits_any
-from manager.secrets.reload.core.progress import request_reload
 from manager.state.objects.node import Node
 from manager.state.objects.rollout import DEFAULT_INTERVAL_NS, Rollout
 from manager.state.objects.service import Service

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from manager.orchestrator.core.actions import DeleteService, ReconcilePlan, RecordRelease
+from manager.orchestrator.core.canaries import roll_out
 from manager.orchestrator.core.draft import ServiceDraft
 from manager.orchestrator.core.duplicates import stop_duplicates
 from manager.orchestrator.core.ending_leases import replace_ending_tasks
 from manager.orchestrator.core.global_ import add_global_tasks, stop_ineligible_tasks
+from manager.orchestrator.core.global_canaries import restore_global, roll_out_global
 from manager.orchestrator.core.handover import hand_over
 from manager.orchestrator.core.jobs import (
     reconcile_global_job,
@@ -16,8 +18,6 @@ from manager.orchestrator.core.jobs import (
 from manager.orchestrator.core.rebalance import rebalance
 from manager.orchestrator.core.replicated import remove_slot, scale
 from manager.orchestrator.core.restart import restart_tasks, start_waiting_tasks
-from manager.orchestrator.core.roll_out import roll_out
-from manager.orchestrator.core.roll_out_global import restore_global, roll_out_global
 from manager.orchestrator.core.secret_rotation import rotate_job_tasks, rotate_rollout_tasks
 from manager.orchestrator.core.updater import update
 from manager.orchestrator.core.view import NewId, ServiceView

@@ -15,9 +15,9 @@ import msgspec
 from msgspec.structs import replace
 
 from manager.orchestrator.core.cron_schedule import LABEL as SCHEDULE_LABEL
-from manager.secrets.core.references import without_versions
 from manager.state.core.additions import FIELDS
 from manager.state.core.query import View
+from manager.state.core.secret_references import without_versions
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task

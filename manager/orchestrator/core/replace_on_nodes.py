@@ -16,9 +16,9 @@ from manager.orchestrator.core.dirty import is_stale
 from manager.orchestrator.core.draft import ServiceDraft
 from manager.orchestrator.core.handover import fall_back_to_stop_first, replace_stop_first
 from manager.orchestrator.core.new_task import NO_ENDPOINT
+from manager.orchestrator.core.reload_planning import holds_batch, try_reload
 from manager.orchestrator.core.restart import is_finished
 from manager.orchestrator.core.view import is_refused_by_scheduler
-from manager.secrets.reload.core.planning import holds_batch, try_reload
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from skep.api.types.cluster_networks import PublishMode

@@ -9,8 +9,8 @@ from __future__ import annotations
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.dirty import has_older_versions, is_stale
 from manager.orchestrator.core.draft import ServiceDraft
+from manager.orchestrator.core.reload_planning import holds_batch, try_reload
 from manager.orchestrator.core.restart import is_finished
-from manager.secrets.reload.core.planning import holds_batch, try_reload
 from manager.state.objects.task import Task
 from skep.api.types.tasks import TaskState
 

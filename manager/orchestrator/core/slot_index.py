@@ -14,13 +14,13 @@ from collections.abc import Callable, Iterable, Mapping
 
 from msgspec.structs import replace
 
+from manager.orchestrator.core.canaries import has_finished_canary
 from manager.orchestrator.core.dirty import needs_update
 from manager.orchestrator.core.draft import ServiceDraft, get_slot_key, task_order
 from manager.orchestrator.core.ending_leases import has_ending_lease
 from manager.orchestrator.core.global_ import meets_constraints
 from manager.orchestrator.core.omitted_slots import MAX_SLOTS_PER_PASS, OmittedSlots, SlotKey
 from manager.orchestrator.core.restart import is_finished
-from manager.orchestrator.core.roll_out import has_finished_canary
 from manager.orchestrator.core.secret_rotation import holds_rotation
 from manager.orchestrator.core.updater import RunningUpdate, get_running_update
 from manager.orchestrator.core.view import ServiceView, is_schedulable, may_keep_tasks

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from manager.access.core.placement import restrict_nodes
 from manager.orchestrator.core.draft import get_slot_key
 from manager.orchestrator.core.global_ import meets_constraints
 from manager.orchestrator.core.omitted_slots import SlotKey
@@ -13,6 +12,7 @@ from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.scopes import restrict_nodes
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.tasks import TaskState
 

@@ -33,6 +33,13 @@ from manager.orchestrator.core.handover import (
     replace_stop_first,
 )
 from manager.orchestrator.core.omitted_slots import SlotKey
+from manager.orchestrator.core.reload_planning import try_reload
+from manager.orchestrator.core.reload_progress import (
+    get_ready_ns,
+    get_reload_error,
+    has_reload_failed,
+    is_reloading,
+)
 from manager.orchestrator.core.restart import is_finished
 from manager.orchestrator.core.stranded_update import explain_stranded
 from manager.orchestrator.core.update_reasons import (
@@ -43,13 +50,6 @@ from manager.orchestrator.core.update_reasons import (
 from manager.orchestrator.core.view import is_refused_by_scheduler, is_temporarily_down
 from manager.orchestrator.drain.core import budget
 from manager.orchestrator.drain.core.lifecycle import is_healthy, is_moving_tasks
-from manager.secrets.reload.core.planning import try_reload
-from manager.secrets.reload.core.progress import (
-    get_ready_ns,
-    get_reload_error,
-    has_reload_failed,
-    is_reloading,
-)
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from skep.api.types.nodes import NodeAvailability

@@ -18,11 +18,11 @@ from msgspec import Struct, field
 
 from manager.orchestrator.core.omitted_slots import OmittedSlots
 from manager.scheduler.core.cut_off import NONE_CUT_OFF, CutOffNodes
-from manager.state.core.node_status import is_unreachable
 from manager.state.objects.node import Node
 from manager.state.objects.rollout import Rollout
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import is_unreachable
 from skep.api.types.nodes import NodeAvailability, NodeState
 from skep.api.types.objects import Driver
 from skep.api.types.tasks import TaskState

@@ -5,17 +5,17 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator, Sequence
 
-from manager.inventory.core.exposure import get_node_name, is_live
-from manager.inventory.core.hazards import foresee_idle_moves, foresee_moves
 from manager.orchestrator.claims.core.placement import pin_to_claim
+from manager.orchestrator.data_loss.core.exposure import get_node_name, is_live
+from manager.orchestrator.data_loss.core.hazards import foresee_idle_moves, foresee_moves
 from manager.orchestrator.drain.core.order import explain_stop_first
 from manager.orchestrator.drain.operations import check_request
 from manager.orchestrator.drain.rehearsal import Outcome, rehearse_drain
 from manager.routing.env import ClusterEnv
-from manager.state.core.compatibility import is_withheld
 from manager.state.core.query import View
 from manager.state.core.tables import NODES, slot_key
 from manager.state.objects.task import Task
+from manager.state.queries.compatibility import is_withheld
 from manager.state.refs import resolve
 from skep.api.compatibility import DRAIN_ORDER
 from skep.api.types.drain_plans import DrainAction, DrainMove, DrainPlan

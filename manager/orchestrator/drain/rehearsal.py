@@ -23,12 +23,12 @@ from manager.orchestrator.service_views import build_service_view
 from manager.scheduler.loop import build_decisions_change, create_scheduler
 from manager.state.core.draft import StoreDraft
 from manager.state.core.memos import Memo
-from manager.state.core.node_status import LEADER_CHANGED_MESSAGE
 from manager.state.core.query import Rows, View
 from manager.state.core.tables import T, Table, slot_key
-from manager.state.core.task_state import apply_status
 from manager.state.core.transaction import Transaction
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import LEADER_CHANGED_MESSAGE
+from manager.state.queries.task_state import apply_status
 from skep.api.types.nodes import DrainRequest, DrainState, NodeState, NodeStatus
 from skep.api.types.tasks import ContainerStatus, TaskState, TaskStatus
 from skep.process.durations import MILLISECOND_NS

@@ -6,8 +6,8 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from manager.reporting.finding import FindingSubject, join_names
-from manager.state.core.node_status import is_lost
 from manager.state.core.query import View
+from manager.state.queries.node_status import is_lost
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 

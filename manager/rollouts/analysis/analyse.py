@@ -43,7 +43,7 @@ from manager.rollouts.core.smoke import (
     start_smoke_test,
 )
 from manager.rollouts.metrics_provider import MetricsProvider
-from manager.secrets.core.references_in_labels import read_credentials
+from manager.secrets.core.label_references import read_credentials
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View
 from manager.state.core.tables import ROLLOUTS

@@ -13,10 +13,10 @@ from manager.gateway.core.warnings import iter_canary_weight_warnings
 from manager.orchestrator.core.replicated import get_replicas
 from manager.rollouts.core.changes import active_rollout, stable_service
 from manager.state.core.node_local import NODE_LOCAL_NETWORKS
-from manager.state.core.revisions import revisions_of
 from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
+from manager.state.queries.revisions import revisions_of
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.tasks import has_same_template
 from skep.api.types.cluster_networks import EndpointSpec, PublishMode, ResolutionMode

@@ -10,28 +10,28 @@ from collections.abc import Iterable, Iterator
 
 from msgspec.structs import replace
 
-from manager.access.core.placement import restrict_nodes
 from manager.orchestrator.core.dirty import SideClassifier, differs_beyond_versions, is_dirty
+from manager.orchestrator.core.kept_secrets import keeps_secrets, with_rotations_of
+from manager.orchestrator.core.reload_eligibility import is_reload
+from manager.orchestrator.core.rollout_nodes import is_canary_minority, list_rollout_nodes
 from manager.rollouts.core.history import with_result
 from manager.rollouts.core.machine import Verdict, apply_analysis
-from manager.rollouts.core.nodes import is_canary_minority, list_rollout_nodes
 from manager.rollouts.core.policy import RolloutPolicy, Strategy, parse_rollout_policy
-from manager.rollouts.core.reasons import is_halted
 from manager.rollouts.notifications.core.queue import with_notification
-from manager.secrets.core.kept_versions import keeps_secrets, with_rotations_of
-from manager.secrets.core.references import describe_older_versions
-from manager.secrets.reload.core.eligibility import is_reload
 from manager.state.core.additions import KINDS
-from manager.state.core.compatibility import is_withheld
 from manager.state.core.errors import NeedsNewerManagers
 from manager.state.core.query import View
-from manager.state.core.revisions import record_revision, revisions_of
+from manager.state.core.secret_references import describe_older_versions
 from manager.state.core.tables import ROLLOUTS, SERVICES
 from manager.state.core.transaction import Transaction
 from manager.state.objects.revision import Revision
 from manager.state.objects.rollout import Analysis, Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.compatibility import is_withheld
+from manager.state.queries.revisions import record_revision, revisions_of
+from manager.state.queries.rollout_reasons import is_halted
+from manager.state.queries.scopes import restrict_nodes
 from skep.api.compatibility import ROLLOUT_STATES
 from skep.api.labels.tasks import has_same_tasks, with_task_labels
 from skep.api.types.nodes import NodeAvailability

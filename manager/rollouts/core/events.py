@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from manager.reporting.object_events import ObjectEvent
-from manager.rollouts.core.reasons import is_halted
 from manager.state.core.apply import StoreEvent
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
+from manager.state.queries.rollout_reasons import is_halted
 
 
 def to_rollout_event(service: Service, event: StoreEvent) -> ObjectEvent | None:

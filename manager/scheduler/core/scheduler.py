@@ -34,9 +34,9 @@ from manager.scheduler.core.requirements import (
     list_cluster_mounts,
 )
 from manager.scheduler.core.spread import ServiceLoad
-from manager.state.core.node_status import LEADER_CHANGED_MESSAGE, is_disconnected
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import LEADER_CHANGED_MESSAGE, is_disconnected
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.tasks import TaskState
 

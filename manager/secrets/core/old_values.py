@@ -10,9 +10,9 @@ import hmac
 from collections.abc import Sequence
 from typing import Final
 
-from manager.secrets.core.history import list_versions
 from manager.state.core.query import Rows
 from manager.state.objects.secret import RemovedValue, Secret
+from manager.state.queries.secret_versions import list_versions
 from skep.api.types.contents import Cause
 
 MAX_REMOVED_VALUES: Final = 50

@@ -9,14 +9,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from manager.secrets.core.history import T, find_rolled_back, list_versions
 from manager.secrets.core.keep_label import KEEP_ALL, parse_keep_count
-from manager.secrets.core.names import is_older_version
 from manager.secrets.core.usage import collect_label_uses, is_active, list_services_using
 from manager.state.core.query import View
 from manager.state.core.tables import Table
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
+from manager.state.queries.secret_names import is_older_version
+from manager.state.queries.secret_versions import T, find_rolled_back, list_versions
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.contents import Cause
 

@@ -8,14 +8,14 @@ from __future__ import annotations
 
 from typing import Any
 
-from manager.access.core.placement import find_scope
-from manager.secrets.core.history import list_older_versions
-from manager.secrets.core.names import get_kind_name, get_original_name
 from manager.state.core.query import Rows, View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
 from manager.state.objects.owners import get_owner
 from manager.state.objects.secret import Secret
+from manager.state.queries.scopes import find_scope
+from manager.state.queries.secret_names import get_kind_name, get_original_name
+from manager.state.queries.secret_versions import list_older_versions
 from skep.api.errors import Conflict
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.secrets import SecretSpec

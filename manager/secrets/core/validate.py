@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from contextlib import suppress
 
 from manager.secrets.core.keep_label import KEEP_LABEL, parse_keep_count
-from manager.secrets.core.names import check_version_label
 from manager.secrets.drivers.core.admission import check_plugin_secret, is_plugin_secret
 from manager.secrets.expiry.core.label import check_expires
 from manager.secrets.generate.core.settings import (
@@ -17,6 +16,7 @@ from manager.secrets.generate.core.settings import (
 from manager.services.core.containers import SAMPLE_CONTEXT
 from manager.state.core.names import check_file_name
 from manager.state.core.storable import check_storable
+from manager.state.queries.secret_names import check_version_label
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.container_templates import TEMPLATE_NAME, build_expander
 from skep.api.templates.errors import CallError, TemplateError

@@ -10,8 +10,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.secrets.core.history import T, get_last_number, list_versions
-from manager.secrets.core.names import VERSION_OF_LABEL, format_old_version_name, get_original_name
 from manager.secrets.core.old_values import merge_removed_values
 from manager.state.core.additions import FIELDS
 from manager.state.core.query import Rows
@@ -19,6 +17,12 @@ from manager.state.core.tables import Table
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
 from manager.state.objects.version_record import VersionRecord
+from manager.state.queries.secret_names import (
+    VERSION_OF_LABEL,
+    format_old_version_name,
+    get_original_name,
+)
+from manager.state.queries.secret_versions import T, get_last_number, list_versions
 from skep.api.types.contents import Cause
 
 RECORDS_SCHEMA: Final = FIELDS[Secret]["records"]

@@ -13,7 +13,6 @@ import structlog
 
 from manager.loops.controller import NEVER, run_controller
 from manager.loops.isolation import isolate
-from manager.secrets.core.names import get_original_name
 from manager.secrets.vault.core.groups import (
     SyncGroup,
     compute_first_read_s,
@@ -39,6 +38,7 @@ from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View
 from manager.state.core.tables import SECRETS
 from manager.state.core.watch import WatchFilter
+from manager.state.queries.secret_names import get_original_name
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import InvalidSpec

@@ -17,7 +17,7 @@ from manager.orchestrator.core.dependencies import (
     parse_dependencies,
 )
 from manager.orchestrator.core.replicated import get_replicas
-from manager.stacks.core.slots import count_wanted_tasks
+from manager.orchestrator.core.wanted_slots import count_wanted_tasks
 from manager.state.core.names import quoted
 from manager.state.core.service_spec import REPLICA_LIMIT
 from manager.state.core.transaction import Transaction

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from manager.secrets.core.references import without_versions
+from manager.state.core.secret_references import without_versions
 from manager.state.core.service_spec import with_defaults
 from skep.api.field_changes import diff_values
 from skep.api.labels.tasks import has_same_task_labels

@@ -12,9 +12,9 @@ from typing import Final
 from manager.orchestrator.core.completion import has_completed
 from manager.orchestrator.core.defaults import restart_policy
 from manager.orchestrator.core.dependencies import Condition
+from manager.orchestrator.core.wanted_slots import group_slots
 from manager.stacks.core.history import list_revisions
 from manager.stacks.core.members import list_dependencies_on
-from manager.stacks.core.slots import group_slots
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service

@@ -9,7 +9,6 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from manager.dispatcher.core.member_names import get_container_id
-from manager.secrets.core.names import get_original_name
 from manager.secrets.drivers.core.admission import is_plugin_secret
 from manager.stacks.core.masking import is_maskable, list_secret_texts, summarize_output
 from manager.stacks.core.progress import ServiceProgress, get_error, list_failures
@@ -18,6 +17,7 @@ from manager.state.core.query import View
 from manager.state.objects.secret import Secret
 from manager.state.objects.stack import StackRevision
 from manager.state.objects.task import Task
+from manager.state.queries.secret_names import get_original_name
 from skep.api.types.stacks import DeployState, FailedTask, ServiceState
 from skep.api.types.tasks import TaskState
 from skep.process.printable import sanitize_line

@@ -7,10 +7,10 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.secrets.core.references import secret_and_config_ids
 from manager.stacks.core.diff import is_same_release
 from manager.stacks.core.members import list_services, with_network_names
 from manager.state.core.query import View
+from manager.state.core.secret_references import secret_and_config_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, StackSnapshot

@@ -7,9 +7,8 @@ from collections.abc import Collection
 from msgspec.structs import replace
 
 from manager.orchestrator.core.dependencies import Dependency, find_service, parse_dependencies
+from manager.orchestrator.core.kept_secrets import keeps_secrets, with_rotations_of
 from manager.rollouts.core.changes import active_rollout, stable_service
-from manager.secrets.core.kept_versions import keeps_secrets, with_rotations_of
-from manager.secrets.core.names import is_older_version
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
@@ -17,6 +16,7 @@ from manager.state.objects.network import Network
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from manager.state.objects.stack import SavedContent, SavedService, StackSnapshot
+from manager.state.queries.secret_names import is_older_version
 from skep.api.types.cluster_networks import NetworkAttachmentConfig
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL

@@ -7,11 +7,11 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.secrets.core.history import T, list_older_versions
-from manager.secrets.core.names import get_original_name
 from manager.state.core.query import Rows
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import StackRevision
+from manager.state.queries.secret_names import get_original_name
+from manager.state.queries.secret_versions import T, list_older_versions
 from skep.api.types.stacks import FieldChange, StackChange, StackDefaults
 
 ROLLBACK_SUMMARY: Final = "rollback to revision "

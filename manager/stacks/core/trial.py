@@ -11,7 +11,6 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from manager.access.core.placement import get_task_constraints
 from manager.inventory.core.preference import list_data_nodes
 from manager.orchestrator.claims.core.overlap import with_safe_order
 from manager.orchestrator.claims.core.placement import explain_pending, pin_to_claim
@@ -19,19 +18,20 @@ from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.draft import slot_order
 from manager.orchestrator.core.new_task import new_task
 from manager.orchestrator.core.omitted_slots import SlotKey
+from manager.orchestrator.core.reload_eligibility import may_reload
 from manager.orchestrator.core.slots import is_global, list_eligible_node_ids
 from manager.orchestrator.core.view import ServiceView
+from manager.orchestrator.core.wanted_slots import count_wanted_tasks, group_slots, is_outdated
 from manager.rollouts.core.changes import active_rollout
 from manager.scheduler.core.pipeline import fits_any
 from manager.scheduler.core.place import Unschedulable
 from manager.scheduler.core.scheduler import Scheduler
-from manager.secrets.reload.core.eligibility import may_reload
-from manager.stacks.core.slots import count_wanted_tasks, group_slots, is_outdated
 from manager.state.core.tables import slot_key
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.scopes import get_task_constraints
 from skep.api.errors import SkepError
 from skep.api.types.nodes import NodeState
 from skep.api.types.stacks import TaskForecast

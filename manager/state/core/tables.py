@@ -16,10 +16,10 @@ from typing import Any, Generic, TypeVar
 from zlib import crc32
 
 from manager.gateway.core.certificate_label import get_certificate_settings, list_host_names
-from manager.secrets.core.references import secret_and_config_ids
 from manager.state.core.endpoint_keys import list_endpoint_keys
 from manager.state.core.errors import NoSuchObject
 from manager.state.core.node_local import NODE_LOCAL_NETWORKS
+from manager.state.core.secret_references import secret_and_config_ids
 from manager.state.objects.access import AccessSettings, StoredCredential, StoredUser, UsedIdToken
 from manager.state.objects.certificate import AcmeAccount, Certificate
 from manager.state.objects.claim import Claim

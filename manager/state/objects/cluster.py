@@ -92,7 +92,7 @@ class Cluster(StoredObject, frozen=True, kw_only=True):
 
     removed_nodes:  maps the id of each removed node to the expiry time of its certificate, in ns.
     unlock_key:     unlocks a restarted manager if autolock (`AutoLockManagers`) is enabled.
-    compatibility_level:  None until schema 4; read it with `state/core/compatibility.py`.
+    compatibility_level:  None until schema 4; read it with `state/queries/compatibility.py`.
     """
 
     spec: SwarmSpec = field(default_factory=SwarmSpec)

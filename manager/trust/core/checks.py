@@ -8,10 +8,10 @@ from typing import Final
 from msgspec.structs import replace
 
 from manager.state.core.query import View
-from manager.state.core.revisions import MAX_REVISIONS
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
 from manager.state.objects.service import ImageCheck, Service
+from manager.state.queries.revisions import MAX_REVISIONS
 from skep.api.references import InvalidReference, Reference, parse_normalized
 from skep.api.types.nodes import NodeDescription
 from skep.api.types.services import ServiceSpec

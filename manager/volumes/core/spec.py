@@ -7,10 +7,10 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.secrets.core.names import get_original_name
-from manager.secrets.core.references_in_labels import check_volume_secret
+from manager.secrets.core.label_references import check_volume_secret
 from manager.state.core.names import quoted
 from manager.state.core.transaction import Transaction
+from manager.state.queries.secret_names import get_original_name
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.cluster_volumes import (
     CapacityRange,

@@ -19,18 +19,18 @@ from manager.access.admission.core.review import Review
 from manager.access.admission.core.services import require_held_entitlements
 from manager.gateway.core.ca_labels import get_swarm_labels
 from manager.gateway.core.certificate_label import CERTIFICATE
-from manager.secrets.core.history import list_older_versions, list_versions
-from manager.secrets.core.names import VERSION_OF_LABEL, get_original_name, is_older_version
-from manager.secrets.core.references import uses_any
-from manager.secrets.core.references_in_labels import SECRET_LABELS, parse_secret_names
+from manager.secrets.core.label_references import SECRET_LABELS, parse_secret_names
 from manager.secrets.core.usage import list_services_using
 from manager.secrets.drivers.core.admission import is_plugin_secret
-from manager.state.core.specs_in_use import task_specs_in_use
+from manager.state.core.secret_references import uses_any
 from manager.state.core.tables import CONFIGS, SECRETS, SERVICES, Table
 from manager.state.objects.config import Config
 from manager.state.objects.owners import get_owner
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
+from manager.state.queries.secret_names import VERSION_OF_LABEL, get_original_name, is_older_version
+from manager.state.queries.secret_versions import list_older_versions, list_versions
+from manager.state.queries.specs_in_use import task_specs_in_use
 from skep.api.access.fields.rules import HARMLESS, FieldRule, apply_rules, require_if
 from skep.api.access.operation import Resource
 from skep.api.access.rights import AdminRequired, MissingRight, Requirement

@@ -6,8 +6,8 @@ from bisect import bisect_left
 from functools import lru_cache
 
 from manager.access.admission.core.placeholders import fill_plain_placeholders, get_fixed_prefix
-from manager.access.core.placement import get_short_name
 from manager.state.objects.network import Network
+from manager.state.queries.scopes import get_short_name
 from skep.api.access.fields.references import check_unlisted
 from skep.api.access.ownership import check_name
 from skep.api.access.rights import Rights

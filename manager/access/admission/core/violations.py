@@ -9,10 +9,10 @@ from collections.abc import Iterator
 
 from manager.access.admission.core.limits import iter_foreign_hosts, list_new_port_requirements
 from manager.access.admission.core.quota import compute_scope_usage, iter_excesses, parse_quota
-from manager.access.core.nodes import may_run_on
 from manager.orchestrator.core.global_ import meets_constraints
 from manager.orchestrator.core.slots import is_global
 from manager.reporting.finding import FindingSubject
+from manager.scheduler.core.scopes import may_run_on
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service

@@ -8,9 +8,9 @@ from manager.orchestrator.core.crash_loops import find_slow_loop, has_outlasted,
 from manager.reporting.finding import FindingSubject
 from manager.stacks.core.history import find_origin
 from manager.state.core.query import View
-from manager.state.core.revisions import revisions_of
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.revisions import revisions_of
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 from skep.api.types.stacks import NAMESPACE_LABEL

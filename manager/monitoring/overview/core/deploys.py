@@ -9,11 +9,11 @@ from manager.orchestrator.core.update_reasons import get_blocked_reason, get_wai
 from manager.orchestrator.core.updater import PAUSED_STATES, ROLLBACK_COMPLETED_MESSAGE
 from manager.reporting.finding import FindingSubject, is_recent, suggest_task_list
 from manager.rollouts.core.changes import describe, is_latest_update
-from manager.rollouts.core.reasons import is_halted, is_paused_manually
 from manager.state.core.query import View
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
+from manager.state.queries.rollout_reasons import is_halted, is_paused_manually
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 from skep.api.types.services import UpdateState, UpdateStatus

@@ -16,7 +16,6 @@ from manager.gateway.core.status import ORDER_IN_PROGRESS, build_gateway_status
 from manager.health.core.paths import check_paths
 from manager.health.core.problems import check_node_problems
 from manager.identity.core.status import check_signing_keys
-from manager.inventory.core.findings import check_left_data, list_cluster_risks
 from manager.monitoring.overview.core.cluster import (
     Voter,
     check_nodes,
@@ -29,14 +28,15 @@ from manager.monitoring.overview.core.deploys import check_stacks, check_update
 from manager.monitoring.overview.core.manager_links import ManagerLink, check_manager_links
 from manager.monitoring.overview.core.networks import check_addresses, check_subnets
 from manager.monitoring.overview.core.tasks import SlotCounts, check_credentials, check_tasks
+from manager.orchestrator.data_loss.core.findings import check_left_data, list_cluster_risks
 from manager.overload.core.findings import check_evictions, check_overload
 from manager.reporting.finding import FindingSubject
 from manager.secrets.findings import check_expiries
 from manager.secrets.generate.core.findings import check_renewals
 from manager.secrets.vault.core.status import check_synced_secrets, check_unstable_secrets
 from manager.state.core.query import View
-from manager.state.core.task_summaries import TaskSummaries
 from manager.state.objects.service import Service
+from manager.state.queries.task_summaries import TaskSummaries
 from manager.trust.core.findings import check_trust
 from skep.api.types.autoscale import AutoscalerStatus
 from skep.api.types.gateway import GatewayReport

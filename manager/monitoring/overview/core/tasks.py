@@ -23,12 +23,12 @@ from manager.orchestrator.core.view import is_refused_by_scheduler, is_up
 from manager.orchestrator.drain.core.lifecycle import is_healthy
 from manager.reporting.finding import FindingSubject, suggest_task_list
 from manager.stacks.core.ended import is_ended_server
-from manager.state.core.node_status import is_disconnected
 from manager.state.core.query import View
 from manager.state.core.tables import slot_key
-from manager.state.core.task_summaries import TaskSummaries
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import is_disconnected
+from manager.state.queries.task_summaries import TaskSummaries
 from skep.api.labels.compose import MAY_EXIT
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level

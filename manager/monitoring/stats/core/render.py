@@ -8,11 +8,11 @@ from manager.monitoring.stats.core.series import SeriesTable, TimedSample
 from manager.monitoring.stats.core.store import ReportProblem, StatsStore
 from manager.monitoring.stats.core.sums import TaskSum, get_resources
 from manager.state.core.query import View
-from manager.state.core.task_state import is_terminal
 from manager.state.objects.node import Node
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.task_state import is_terminal
 from skep.api.engineless import has_engine
 from skep.api.types.cluster_stats import (
     NodeStats,

@@ -7,7 +7,7 @@ from functools import partial
 from manager.autoscale.core.policy import PREFIX as AUTOSCALE_PREFIX
 from manager.orchestrator.claims.core.labels import LABEL, list_slot_volumes, parse_stateful_label
 from manager.rollouts.core.policy import Strategy, parse_rollout_policy
-from manager.state.core.mounts import list_mounts
+from manager.state.queries.mounts import list_mounts
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.claims import VOLUME_LABEL, VolumeUse, get_volume_label, get_volume_use
 from skep.api.types.services import ServiceSpec, UpdateOrder

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from manager.access.core.placement import may_use_volume
 from manager.inventory.core.locations import locate_volume
 from manager.orchestrator.claims.core.binding import has_container
 from manager.orchestrator.claims.core.homes import State, VolumeUser, get_task_user
 from manager.orchestrator.claims.core.mounts import DataKind, DataMount
 from manager.state.objects.task import Task
+from manager.state.queries.scopes import may_use_volume
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskState
 

@@ -8,8 +8,6 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from manager.access.core.nodes import list_scope_constraints
-from manager.access.core.placement import find_scope
 from manager.dispatcher.core.network_members import is_member
 from manager.orchestrator.claims.core.homes import State, VolumeUser
 from manager.orchestrator.core.new_task import new_task
@@ -17,8 +15,10 @@ from manager.orchestrator.core.view import ServiceView
 from manager.scheduler.core.node_info import NodeInfo
 from manager.scheduler.core.pipeline import FilterPipeline
 from manager.scheduler.core.requirements import Requirements, build_requirements
+from manager.scheduler.core.scopes import list_scope_constraints
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
+from manager.state.queries.scopes import find_scope
 from skep.api.types.nodes import NodeState
 from skep.api.types.tasks import TaskState
 

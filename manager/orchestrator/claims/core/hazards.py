@@ -24,9 +24,9 @@ from manager.orchestrator.claims.core.mounts import (
     list_data_mounts,
 )
 from manager.orchestrator.claims.core.placement import get_hostname
-from manager.state.core.mounts import list_mounts
 from manager.state.objects.claim import Claim
 from manager.state.objects.service import Service
+from manager.state.queries.mounts import list_mounts
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.services import ServiceSpec
 

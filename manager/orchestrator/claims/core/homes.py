@@ -8,11 +8,9 @@ from typing import Final, TypeAlias
 from msgspec import Struct
 from msgspec.structs import replace
 
-from manager.access.core.placement import may_use_volume
 from manager.orchestrator.claims.core.labels import is_stateful, is_unbound
 from manager.orchestrator.claims.core.mounts import DataKind, DataMount, list_data_mounts
 from manager.scheduler.core.constraint import is_met, parse_constraints
-from manager.state.core.mounts import list_mounts
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.claim import Claim, claim_id
@@ -20,6 +18,8 @@ from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
 from manager.state.objects.task import Task
+from manager.state.queries.mounts import list_mounts
+from manager.state.queries.scopes import may_use_volume
 from skep.api.types.node_volumes import VolumeStorage
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL, StackDefaults

@@ -8,7 +8,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from manager.state.core.mounts import SourceExpander, list_mounts
+from manager.state.queries.mounts import SourceExpander, list_mounts
 from skep.api.mount_targets import clean_target
 from skep.api.types.claims import VolumeUse, get_volume_use
 from skep.api.types.containers import Mount

@@ -17,8 +17,12 @@ from manager.orchestrator.claims.core.homes import (
 from manager.orchestrator.claims.core.labels import is_stateful
 from manager.orchestrator.claims.core.mounts import DataKind, DataMount, describe_data
 from manager.orchestrator.core.defaults import DEFAULT_UPDATE
+from manager.orchestrator.core.update_order import (
+    find_shared_sources,
+    has_several_replicas,
+    overlaps_by_default,
+)
 from manager.rollouts.core.policy import Strategy, parse_rollout_policy
-from manager.stacks.core.order import find_shared_sources, has_several_replicas, overlaps_by_default
 from manager.state.objects.service import Service
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.services import ServiceSpec, UpdateConfig, UpdateOrder

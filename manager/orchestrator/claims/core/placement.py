@@ -22,10 +22,10 @@ from manager.orchestrator.claims.core.homes import (
 )
 from manager.orchestrator.claims.core.mounts import describe_data
 from manager.orchestrator.claims.core.serving import describe_serving, find_serving_task
-from manager.state.core.node_status import is_disconnected, is_lost
 from manager.state.objects.claim import Claim
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import is_disconnected, is_lost
 from skep.api.types.nodes import NodeAvailability, NodeState
 from skep.api.types.tasks import TaskState
 

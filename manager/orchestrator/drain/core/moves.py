@@ -26,8 +26,8 @@ from manager.orchestrator.drain.core.budget import (
 from manager.orchestrator.drain.core.lifecycle import is_moving_tasks
 from manager.orchestrator.drain.core.order import explain_stop_first, find_written_source
 from manager.scheduler.core.filters import names_cut_off_node
-from manager.state.core.node_status import is_awaited
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import is_awaited
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.tasks import TaskState
 from skep.process.durations import MINUTE_NS, SECOND_NS

@@ -14,12 +14,12 @@ from manager.orchestrator.drain.core.lifecycle import (
     list_remaining_tasks,
 )
 from manager.orchestrator.drain.core.order import explain_stop_first
-from manager.state.core.compatibility import is_withheld
-from manager.state.core.node_status import is_disconnected
 from manager.state.core.query import View
 from manager.state.core.tables import slot_key
 from manager.state.objects.node import Node, NodeDrain
 from manager.state.objects.task import Task
+from manager.state.queries.compatibility import is_withheld
+from manager.state.queries.node_status import is_disconnected
 from skep.api.compatibility import DRAIN_ORDER
 from skep.api.types.nodes import DrainState, DrainStatus, DrainTask, NodeAvailability
 from skep.api.types.tasks import TaskState, TaskStatus

@@ -11,13 +11,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final
 
-from manager.gateway.core.split import current_period, is_period_of, is_sticky
 from manager.rollouts.analysis.core.comparison import ErrorComparison, LatencyComparison
 from manager.rollouts.analysis.core.criteria import ERRORS, LATENCY, STATUSES, read_criteria
 from manager.rollouts.analysis.core.histogram import count_responses
 from manager.rollouts.analysis.core.limits import RequestLimit, build_limits
 from manager.rollouts.analysis.core.request_counts import RequestCounter, RolloutRequestCounts
 from manager.rollouts.analysis.core.statuses import StatusComparison
+from manager.rollouts.core.http_split import current_period, is_period_of, is_sticky
 from manager.rollouts.core.machine import Verdict
 from manager.rollouts.core.results import CheckResult, CheckState
 from manager.state.objects.rollout import Rollout

@@ -9,12 +9,12 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from manager.gateway.core.split import current_period
 from manager.rollouts.analysis.core.analyzer import RequestAnalyzer
 from manager.rollouts.analysis.core.histogram import quantile_ms
 from manager.rollouts.analysis.core.reports import GatewayReports
 from manager.rollouts.core.connections import CONNECTIONS_CHECK, ConnectionReports, ConnectionTotals
 from manager.rollouts.core.history import find_result
+from manager.rollouts.core.http_split import current_period
 from manager.rollouts.core.machine import Verdict, needs_smoke_test
 from manager.rollouts.core.outcomes import build_smoke_result, result_names
 from manager.rollouts.core.results import CheckResult, CheckResultCache, CheckState

@@ -10,13 +10,13 @@ from typing import Final
 from msgspec.structs import replace
 
 from manager.rollouts.core.events import has_progressed
-from manager.rollouts.core.reasons import is_halted
 from manager.rollouts.notifications.core.labels import find_webhook_labels
 from manager.state.core.additions import FIELDS
-from manager.state.core.revisions import revisions_of
 from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import Notification, Rollout
 from manager.state.objects.service import Service
+from manager.state.queries.revisions import revisions_of
+from manager.state.queries.rollout_reasons import is_halted
 from skep.process.printable import sanitize_line
 
 MAX_QUEUED: Final = 20

@@ -7,10 +7,10 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.secrets.core.names import get_original_name
-from manager.secrets.reload.core.progress import is_reloading
+from manager.orchestrator.core.reload_progress import is_reloading
 from manager.state.objects.secret import Secret
 from manager.state.objects.task import Task
+from manager.state.queries.secret_names import get_original_name
 from skep.api.types.tasks import TaskState
 
 _WORD_WITH_DIGIT: Final = re.compile(r"\S*[0-9]\S*")

@@ -9,9 +9,9 @@ from typing import Final
 
 from msgspec import Struct, field
 
-from manager.secrets.core.names import VERSION_OF_LABEL, get_original_name
 from manager.state.objects.secret import Secret
 from manager.state.objects.task import Task
+from manager.state.queries.secret_names import VERSION_OF_LABEL, get_original_name
 from skep.api.types.cluster_networks import EndpointSpec
 from skep.api.types.container_spec import ContainerSpec
 

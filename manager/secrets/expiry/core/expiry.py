@@ -7,13 +7,13 @@ from typing import Final
 from msgspec import Struct
 
 from manager.gateway.core.certificate_secrets import format_time
-from manager.secrets.core.names import get_kind_name, get_original_name
-from manager.secrets.core.references import secret_and_config_ids
 from manager.secrets.expiry.core.certificates import find_earliest_validity
 from manager.secrets.expiry.core.label import ExpiresLabel, get_expires
+from manager.state.core.secret_references import secret_and_config_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
+from manager.state.queries.secret_names import get_kind_name, get_original_name
 from skep.api.types.tasks import TaskSpec
 from skep.process.durations import DAY_NS
 

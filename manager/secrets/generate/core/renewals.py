@@ -6,17 +6,17 @@ from collections.abc import Set
 
 from manager.orchestrator.core.updater import has_unfinished_update, is_update_paused
 from manager.rollouts.core.changes import active_rollout
-from manager.secrets.core.history import get_current_since_ns, list_older_versions
-from manager.secrets.core.names import is_older_version
-from manager.secrets.core.references import uses_any
 from manager.secrets.core.usage import list_services_using
 from manager.secrets.generate.core.settings import is_generated, parse_settings
 from manager.state.core.query import View
-from manager.state.core.specs_in_use import task_specs_in_use
+from manager.state.core.secret_references import uses_any
 from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
+from manager.state.queries.secret_names import is_older_version
+from manager.state.queries.secret_versions import get_current_since_ns, list_older_versions
+from manager.state.queries.specs_in_use import task_specs_in_use
 from skep.api.cluster_errors import InvalidSpec
 
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from manager.orchestrator.core.reload_progress import get_reload_error, get_reload_number
 from manager.reporting.object_events import ObjectEvent
-from manager.secrets.reload.core.progress import get_reload_error, get_reload_number
 from manager.state.objects.task import Task
 
 

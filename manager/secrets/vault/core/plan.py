@@ -9,10 +9,10 @@ from typing import Any, NamedTuple
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from manager.secrets.core.history import find_rolled_back, get_number
 from manager.secrets.core.validate import SECRET_LIMIT_BYTES, check_secret_spec
 from manager.state.core.query import View
 from manager.state.objects.secret import Secret
+from manager.state.queries.secret_versions import find_rolled_back, get_number
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.secrets import SecretSpec
 from skep.vault.core.sources import VaultSource

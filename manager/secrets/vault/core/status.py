@@ -9,17 +9,17 @@ from typing import Final
 
 from manager.reporting.finding import FindingSubject, join_names
 from manager.reporting.object_events import ObjectEvent
-from manager.secrets.core.history import list_versions
-from manager.secrets.core.names import get_original_name, is_older_version
-from manager.secrets.core.references import secret_and_config_ids
 from manager.secrets.vault.core.groups import is_current_synced, parse_member
 from manager.secrets.vault.core.problems import SERVER_PROBLEM_ID, format_problem_id
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action
 from manager.state.core.query import View
+from manager.state.core.secret_references import secret_and_config_ids
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.objects.sync_problem import SyncProblem
+from manager.state.queries.secret_names import get_original_name, is_older_version
+from manager.state.queries.secret_versions import list_versions
 from skep.api.types.contents import Cause
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level

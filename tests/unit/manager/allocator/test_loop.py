@@ -13,10 +13,10 @@ from manager.networks.attachments import AttachmentRequest, attach, prune_attach
 from manager.networks.create import add_network, new_ingress_network
 from manager.networks.remove import remove_network
 from manager.services.remove import remove_service
-from manager.state.core.node_status import mark_disconnected
 from manager.state.objects.network import Network
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import mark_disconnected
 from skep.api.types.cluster_networks import (
     ClusterIPAMConfig,
     EndpointSpec,

@@ -16,8 +16,8 @@ from manager.orchestrator.core.view import is_schedulable, may_get_traffic, may_
 from manager.overload.admission import AdmissionQueue, QueueLimits
 from manager.overload.core.findings import check_evictions
 from manager.raft.outcomes import NotLeader
-from manager.state.core.node_status import Registration, is_lost
 from manager.state.objects.node import IssuanceState, ManagerMember, Node
+from manager.state.queries.node_status import Registration, is_lost
 from skep.api.cluster_errors import NoSuchNode
 from skep.api.errors import Overloaded
 from skep.api.types.node_health import BrokenPath, HealthReport, PathFault

@@ -21,17 +21,17 @@ from manager.networks.attachments import AttachmentRequest, NotAttachable, attac
 from manager.networks.create import add_network, new_ingress_network
 from manager.networks.inspect import inspect_network
 from manager.services.inspect import inspect_service
-from manager.state.core.node_status import (
+from manager.state.core.query import Rows
+from manager.state.objects.access import ACCESS_SETTINGS_ID, AccessSettings
+from manager.state.objects.network import Network
+from manager.state.objects.task import Task
+from manager.state.queries.node_status import (
     mark_disconnected,
     mark_down,
     mark_paused,
     mark_unknown,
     mark_unreachable,
 )
-from manager.state.core.query import Rows
-from manager.state.objects.access import ACCESS_SETTINGS_ID, AccessSettings
-from manager.state.objects.network import Network
-from manager.state.objects.task import Task
 from manager.tasks.render import to_api as task_to_api
 from skep.api.addresses import AddressOutside
 from skep.api.cluster_errors import FailedPrecondition

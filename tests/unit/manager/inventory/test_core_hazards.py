@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from manager.inventory.services import describe_volumes
 from manager.monitoring.overview.core.overview import Observations, build_overview
 from manager.orchestrator.claims.adopt import adopt
+from manager.services.volumes import describe_volumes
 from manager.stacks.deploy import deploy_stack, plan_stack
 from manager.stacks.rollback import roll_back_stack
 from skep.api.access.principal import SYSTEM

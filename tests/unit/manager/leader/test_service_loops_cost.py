@@ -14,8 +14,8 @@ from msgspec.structs import replace
 from manager.scheduler.core.layout import EligibleNodeTree
 from manager.scheduler.core.node_info import NodeInfo
 from manager.services.remove import remove_service
-from manager.state.core.node_status import mark_down, mark_unknown
 from manager.state.core.table_state import TableState
+from manager.state.queries.node_status import mark_down, mark_unknown
 from skep.api.types.services import ServiceSpec, UpdateConfig
 from skep.api.types.tasks import RestartPolicy, TaskState
 from tests.fakes.service_cluster import ServiceCluster, service_cluster

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from manager.nodes.update import update_node
-from manager.state.core.node_status import Registration, mark_down, mark_ready
+from manager.state.queries.node_status import Registration, mark_down, mark_ready
 from skep.api.cluster_errors import LastManager, NodeWithoutEngine, QuorumLoss, StaleVersion
 from skep.api.engineless import NO_ENGINE
 from skep.api.errors import InvalidArgument

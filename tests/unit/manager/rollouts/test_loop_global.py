@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from manager.rollouts.core import reasons
 from manager.rollouts.core.machine import RolloutCommand
 from manager.rollouts.core.traffic import compute_target_weights
 from manager.rollouts.operations import inspect_rollout, retry_rollout
@@ -13,6 +12,7 @@ from manager.secrets.kinds import SECRET
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.services.update import update_service
 from manager.state.objects.rollout import RolloutState
+from manager.state.queries import rollout_reasons
 from manager.tasks.filters import TaskFilters
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import InvalidSpec
@@ -28,7 +28,7 @@ from tests.stateful.specs import toggle_reference
 from tests.unit.manager.orchestrator.core.world import GLOBAL, GLOBAL_JOB
 from tests.unit.manager.rollouts.test_loop import rollout, rollout_spec
 from tests.unit.manager.rollouts.test_loop_faults import fail_new, send_command, wait_for_state
-from tests.unit.manager.secrets.core.test_references_in_labels import add_secret
+from tests.unit.manager.secrets.core.test_label_references import add_secret
 
 S = TaskState
 R = RolloutState
@@ -237,7 +237,7 @@ async def test_next_node_takes_over_from_one_that_leaves(change: dict) -> None:
         await set_node(cluster, "w1", Availability="active", Labels={})
         await wait_for_layout(cluster, service_id, "old new old")
 
-        assert rollout(cluster, service_id).reason == reasons.GATE
+        assert rollout(cluster, service_id).reason == rollout_reasons.GATE
 
 
 async def test_surplus_node_reverts_when_a_dead_one_returns() -> None:
@@ -270,7 +270,9 @@ async def test_last_old_node_is_kept_below_the_last_step() -> None:
         assert layout(cluster, service_id) == "new old"
 
         await set_node(cluster, "w1", Availability="drain")
-        await cluster.settle(lambda: rollout(cluster, service_id).reason == reasons.NO_NODES)
+        await cluster.settle(
+            lambda: rollout(cluster, service_id).reason == rollout_reasons.NO_NODES
+        )
         assert layout(cluster, service_id) == "- old"
 
         await set_node(cluster, "w1", Availability="active")
@@ -360,7 +362,7 @@ async def test_rotation_reaches_both_sides_one_node_at_a_time(state: S, expected
         await wait_seconds(cluster)
 
         assert layout(cluster, service_id) == f"{'new' if expected else '-'} old old old"
-        assert rollout(cluster, service_id).reason == reasons.GATE
+        assert rollout(cluster, service_id).reason == rollout_reasons.GATE
 
 
 async def test_docker_command_sees_no_finished_set_during_the_rollout() -> None:

@@ -6,13 +6,13 @@ import pytest
 from msgspec.structs import replace
 
 from manager.rollouts.core.machine import RolloutCommand
-from manager.rollouts.core.reasons import NO_REPLICAS
 from manager.rollouts.operations import inspect_rollout, retry_rollout
 from manager.services.revisions import roll_back_to_revision
 from manager.services.update import roll_back_service, update_service
 from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import RolloutState
 from manager.state.objects.task import Task
+from manager.state.queries.rollout_reasons import NO_REPLICAS
 from manager.tasks.filters import TaskFilters
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import InvalidSpec

@@ -6,10 +6,10 @@ import pytest
 from msgspec.structs import replace
 
 from manager.rollouts.core.machine import RolloutCommand
-from manager.rollouts.core.reasons import GATE
 from manager.rollouts.core.smoke import SmokeTestIncomplete
 from manager.state.objects.rollout import RolloutState
 from manager.state.objects.task import Task
+from manager.state.queries.rollout_reasons import GATE
 from skep.api.types.services import ReplicatedJob, ServiceMode
 from skep.api.types.tasks import TaskState
 from tests.fakes.service_cluster import ServiceCluster, service_cluster

@@ -6,7 +6,7 @@ import pytest
 
 from manager.gateway.core import admission
 from manager.services import references
-from manager.state.core.specs_in_use import specs_in_use
+from manager.state.queries.specs_in_use import specs_in_use
 from skep.api.types.cluster_networks import PortConfig
 from tests.unit.manager.orchestrator.core.world import replicas
 from tests.unit.manager.stacks.harness import Shop, service, stack

@@ -7,10 +7,10 @@ import pytest
 from msgspec.structs import replace
 
 from manager.rollouts.core.machine import RolloutCommand
-from manager.secrets.core.references import with_versions
 from manager.stacks.core.failed_tasks import MAX_TASKS, TaskOutput, describe_failed_task
 from manager.stacks.status import inspect_stack, list_stacks
 from manager.stacks.task_output import TIMEOUT_S
+from manager.state.core.secret_references import with_versions
 from manager.state.objects.secret import Secret
 from skep.api.access.redactor import hide_values
 from skep.api.types.secrets import SecretSpec

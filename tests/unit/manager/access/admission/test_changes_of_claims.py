@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from manager.inventory.services import describe_volumes
 from manager.orchestrator.claims.adopt import adopt
 from manager.orchestrator.claims.operations import list_claims, move_claim, release_claim
+from manager.services.volumes import describe_volumes
 from skep.api.errors import NotFound
 from skep.api.types.stacks import DeployState
 from tests.unit.manager.access.admission.harness import IN_SHOP, mount, refused, task

@@ -28,9 +28,9 @@ from manager.rollouts.operations import control_rollout, retry_rollout
 from manager.services.remove import remove_service
 from manager.services.revisions import roll_back_to_revision
 from manager.stacks.rollback import roll_back_stack
-from manager.state.core.cluster_network import find_network, network_to_api
 from manager.state.core.query import View
 from manager.state.objects.task import Task
+from manager.state.queries.cluster_network import find_network, network_to_api
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import SkepError
 from skep.api.types.containers import HostConfig

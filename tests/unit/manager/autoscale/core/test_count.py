@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from manager.services.revisions import roll_back_to_revision
 from manager.services.update import roll_back_service
-from manager.state.core.revisions import revisions_of
+from manager.state.queries.revisions import revisions_of
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import InvalidSpec, StaleVersion
 from skep.api.types.services import UpdateConfig

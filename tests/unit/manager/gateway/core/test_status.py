@@ -6,7 +6,7 @@ from manager.access.core.view import ScopedView
 from manager.gateway.core.status import build_gateway_status
 from manager.monitoring.metrics import build_certificate_gauges
 from manager.services.remove import remove_service
-from manager.state.core.node_status import mark_down
+from manager.state.queries.node_status import mark_down
 from skep.api.types.gateway import GatewayReport
 from skep.api.types.gateway_status import RouteStatus
 from tests.fakes.acme import DAY_S, https_cluster, https_spec

@@ -15,8 +15,8 @@ from manager.monitoring.summaries import routes as summaries
 from manager.raft.leader_interface import ApiRequest
 from manager.server.app import ManagerHttpApi
 from manager.server.local_call import serve_local
-from manager.state.core.node_status import mark_down
 from manager.state.objects.access import ACCESS_SETTINGS_ID, AccessSettings
+from manager.state.queries.node_status import mark_down
 from skep.api.access.control import AccessControl
 from skep.api.access.principal import Principal, PrincipalKind
 from skep.api.http.enforcer import PolicyEnforcer

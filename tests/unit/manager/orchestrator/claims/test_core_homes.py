@@ -14,7 +14,7 @@ from manager.orchestrator.claims.operations import ClaimInUse, list_claims, move
 from manager.services.create import create_service
 from manager.services.remove import remove_service
 from manager.services.update import update_service
-from manager.state.core.node_status import mark_paused
+from manager.state.queries.node_status import mark_paused
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.containers import BindOptions, Mount, VolumeDriverConfig, VolumeOptions
 from skep.api.types.nodes import NodeState

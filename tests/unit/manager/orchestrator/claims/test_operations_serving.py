@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from manager.orchestrator.claims.operations import list_claims, move_claim, release_claim
 from manager.services.create import create_service
-from manager.state.core.node_status import mark_down, mark_unreachable
+from manager.state.queries.node_status import mark_down, mark_unreachable
 from tests.stateful.invariants import live_tasks
 from tests.stateful.machine import ClusterMachine
 from tests.stateful.specs import KINDS

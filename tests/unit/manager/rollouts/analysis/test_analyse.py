@@ -14,7 +14,7 @@ from skep.api.cluster_errors import InvalidSpec
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.rollouts.test_loop import rollout, rollout_spec, start_rollout
 from tests.unit.manager.rollouts.test_loop_faults import send_command, wait_for_state
-from tests.unit.manager.secrets.core.test_references_in_labels import add_secret
+from tests.unit.manager.secrets.core.test_label_references import add_secret
 
 R = RolloutState
 TIMED = {

@@ -7,8 +7,8 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
-from manager.gateway.core.split import current_period
 from manager.rollouts.analysis.core.analyzer import RequestAnalyzer
+from manager.rollouts.core.http_split import current_period
 from manager.rollouts.core.machine import Verdict
 from manager.state.objects.rollout import Rollout, RolloutState
 from skep.api.types.gateway import RequestCount, Side, SideRequestCount

@@ -14,7 +14,12 @@ from skep.api.types.containers import Mount
 from skep.api.types.objects import Driver
 from skep.api.types.secrets import SecretSpec
 from tests.fakes.service_cluster import service_cluster
-from tests.unit.manager.secrets.reload.core.test_eligibility import KEY, TOKEN, reference, service
+from tests.unit.manager.orchestrator.core.test_reload_eligibility import (
+    KEY,
+    TOKEN,
+    reference,
+    service,
+)
 from tests.unit.manager.secrets.test_rotate import with_secret
 
 SIGNAL = {MODE_LABEL: "signal"}

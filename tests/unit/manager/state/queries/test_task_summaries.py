@@ -11,12 +11,12 @@ from manager.monitoring.metrics import build_service_gauges
 from manager.monitoring.overview.core.overview import Observations, build_overview
 from manager.services.list import list_services
 from manager.state.core import memos
-from manager.state.core.node_status import mark_down
 from manager.state.core.query import View
-from manager.state.core.task_summaries import TaskSummaries
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import mark_down
+from manager.state.queries.task_summaries import TaskSummaries
 from skep.api.filters import Filters
 from skep.api.paging import WHOLE_LIST
 from skep.api.types.tasks import TaskState, TaskStatus

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from manager.inventory.core.hazards import find_left_data, format_adoption, list_risks
 from manager.inventory.core.mounts import has_named_volumes
+from manager.orchestrator.data_loss.core.hazards import find_left_data, format_adoption, list_risks
 from manager.reporting.finding import FindingSubject
 from manager.state.core.query import View
 from manager.state.objects.service import Service

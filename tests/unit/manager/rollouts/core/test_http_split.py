@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from manager.gateway.core.split import COOKIE, HEADER, STICKY, build_split, parse_split_rules
+from manager.rollouts.core.http_split import COOKIE, HEADER, STICKY, build_split, parse_split_rules
 from manager.state.objects.rollout import Analysis, Rollout, RolloutState, Step
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.gateway import RequestField

@@ -5,7 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Final
 
-from manager.inventory.core.exposure import (
+from manager.inventory.core.locations import has_volume, locate_used_copies
+from manager.inventory.core.mounts import list_task_mounts
+from manager.orchestrator.core.replicated import get_replicas
+from manager.orchestrator.data_loss.core.exposure import (
     find_only_node,
     get_node_name,
     is_live,
@@ -13,9 +16,6 @@ from manager.inventory.core.exposure import (
     list_exposed_volumes,
     list_own_copies,
 )
-from manager.inventory.core.locations import has_volume, locate_used_copies
-from manager.inventory.core.mounts import list_task_mounts
-from manager.orchestrator.core.replicated import get_replicas
 from manager.reporting.finding import join_names
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction

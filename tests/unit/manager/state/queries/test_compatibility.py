@@ -16,7 +16,6 @@ from manager.rollouts.operations import control_rollout
 from manager.services.core.labels import check_service_labels
 from manager.services.create import create_service
 from manager.state.core.codec import FieldReader
-from manager.state.core.compatibility import get_level, raise_schema_and_keep_level
 from manager.state.core.migrate import SCHEMA
 from manager.state.core.query import View
 from manager.state.core.snapshot import decode_snapshot, encode_snapshot
@@ -24,6 +23,7 @@ from manager.state.core.state import StoreState
 from manager.state.objects.cluster import Cluster
 from manager.state.objects.network import Network
 from manager.state.objects.rollout import RolloutState
+from manager.state.queries.compatibility import get_level, raise_schema_and_keep_level
 from manager.swarm.compatibility import set_level
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.compatibility import CompatibilityLevel

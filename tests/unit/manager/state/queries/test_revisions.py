@@ -5,14 +5,14 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from manager.state.core.query import View
-from manager.state.core.revisions import (
+from manager.state.core.state import StoreState
+from manager.state.core.transaction import Transaction
+from manager.state.queries.revisions import (
     MAX_REVISIONS,
     delete_revisions,
     record_revision,
     revisions_of,
 )
-from manager.state.core.state import StoreState
-from manager.state.core.transaction import Transaction
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.services import ReplicatedService, ServiceMode
 from skep.api.types.tasks import TaskSpec

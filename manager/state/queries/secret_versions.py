@@ -13,11 +13,11 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from manager.secrets.core.names import VERSION_OF_LABEL, get_original_name, is_older_version
 from manager.state.core.query import Rows
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.objects.version_record import VersionRecord
+from manager.state.queries.secret_names import VERSION_OF_LABEL, get_original_name, is_older_version
 from skep.api.types.contents import Cause
 
 T = TypeVar("T", Secret, Config)

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from manager.secrets.reload.core.eligibility import is_reload
+from manager.orchestrator.core.reload_eligibility import is_reload
 from skep.api.labels.change_mode import MODE_LABEL, SIGNAL_LABEL
 from skep.api.types.secrets import FileTarget, SecretReference
 from skep.api.types.services import ServiceSpec

@@ -2,7 +2,7 @@
 
 import pytest
 
-from manager.state.core.mounts import SourceExpander
+from manager.state.queries.mounts import SourceExpander
 
 EXPANDER = SourceExpander("db", {"tier": "gold"}, "id1")
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from manager.state.core.node_status import (
+from manager.state.objects.node import Node
+from manager.state.queries.node_status import (
     NO_MESH_PREFIX,
     OVERLOADED_MESSAGE,
     mark_mesh_error,
     mark_overloaded,
 )
-from manager.state.objects.node import Node
 from skep.api.types.nodes import NodeState, NodeStatus
 
 READY = Node(id="n", status=NodeStatus(State=NodeState.READY))

@@ -3,8 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
-from manager.access.core.nodes import may_run_on
 from manager.rollouts.core.machine import RolloutCommand
+from manager.scheduler.core.scopes import may_run_on
 from manager.stacks.deploy import StackRefused
 from skep.api.types.stacks import DeployState
 from skep.api.types.tasks import TaskState

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from manager.orchestrator.core.defaults import UpdateSettings
 from manager.orchestrator.core.draft import ServiceDraft
+from manager.orchestrator.core.reload_eligibility import may_reload
+from manager.orchestrator.core.reload_progress import get_ready_ns, has_reload_failed, is_reloading
 from manager.orchestrator.core.view import is_up
-from manager.secrets.reload.core.eligibility import may_reload
-from manager.secrets.reload.core.progress import get_ready_ns, has_reload_failed, is_reloading
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from skep.api.labels.change_mode import is_reloadable

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from manager.secrets.core.references import secret_and_config_ids
+from manager.state.core.secret_references import secret_and_config_ids
 from manager.state.objects.task import Task, TaskReload
 from skep.api.types.tasks import NODE_RESTARTED, UNHEALTHY, TaskSpec, TaskState
 

@@ -7,9 +7,9 @@ from typing import ClassVar
 
 from msgspec.structs import replace
 
-from manager.access.core.nodes import list_scope_constraints, may_run_on
 from manager.access.core.state import get_access_policy
 from manager.scheduler.core.constraint import Constraint
+from manager.scheduler.core.scopes import list_scope_constraints, may_run_on
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.network import Network

@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import islice
 
-from manager.access.core.nodes import may_run_on
-from manager.access.core.placement import find_scope
 from manager.inventory.core.locations import VolumeCopy
 from manager.inventory.core.mounts import VolumeMount, list_service_mounts
 from manager.inventory.core.preference import locate_slot_copies
@@ -15,6 +13,7 @@ from manager.orchestrator.claims.core.labels import is_stateful
 from manager.orchestrator.core.global_ import meets_constraints
 from manager.orchestrator.core.replicated import get_replicas
 from manager.orchestrator.core.slots import is_global
+from manager.scheduler.core.scopes import may_run_on
 from manager.state.core.query import View
 from manager.state.core.tables import slot_key
 from manager.state.core.transaction import Transaction
@@ -22,6 +21,7 @@ from manager.state.objects.node import Node
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.scopes import find_scope
 from skep.api.engineless import has_engine
 from skep.api.types.node_volumes import VolumeStorage
 from skep.api.types.nodes import NodeAvailability

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from manager.secrets.core.names import VERSION_OF_LABEL, get_kind_name
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
+from manager.state.queries.secret_names import VERSION_OF_LABEL, get_kind_name
 from skep.api.types.tasks import TaskSpec
 
 if TYPE_CHECKING:  # the store's tables import this module

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from manager.state.core.task_state import TRANSITIONS, apply_status, is_terminal
 from manager.state.objects.task import Task
+from manager.state.queries.task_state import TRANSITIONS, apply_status, is_terminal
 from skep.api.types.tasks import TaskState, TaskStatus
 
 S = TaskState
