@@ -8,7 +8,6 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from manager.access.core.documents import encode_all, encode_excluded_scopes, encode_object
-from manager.access.core.state import get_access_policy
 from manager.access.source import ACCESS_CHANGES
 from manager.dispatcher.agent_sessions import AgentSessions
 from manager.loops.on_demand import wait_for_object
@@ -18,6 +17,7 @@ from manager.state.core.errors import LaggedBehind
 from manager.state.core.tables import ACCESS_SETTINGS, NODES
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.node import Node
+from manager.state.queries.scopes import get_access_policy
 from manager.state.replicated_store import ReplicatedStore, StoreWatch
 from skep.api.access.documents import (
     EXCLUDED_SCOPES_KEY,

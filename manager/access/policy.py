@@ -14,7 +14,6 @@ from manager.access.admission.core.violations import list_violations
 from manager.access.core.changes import list_changes
 from manager.access.core.delegation import may_manage, with_grant, without_grant
 from manager.access.core.findings import describe_unprotected_nodes
-from manager.access.core.state import get_access_policy
 from manager.access.core.validate import check_size, validate_policy
 from manager.access.oidc.core.orphans import list_orphaned_users, remove_orphaned_users
 from manager.access.propagation import wait_for_nodes
@@ -23,6 +22,7 @@ from manager.routing.env import ClusterEnv
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.access import ACCESS_SETTINGS_ID, AccessSettings
+from manager.state.queries.scopes import get_access_policy
 from skep.api.access.grants import NO_POLICY
 from skep.api.access.identity import ANONYMOUS_USER
 from skep.api.access.rights import Rights

@@ -9,13 +9,13 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from manager.access.core.state import get_access_policy
 from manager.raft.outcomes import NotDone, OutcomeUnknown
 from manager.state.core.errors import LaggedBehind
 from manager.state.core.query import View
 from manager.state.core.tables import ACCESS_SETTINGS, CREDENTIALS, USERS
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.access import ACCESS_SETTINGS_ID
+from manager.state.queries.scopes import get_access_policy
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.access.control import AccessControl
 from skep.api.access.request import AccessRequest, OwnedObject

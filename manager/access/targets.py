@@ -8,14 +8,13 @@ from msgspec.structs import replace
 
 from manager.access.core.view import list_shared_names
 from manager.orchestrator.claims.operations import resolve_claims
-from manager.services.refs import resolve_service
 from manager.state.core.query import View
 from manager.state.core.tables import CONFIGS, NETWORKS, NODES, SECRETS, Table
 from manager.state.objects.owners import get_owner
 from manager.state.objects.task import Task
 from manager.state.queries.secret_names import get_original_name
 from manager.state.queries.secret_versions import list_versions
-from manager.state.refs import resolve
+from manager.state.refs import resolve, resolve_service
 from manager.tasks.refs import resolve_task
 from manager.tunnel.core.references import require_exec_task, require_task
 from skep.api.access.request import AccessRequest, OwnedObject

@@ -23,7 +23,6 @@ from manager.loops.isolation import isolate
 from manager.monitoring.stats.core.store import StatsStore
 from manager.orchestrator.core.replicated import get_replicas
 from manager.rollouts.analysis.core.reports import GatewayReports
-from manager.rollouts.core.changes import active_rollout
 from manager.rollouts.metrics_provider import MetricsProvider
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View
@@ -31,6 +30,7 @@ from manager.state.core.tables import SERVICES
 from manager.state.core.transaction import Transaction
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.service import Service
+from manager.state.queries.rollouts import active_rollout
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.types.autoscale import ScalingDecision
 from skep.api.types.gateway import GatewayReport

@@ -8,9 +8,9 @@ from manager.autoscale.core.count import can_store_decisions
 from manager.autoscale.core.policy import MAX_LABEL, get_policy
 from manager.orchestrator.core.replicated import get_replicas
 from manager.routing.env import ClusterEnv
-from manager.services.refs import resolve_service
 from manager.state.core.query import View
 from manager.state.objects.service import Service
+from manager.state.refs import resolve_service
 from skep.api.errors import NotFound
 from skep.api.types.autoscale import AutoscalerStatus
 from skep.api.types.tasks import TaskState

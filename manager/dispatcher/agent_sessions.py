@@ -9,7 +9,6 @@ from functools import partial
 
 import structlog
 
-from manager.access.core.state import get_access_policy
 from manager.allocator.host_networks import HostNetworkRecords
 from manager.dispatcher.core.session_info import (
     ClusterSessionInfo,
@@ -39,6 +38,7 @@ from manager.state.objects.cluster import Cluster
 from manager.state.objects.node import Node
 from manager.state.queries.compatibility import get_level
 from manager.state.queries.node_status import Registration, mark_left, mark_paused, mark_ready
+from manager.state.queries.scopes import get_access_policy
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import NotFound, SkepError
 from skep.api.ids import new_object_id

@@ -12,7 +12,6 @@ import structlog
 from manager.dispatcher.absent_nodes import AbsentNodes
 from manager.dispatcher.core.sessions import SessionTable
 from manager.health.core.reports import HealthReports
-from manager.orchestrator.core.view import is_down_but_serving, may_get_traffic
 from manager.overload.core.evictions import EvictionQueue
 from manager.overload.core.lag import LagMeter
 from manager.overload.core.node_clock import NodeClock
@@ -20,6 +19,7 @@ from manager.state.core.additions import FIELDS
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
 from manager.state.queries.node_status import (
+    is_down_but_serving,
     is_live,
     is_paused,
     mark_disconnected,
@@ -27,6 +27,7 @@ from manager.state.queries.node_status import (
     mark_lost,
     mark_unknown,
     mark_unreachable,
+    may_get_traffic,
 )
 from manager.state.replicated_store import ReplicatedStore
 from skep.process.clock import Clock

@@ -18,7 +18,7 @@ from itertools import chain
 from manager.allocator.core.network_keys import get_keyring
 from manager.allocator.core.tasks import has_addresses
 from manager.dispatcher.agent_sessions import AgentSessions, NoSession
-from manager.dispatcher.core.outdated_nodes import LINGER_S, is_outdated, may_linger, may_route_to
+from manager.dispatcher.core.outdated_nodes import LINGER_S, may_linger, may_route_to
 from manager.dispatcher.core.overlay_assignments import OverlayAssignments
 from manager.dispatcher.core.overlay_networks import OverlayNetworks
 from manager.dispatcher.core.overlays import (
@@ -33,7 +33,6 @@ from manager.dispatcher.overlay_outbox import OpenRounds, Outbox, OutboxEnv
 from manager.gateway.core.certificates import find_affected_services
 from manager.gateway.drain import DrainTracker
 from manager.loops.controller import NEVER, run_controller
-from manager.orchestrator.core.view import is_down_but_serving
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action
 from manager.state.core.query import View
@@ -55,7 +54,13 @@ from manager.state.objects.network import Network
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from manager.state.queries.node_status import is_awaited, is_paused, is_unreachable
+from manager.state.queries.node_status import (
+    is_awaited,
+    is_down_but_serving,
+    is_outdated,
+    is_paused,
+    is_unreachable,
+)
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.types.access import AccessScope
 from skep.api.types.overlay import OverlayUpdate

@@ -9,7 +9,6 @@ import structlog
 from msgspec.structs import replace
 
 from manager.allocator.core.allocation import Allocation
-from manager.dispatcher.core.network_members import is_member
 from manager.gateway.core.networks import GatewayNetworks
 from manager.state.core.additions import FIELDS
 from manager.state.core.apply import StoreEvent
@@ -20,6 +19,7 @@ from manager.state.objects.network import Network
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task, TaskNetwork
+from manager.state.queries.targets import is_member
 from skep.api.errors import SkepError
 from skep.api.types.gateway import PORT_LABEL, gateway_id
 from skep.process.clock import Clock

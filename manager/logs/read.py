@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 
 from manager.logs.core.selection import LogSelector
 from manager.routing.env import ClusterEnv
-from manager.services.refs import resolve_service
+from manager.state.refs import resolve_service
 from manager.tasks.refs import resolve_task
 from skep.api.errors import InvalidArgument
 from skep.api.types.logs import LogOptions

@@ -9,10 +9,10 @@ from collections.abc import Sequence
 from functools import lru_cache
 from typing import NamedTuple
 
-from manager.orchestrator.core.view import is_up
 from manager.raft.core.managers import RaftMember
 from manager.reporting.metrics import Gauge
 from manager.state.core.query import View
+from manager.state.queries.node_status import is_up
 from skep.pki.certificates import load_certificate
 from skep.pki.errors import BadCertificate
 

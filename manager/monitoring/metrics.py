@@ -12,7 +12,6 @@ from manager.monitoring.health_metrics import (
     build_quorum_gauges,
 )
 from manager.orchestrator.core.updater import is_updating
-from manager.orchestrator.core.view import is_up
 from manager.reporting.metrics import Gauge
 from manager.rollouts.analysis.core.monitor import RolloutMonitor
 from manager.rollouts.metrics import build_rollout_gauges
@@ -22,6 +21,7 @@ from manager.services.render import compute_service_status
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import is_up
 from manager.state.queries.task_summaries import TaskSummaries
 from skep.api.types.tasks import TaskState
 

@@ -12,7 +12,6 @@ from functools import partial
 import structlog
 from msgspec.structs import replace
 
-from manager.dispatcher.core.network_members import is_target
 from manager.loops.controller import run_controller
 from manager.loops.delay_queue import DelayQueue
 from manager.loops.isolation import RETRY_S, isolate
@@ -27,7 +26,7 @@ from manager.orchestrator.core.replicated import get_replicas
 from manager.orchestrator.core.slot_index import SlotIndex
 from manager.orchestrator.core.slots import is_global
 from manager.orchestrator.core.updater import is_updating
-from manager.orchestrator.core.view import ServiceView, is_temporarily_down, is_up
+from manager.orchestrator.core.view import ServiceView
 from manager.orchestrator.drain.core.lifecycle import is_moving_tasks
 from manager.orchestrator.service_views import (
     build_service_view,
@@ -52,6 +51,8 @@ from manager.state.objects.cluster import Cluster
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import is_temporarily_down, is_up
+from manager.state.queries.targets import is_target
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import Unavailable
 from skep.api.ids import new_object_id

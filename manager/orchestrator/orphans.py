@@ -9,7 +9,6 @@ from msgspec.structs import replace
 
 from manager.loops.controller import NEVER, run_controller
 from manager.loops.isolation import RETRY_S, isolate
-from manager.orchestrator.core.view import is_up
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action
 from manager.state.core.query import View
@@ -18,6 +17,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import is_up
 from manager.state.queries.task_state import apply_status
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.types.tasks import TaskState

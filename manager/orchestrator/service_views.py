@@ -22,11 +22,9 @@ from manager.orchestrator.core.releases import (
     list_unstarted_versions,
 )
 from manager.orchestrator.core.slots import is_global
-from manager.orchestrator.core.view import ServiceView, is_refused_by_scheduler
+from manager.orchestrator.core.view import ServiceView
 from manager.orchestrator.drain.core.lifecycle import is_moving_tasks
-from manager.rollouts.core.changes import active_rollout, is_latest_update, stable_service
-from manager.scheduler.core.requirements import list_cluster_mounts
-from manager.stacks.core.history import has_new_defaults
+from manager.scheduler.core.scopes import restrict_nodes
 from manager.state.core.additions import FIELDS
 from manager.state.core.query import Rows, View
 from manager.state.core.tables import slot_key
@@ -36,7 +34,11 @@ from manager.state.objects.rollout import RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.compatibility import is_withheld
-from manager.state.queries.scopes import find_scope, restrict_nodes
+from manager.state.queries.mounts import list_cluster_mounts
+from manager.state.queries.rollouts import active_rollout, is_latest_update, stable_service
+from manager.state.queries.scopes import find_scope
+from manager.state.queries.stacks import has_new_defaults
+from manager.state.queries.task_state import is_refused_by_scheduler
 from skep.api.compatibility import DRAIN_ORDER
 
 DEFAULT_HISTORY_LIMIT = 5

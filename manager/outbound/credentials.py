@@ -12,11 +12,15 @@ from __future__ import annotations
 import re
 from base64 import b64encode
 from codecs import BOM_UTF16_BE, BOM_UTF16_LE
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
 from cryptography import x509
 from msgspec import Struct
+
+from manager.state.core.query import View
+from manager.state.queries.secret_names import find_secret
+from skep.api.errors import InvalidArgument
 
 MAX_HEADERS: Final = 20
 MAX_LINE_LENGTH: Final = 8000
@@ -158,3 +162,21 @@ def _parse_header(line_number: int, line: str) -> tuple[str, str]:
     if not password or " " in user:
         raise ValueError(f"line {line_number} is not `Name: value`, `user:password` or a token")
     return _AUTHORIZATION, f"Basic {b64encode(line.encode()).decode()}"
+
+
+def read_credentials(
+    view: View,
+    labels: Mapping[str, str],
+    name: str,
+    parse: Callable[[bytes], HttpCredentials] = parse_credentials,
+) -> HttpCredentials:
+    """Return the credentials in a secret, empty if `name` is "". Errors: InvalidArgument."""
+    if not name:
+        return NO_CREDENTIALS
+    secret = find_secret(view, labels, name)
+    if secret is None:
+        raise InvalidArgument(f"secret not found: {name}")
+    try:
+        return parse(secret.spec.Data)
+    except ValueError as error:
+        raise InvalidArgument(f"cannot use secret {name}: {error}") from None

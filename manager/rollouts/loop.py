@@ -8,7 +8,6 @@ from functools import partial
 import structlog
 from msgspec.structs import replace
 
-from manager.dispatcher.core.network_members import is_target
 from manager.loops.controller import NEVER, run_controller
 from manager.loops.delay_queue import DelayQueue
 from manager.orchestrator.core.defaults import update_policy
@@ -18,9 +17,10 @@ from manager.orchestrator.core.replicated import get_replicas
 from manager.orchestrator.core.rollout_nodes import list_rollout_nodes
 from manager.orchestrator.orchestrate import is_equivalent_for_tasks
 from manager.rollouts.analysis.core.reports import GatewayReports
-from manager.rollouts.core.changes import describe, split_canary_and_stable, store_rollout
+from manager.rollouts.core.changes import split_canary_and_stable, store_rollout
 from manager.rollouts.core.failures import find_failed_tasks
-from manager.rollouts.core.machine import TaskCounts, advance, desired_canaries
+from manager.rollouts.core.machine import TaskCounts, advance
+from manager.scheduler.core.scopes import restrict_nodes
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action
 from manager.state.core.query import View
@@ -30,7 +30,8 @@ from manager.state.objects.node import Node
 from manager.state.objects.rollout import Rollout
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from manager.state.queries.scopes import restrict_nodes
+from manager.state.queries.rollouts import describe, desired_canaries
+from manager.state.queries.targets import is_target
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import Unavailable
 from skep.api.types.tasks import TaskState

@@ -12,8 +12,6 @@ from manager.gateway.core.labels import PORT
 from manager.rollouts.analysis.core.monitor import get_rollout_metrics
 from manager.rollouts.core.admission import admit_rollout
 from manager.rollouts.core.changes import (
-    describe,
-    is_latest_update,
     record_service_change,
     split_canary_and_stable,
     store_rollout,
@@ -23,7 +21,6 @@ from manager.rollouts.core.machine import RolloutCommand, apply_command
 from manager.rollouts.core.smoke import check_smoke_test_passed
 from manager.rollouts.core.state_id import STATE_ID_SCHEMA, compute_state_id, is_failing
 from manager.routing.env import ClusterEnv
-from manager.services.refs import resolve_service
 from manager.services.revisions import admit_revision, with_revision
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
@@ -31,6 +28,8 @@ from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.rollout_reasons import is_halted
+from manager.state.queries.rollouts import describe, is_latest_update
+from manager.state.refs import resolve_service
 from skep.api.access.principal import Principal
 from skep.api.errors import Conflict, NotFound
 from skep.api.types.rollouts import (

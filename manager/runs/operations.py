@@ -10,10 +10,10 @@ from manager.runs.core.job import describe_run, require_run, start_run
 from manager.runs.core.one_off import build_one_off, check_node, check_request
 from manager.runs.core.placement import choose_position
 from manager.runs.core.status import describe_task
-from manager.services.refs import resolve_service
 from manager.state.core.query import Rows
 from manager.state.core.transaction import Transaction
 from manager.state.objects.task import Task
+from manager.state.refs import resolve_service
 from manager.tasks.refs import resolve_task
 from skep.api.errors import Conflict, InvalidArgument, Unavailable
 from skep.api.ids import new_object_id

@@ -8,7 +8,6 @@ from itertools import chain, islice
 import structlog
 from msgspec.structs import replace
 
-from manager.access.core.state import get_access_policy
 from manager.inventory.core.preference import list_data_nodes
 from manager.loops.controller import NEVER, run_controller
 from manager.orchestrator.claims.core.binding import reserve_node
@@ -25,8 +24,8 @@ from manager.scheduler.core.place import (
 )
 from manager.scheduler.core.pull_retries import find_image_nodes
 from manager.scheduler.core.recheck import DecisionValidator
-from manager.scheduler.core.requirements import list_cluster_mounts
 from manager.scheduler.core.scheduler import Scheduler, holds_same_resources
+from manager.scheduler.core.scopes import get_task_constraints
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action
 from manager.state.core.query import View
@@ -38,7 +37,8 @@ from manager.state.objects.claim import Claim
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
 from manager.state.objects.volume import Volume
-from manager.state.queries.scopes import get_task_constraints
+from manager.state.queries.mounts import list_cluster_mounts
+from manager.state.queries.scopes import get_access_policy
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.types.tasks import TaskState, TaskStatus
 from skep.process.clock import Clock

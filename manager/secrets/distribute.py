@@ -5,37 +5,32 @@ A service in a canary or blue-green rollout has two sides, stable and canary, an
 """
 
 from __future__ import annotations
-from collections.abc import Mapping
-from collections.abc import Sequence
+
+from collections.abc import Mapping, Sequence
+
+from msgspec.structs import replace
+
 from manager.gateway.core.ca_labels import check_ca_labels
 from manager.gateway.core.certificate_admission import check_certificate_secret
 from manager.orchestrator.core.dirty import differs_beyond_versions
-from manager.orchestrator.core.updater import has_unfinished_update
-from manager.orchestrator.core.updater import is_update_paused
-from manager.rollouts.core.changes import active_rollout
+from manager.orchestrator.core.spec_versions import next_spec_version, with_new_spec
+from manager.orchestrator.core.updater import has_unfinished_update, is_update_paused
 from manager.rollouts.core.changes import record_service_change
-from manager.rollouts.core.changes import stable_service
-from manager.secrets.core.history import T
-from manager.secrets.core.history import get_number
-from manager.secrets.core.history import list_older_versions
-from manager.secrets.core.references_in_labels import check_new_version
-from manager.secrets.core.references_in_labels import find_label_referrers
+from manager.secrets.core.label_references import check_new_version, find_label_referrers
 from manager.secrets.core.usage import list_services_using
 from manager.secrets.core.variables import check_variable_values
 from manager.secrets.expiry.core.expiry import describe_expired
 from manager.secrets.kinds import SecretOrConfigKind
-from manager.services.update import next_spec_version
-from manager.services.update import with_new_spec
-from manager.state.core.secret_references import secret_and_config_ids
-from manager.state.core.secret_references import with_versions
+from manager.state.core.secret_references import secret_and_config_ids, with_versions
 from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
 from manager.state.objects.rollout import Rollout
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from manager.state.queries.revisions import revisions_of
+from manager.state.queries.rollouts import active_rollout, stable_service
+from manager.state.queries.secret_versions import T, get_number, list_older_versions
 from manager.state.queries.specs_in_use import specs_in_use
-from msgspec.structs import replace
 from skep.api.access.principal import SYSTEM
 from skep.api.labels.tasks import has_same_tasks
 from skep.api.types.contents import RotateResponse

@@ -1,22 +1,19 @@
 """Plan a rotation: run it on a draft of the state, and report its effects."""
 
 from __future__ import annotations
+
 from manager.orchestrator.core.reload_eligibility import is_reload
 from manager.orchestrator.core.reload_progress import list_notified_ids
 from manager.routing.env import ClusterEnv
 from manager.secrets.core.usage import is_active
 from manager.secrets.kinds import SecretOrConfigKind
 from manager.secrets.rotate import prepare_rotation
-from manager.state.core.tables import ROLLOUTS
-from manager.state.core.tables import SERVICES
+from manager.state.core.tables import ROLLOUTS, SERVICES
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
-from manager.state.queries.secret_versions import T
-from manager.state.queries.secret_versions import list_older_versions
+from manager.state.queries.secret_versions import T, list_older_versions
 from skep.api.labels.change_mode import get_change_signal
-from skep.api.types.contents import PlannedUpdate
-from skep.api.types.contents import RotationPlan
-from skep.api.types.contents import UpdateAction
+from skep.api.types.contents import PlannedUpdate, RotationPlan, UpdateAction
 
 
 async def plan_rotation(

@@ -11,11 +11,11 @@ from typing import Any, Generic, TypeAlias
 
 from msgspec.structs import replace
 
-from manager.secrets.core.history import T
 from manager.secrets.core.validate import check_config_spec, check_secret_spec
 from manager.state.core.tables import CONFIGS, SECRETS, Table
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
+from manager.state.queries.secret_versions import T
 from skep.api.types.configs import Config as ApiConfig
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.objects import ClusterObject, ObjectVersion

@@ -5,7 +5,12 @@ versions are renamed, and carry the original name in their `VERSION_OF_LABEL` la
 """
 
 from __future__ import annotations
+
+import hmac
 from collections.abc import Sequence
+
+from msgspec.structs import replace
+
 from manager.gateway.core.ca_labels import check_ca_labels
 from manager.gateway.core.certificate_admission import list_services_using_certificate
 from manager.routing.env import ClusterEnv
@@ -13,12 +18,9 @@ from manager.secrets.complete_spec import complete_spec
 from manager.secrets.core.label_references import find_label_referrers
 from manager.secrets.core.takeover import check_older_versions
 from manager.secrets.core.validate import check_changed_labels
-from manager.secrets.core.versions import create_first_version
-from manager.secrets.core.versions import remove_version
+from manager.secrets.core.versions import create_first_version, remove_version
 from manager.secrets.distribute import check_gateway_tls_use
-from manager.secrets.kinds import SecretOrConfigKind
-from manager.secrets.kinds import Spec
-from manager.stacks.core.history import list_referring_revisions
+from manager.secrets.kinds import SecretOrConfigKind, Spec
 from manager.state.core.secret_references import secret_and_config_ids
 from manager.state.core.transaction import Transaction
 from manager.state.object_filters import NameFilters
@@ -27,22 +29,17 @@ from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from manager.state.paging import select_rows
 from manager.state.queries.secret_names import VERSION_OF_LABEL
-from manager.state.queries.secret_versions import T
-from manager.state.queries.secret_versions import list_older_versions
+from manager.state.queries.secret_versions import T, list_older_versions
 from manager.state.queries.specs_in_use import task_specs_in_use
+from manager.state.queries.stacks import list_referring_revisions
 from manager.state.refs import resolve
-from msgspec.structs import replace
 from skep.api.access.unrestricted import UNRESTRICTED
-from skep.api.cluster_errors import OnlyLabelsChange
-from skep.api.cluster_errors import UsedByServices
+from skep.api.cluster_errors import OnlyLabelsChange, UsedByServices
 from skep.api.filters import Filters
 from skep.api.ids import new_object_id
-from skep.api.paging import Page
-from skep.api.paging import PageRequest
-from skep.api.types.objects import ClusterObject
-from skep.api.types.objects import IDResponse
+from skep.api.paging import Page, PageRequest
+from skep.api.types.objects import ClusterObject, IDResponse
 from skep.api.types.secrets import SecretSpec
-import hmac
 
 
 async def create_object(

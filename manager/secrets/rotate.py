@@ -1,36 +1,28 @@
 """Rotate a secret or config: store a new version under the same name, and update its services."""
 
 from __future__ import annotations
+
+import hmac
 from collections.abc import Mapping
+
+from msgspec.structs import replace
+
 from manager.routing.env import ClusterEnv
-from manager.secrets.core.label_references import check_new_version
-from manager.secrets.core.label_references import find_label_referrers
 from manager.secrets.core.versions import make_current
 from manager.secrets.distribute import distribute_version
-from manager.secrets.expiry.core.label import EXPIRES
-from manager.secrets.expiry.core.label import check_expires
-from manager.secrets.expiry.core.label import has_date
-from manager.secrets.expiry.core.label import inherit_labels
+from manager.secrets.expiry.core.label import EXPIRES, check_expires, has_date, inherit_labels
 from manager.secrets.kinds import SecretOrConfigKind
-from manager.secrets.sources import Rotation
-from manager.secrets.sources import find_source
+from manager.secrets.sources import Rotation, find_source
 from manager.state.core.query import Rows
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
-from manager.state.queries.secret_names import VERSION_OF_LABEL
-from manager.state.queries.secret_names import get_original_name
+from manager.state.queries.secret_names import VERSION_OF_LABEL, get_original_name
 from manager.state.queries.secret_versions import T
-from manager.state.queries.secret_versions import get_number
-from manager.state.queries.secret_versions import list_older_versions
 from manager.state.refs import resolve
-from msgspec.structs import replace
 from skep.api.access.principal import Principal
-from skep.api.errors import Conflict
-from skep.api.errors import InvalidArgument
+from skep.api.errors import Conflict, InvalidArgument
 from skep.api.ids import new_object_id
-from skep.api.types.contents import Cause
-from skep.api.types.contents import RotateResponse
-import hmac
+from skep.api.types.contents import Cause, RotateResponse
 
 
 async def rotate_secret_or_config(

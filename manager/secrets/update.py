@@ -1,34 +1,30 @@
 """Update a secret or config as Docker's API does, which `docker stack deploy` does for each one."""
 
 from __future__ import annotations
+
+from typing import Any
+
+from msgspec.structs import replace
+
 from manager.routing.env import ClusterEnv
-from manager.secrets.complete_spec import complete_spec
-from manager.secrets.complete_spec import keeps_value
+from manager.secrets.complete_spec import complete_spec, keeps_value
 from manager.secrets.core.takeover import check_relabelling
 from manager.secrets.core.validate import check_changed_labels
 from manager.secrets.core.versions import make_current
 from manager.secrets.distribute import distribute_version
-from manager.secrets.kinds import SECRET
-from manager.secrets.kinds import SecretOrConfigKind
-from manager.secrets.kinds import Spec
+from manager.secrets.kinds import SECRET, SecretOrConfigKind, Spec
 from manager.secrets.operations import update_object
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
-from manager.state.queries.secret_names import ROTATE_LABEL
-from manager.state.queries.secret_names import VERSION_OF_LABEL
-from manager.state.queries.secret_names import is_older_version
+from manager.state.queries.secret_names import ROTATE_LABEL, VERSION_OF_LABEL, is_older_version
 from manager.state.refs import resolve
-from msgspec.structs import replace
 from skep.api.access.principal import Principal
 from skep.api.access.unrestricted import UNRESTRICTED
-from skep.api.cluster_errors import InvalidSpec
-from skep.api.cluster_errors import OnlyLabelsChange
-from skep.api.cluster_errors import StaleVersion
+from skep.api.cluster_errors import InvalidSpec, OnlyLabelsChange, StaleVersion
 from skep.api.ids import new_object_id
 from skep.api.types.contents import Cause
 from skep.api.types.secrets import SecretSpec
-from typing import Any
 
 
 async def update_secret_or_config(

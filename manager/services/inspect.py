@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from manager.routing.env import ClusterEnv
-from manager.services.refs import resolve_service
 from manager.services.render import to_api
+from manager.state.refs import resolve_service
 from skep.api.types.services import Service
 
 

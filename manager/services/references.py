@@ -9,12 +9,12 @@ from msgspec.structs import astuple, replace
 from manager.access.core.sockets import check_socket_grant
 from manager.allocator.core.ingress_labels import health_ports
 from manager.gateway.core.admission import check_hosts
-from manager.networks.core.validate import NODE_LOCAL_DRIVERS
 from manager.routing.env import ClusterEnv
 from manager.secrets.core.label_references import check_named_secrets
 from manager.secrets.core.variables import check_variable_values
 from manager.secrets.reload.core.admission import check_variable_templates
 from manager.state.core.endpoint_keys import list_port_keys
+from manager.state.core.node_local import NODE_LOCAL_DRIVERS
 from manager.state.core.query import View
 from manager.state.core.tables import NETWORKS
 from manager.state.core.transaction import Transaction

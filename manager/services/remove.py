@@ -5,11 +5,11 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from manager.routing.env import ClusterEnv
-from manager.services.refs import resolve_service
-from manager.stacks.core.history import delete_history_if_empty
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.queries.revisions import delete_revisions
+from manager.state.queries.stacks import delete_history_if_empty
+from manager.state.refs import resolve_service
 from skep.api.types.stacks import NAMESPACE_LABEL
 
 

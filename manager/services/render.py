@@ -9,13 +9,13 @@ from msgspec.structs import replace
 
 from manager.allocator.core.networks import is_address_visible
 from manager.orchestrator.core.cron_schedule import find_next_run_ns
-from manager.orchestrator.core.view import is_up
 from manager.state.core.query import Rows
 from manager.state.core.service_spec import with_defaults
 from manager.state.objects.network import Network
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service as StoredService
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import is_up
 from skep.api.types.cluster_networks import EndpointSpec
 from skep.api.types.objects import ObjectVersion
 from skep.api.types.services import JobStatus, Service, ServiceStatus

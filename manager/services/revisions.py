@@ -11,27 +11,24 @@ from manager.orchestrator.core.kept_secrets import (
     keeps_secrets,
     with_present_secrets,
 )
-from manager.rollouts.core.changes import (
-    active_rollout,
-    as_revision,
-    supersede_rollout,
-    with_revision_labels,
-)
+from manager.orchestrator.core.spec_versions import with_new_spec
+from manager.rollouts.core.changes import supersede_rollout
 from manager.routing.env import ClusterEnv
 from manager.services.references import check_ports, check_references
-from manager.services.refs import resolve_service
 from manager.services.update import (
     build_rollback_response,
     find_current_service,
     manual_rollback_status,
-    with_new_spec,
 )
 from manager.state.core.query import View
-from manager.state.core.secret_references import find_newest_versions, with_versions
+from manager.state.core.secret_references import with_versions
 from manager.state.core.transaction import Transaction
 from manager.state.objects.revision import Revision
 from manager.state.objects.service import Service
 from manager.state.queries.revisions import record_revision, revisions_of
+from manager.state.queries.rollouts import active_rollout, as_revision, with_revision_labels
+from manager.state.queries.secret_versions import find_newest_versions
+from manager.state.refs import resolve_service
 from manager.trust.admission import ImageAdmission, ImageChange, admit_image
 from manager.upgrades.core.features import IMMEDIATE_ROLLBACKS, FeatureUnavailable
 from skep.api.access.principal import Principal

@@ -16,14 +16,14 @@ from manager.gateway.core.warnings import iter_gateway_warnings, iter_outage_war
 from manager.orchestrator.claims.core.overlap import check_overlap, starts_first_by_default
 from manager.orchestrator.claims.core.warnings import list_update_warnings
 from manager.orchestrator.core.blocked_update import explain_blocked_update
-from manager.orchestrator.core.cron_schedule import LABEL as SCHEDULE_LABEL
 from manager.orchestrator.core.cron_schedule import run_if_forced
 from manager.orchestrator.core.dependencies import check_cycles
 from manager.orchestrator.core.kept_secrets import describe_kept_secrets, find_rollback_spec
+from manager.orchestrator.core.spec_versions import _next_job_run, next_spec_version, with_new_spec
 from manager.orchestrator.core.update_order import keep_unset_order
 from manager.rollouts.analysis.core.monitor import RolloutMonitor
 from manager.rollouts.core.admission import admit_rollout
-from manager.rollouts.core.changes import abort, active_rollout, record_service_change
+from manager.rollouts.core.changes import abort, record_service_change
 from manager.routing.env import ClusterEnv
 from manager.secrets.expiry.core.expiry import describe_expired_references
 from manager.services.core.services import check_service_spec
@@ -34,16 +34,18 @@ from manager.services.references import (
     list_mount_type_warnings,
     resolve_networks,
 )
-from manager.services.refs import resolve_service
-from manager.stacks.core.history import has_new_defaults
-from manager.state.core.secret_references import describe_older_versions, without_versions
+from manager.state.core.secret_references import without_versions
 from manager.state.core.service_spec import normalize_spec
 from manager.state.core.tables import SERVICES
 from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner
-from manager.state.objects.service import JobRun, Service
+from manager.state.objects.service import Service
 from manager.state.queries.compatibility import get_level
 from manager.state.queries.revisions import record_revision
+from manager.state.queries.rollouts import active_rollout
+from manager.state.queries.secret_versions import describe_older_versions
+from manager.state.queries.stacks import has_new_defaults
+from manager.state.refs import resolve_service
 from manager.state.versions import effective_version
 from manager.trust.admission import ImageChange, admit_image
 from skep.api.access.principal import SYSTEM, Principal
@@ -317,28 +319,6 @@ def _mode_flags(mode: ServiceMode) -> tuple[bool, ...]:
     return tuple(map(bool, modes))
 
 
-def with_new_spec(service: Service, spec: ServiceSpec, now_ns: int) -> Service:
-    """Return the service with a new spec; the current spec becomes the previous spec."""
-    return replace(
-        service,
-        spec=spec,
-        spec_version=next_spec_version(service),
-        previous_spec=service.spec,
-        previous_spec_version=service.spec_version,
-        previous_registry_auth=service.registry_auth,
-        update_status=None,
-        job=_next_job_run(service.job, spec, now_ns),
-    )
-
-
-def next_spec_version(service: Service) -> int:
-    """Return an unused version number for a service's next spec.
-
-    The object's version is not sufficient: it is provisional if one Raft entry has two updates.
-    """
-    return max(service.meta.version_index, service.spec_version + 1)
-
-
 def _with_previous_spec(service: Service, previous: ServiceSpec, now_ns: int) -> Service:
     return replace(
         service,
@@ -360,10 +340,3 @@ def manual_rollback_status(now_ns: int) -> UpdateStatus:
         StartedAt=to_api_time(now_ns),
         Message="manually requested rollback",
     )
-
-
-def _next_job_run(job: JobRun | None, spec: ServiceSpec, now_ns: int) -> JobRun | None:
-    """Return the job run that an update starts; a cron job keeps its schedule."""
-    if job is None or SCHEDULE_LABEL in spec.Labels:
-        return job
-    return JobRun(iteration=job.iteration + 1, started_ns=now_ns)

@@ -13,10 +13,10 @@ from manager.orchestrator.core.replicated import get_replicas
 from manager.orchestrator.data_loss.core.exposure import get_node_name
 from manager.orchestrator.data_loss.core.hazards import list_service_hazards
 from manager.routing.env import ClusterEnv
-from manager.services.refs import resolve_service
 from manager.state.core.query import View
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
+from manager.state.refs import resolve_service
 from skep.api.types.node_volumes import VolumeStorage
 from skep.api.types.service_volumes import ServiceVolume, ServiceVolumes, VolumePlacement
 

@@ -1,56 +1,37 @@
 """Write a whole stack into a transaction: a new spec, or an earlier snapshot."""
 
 from __future__ import annotations
-from collections.abc import Callable
-from collections.abc import Collection
-from collections.abc import Iterable
-from manager.gateway.core.admission import GatewayPortTaken
-from manager.gateway.core.admission import HostTaken
-from manager.networks.create import add_network
-from manager.networks.create import parse_network_request
-from manager.secrets.kinds import CONFIG
-from manager.secrets.kinds import SECRET
+
+from collections.abc import Callable, Collection, Iterable
+
+from msgspec.structs import replace
+
+from manager.gateway.core.admission import GatewayPortTaken, HostTaken
+from manager.networks.create import add_network, parse_network_request
+from manager.secrets.kinds import CONFIG, SECRET
 from manager.stacks.changeset import Changeset
-from manager.stacks.contents import check_new_contents
-from manager.stacks.contents import get_kind
-from manager.stacks.contents import put_content
-from manager.stacks.contents import restore_content
-from manager.stacks.core.admission import check_project
-from manager.stacks.core.admission import iter_hopeless_dependencies
-from manager.stacks.core.hotfix import find_in_progress
-from manager.stacks.core.hotfix import with_rotations
-from manager.stacks.core.members import list_contents
-from manager.stacks.core.members import list_networks
-from manager.stacks.core.members import list_services
+from manager.stacks.contents import check_new_contents, get_kind, put_content, restore_content
+from manager.stacks.core.admission import check_project, iter_hopeless_dependencies
+from manager.stacks.core.hotfix import find_in_progress, with_rotations
+from manager.stacks.core.members import list_contents, list_networks
 from manager.stacks.core.phases import with_single_attempts
-from manager.stacks.credentials import add_login_hazards
-from manager.stacks.credentials import find_rotations
-from manager.stacks.credentials import keep_credentials
-from manager.stacks.homes import check_new_services
-from manager.stacks.homes import settle_homes
-from manager.stacks.services import put_service
-from manager.stacks.services import restore_service
-from manager.stacks.services import with_newest_contents
+from manager.stacks.credentials import add_login_hazards, find_rotations, keep_credentials
+from manager.stacks.homes import check_new_services, settle_homes
+from manager.stacks.services import put_service, restore_service, with_newest_contents
 from manager.state.core.secret_references import with_versions
 from manager.state.objects.config import Config
 from manager.state.objects.network import Network
 from manager.state.objects.secret import Secret
-from manager.state.objects.stack import SavedService
-from manager.state.objects.stack import StackSnapshot
+from manager.state.objects.stack import SavedService, StackSnapshot
 from manager.state.queries.compatibility import get_level
-from manager.state.queries.secret_names import get_original_name
-from manager.state.queries.secret_names import is_older_version
-from manager.upgrades.core.features import FeatureUnavailable
-from manager.upgrades.core.features import HOTFIXES
-from manager.upgrades.core.features import STACK_DEFAULTS
-from msgspec.structs import replace
+from manager.state.queries.secret_names import get_original_name, is_older_version
+from manager.state.queries.stacks import list_services
+from manager.upgrades.core.features import HOTFIXES, STACK_DEFAULTS, FeatureUnavailable
 from skep.api.errors import Conflict
 from skep.api.field_changes import diff_values
 from skep.api.ids import new_object_id
-from skep.api.types.cluster_networks import IPAMOptions
-from skep.api.types.cluster_networks import NetworkSpec
-from skep.api.types.stacks import StackDefaults
-from skep.api.types.stacks import StackDeployRequest
+from skep.api.types.cluster_networks import IPAMOptions, NetworkSpec
+from skep.api.types.stacks import StackDefaults, StackDeployRequest
 
 
 def apply_spec(changeset: Changeset, request: StackDeployRequest) -> StackDeployRequest:

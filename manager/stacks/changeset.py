@@ -7,10 +7,10 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 from manager.rollouts.analysis.core.monitor import RolloutMonitor
-from manager.stacks.core.history import find_latest, get_defaults
 from manager.state.core.transaction import Transaction
 from manager.state.objects.claim import Claim
 from manager.state.objects.stack import DeployStep, StackRevision, StackSnapshot, WatchedService
+from manager.state.queries.stacks import find_latest, get_defaults
 from skep.api.errors import SkepError, strip_rpc_prefix
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.projects import StackProject

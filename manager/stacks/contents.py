@@ -1,6 +1,12 @@
 """Write the secrets and configs of a stack. New data becomes a new version, as in a rotation."""
 
 from __future__ import annotations
+
+import hmac
+from typing import Any
+
+from msgspec.structs import replace
+
 from manager.secrets.complete_spec import keeps_value
 from manager.secrets.core.label_references import check_new_version
 from manager.secrets.core.takeover import check_older_versions
@@ -8,34 +14,26 @@ from manager.secrets.core.validate import check_changed_labels
 from manager.secrets.core.versions import make_current
 from manager.secrets.distribute import check_gateway_tls_use
 from manager.secrets.generate.core.settings import is_generated
-from manager.secrets.kinds import CONFIG
-from manager.secrets.kinds import SECRET
-from manager.secrets.kinds import SecretOrConfigKind
-from manager.secrets.kinds import Spec
+from manager.secrets.kinds import CONFIG, SECRET, SecretOrConfigKind, Spec
 from manager.stacks.changeset import Changeset
-from manager.stacks.credentials import add_secret_hazard
-from manager.stacks.credentials import add_variable_hazards
-from manager.stacks.credentials import keep_rotated_value
-from manager.state.core.secret_references import find_newest_versions
+from manager.stacks.credentials import add_secret_hazard, add_variable_hazards, keep_rotated_value
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.objects.stack import SavedContent
 from manager.state.queries.compatibility import get_level
-from manager.state.queries.secret_names import ROTATE_LABEL
-from manager.state.queries.secret_names import get_original_name
-from manager.state.queries.secret_versions import get_current_since_ns
-from manager.state.queries.secret_versions import list_older_versions
-from msgspec.structs import replace
+from manager.state.queries.secret_names import ROTATE_LABEL, get_original_name
+from manager.state.queries.secret_versions import (
+    find_newest_versions,
+    get_current_since_ns,
+    list_older_versions,
+)
 from skep.api.errors import Conflict
 from skep.api.field_changes import diff_values
 from skep.api.ids import new_object_id
-from skep.api.labels.check import LabelScope
-from skep.api.labels.check import check_labels
+from skep.api.labels.check import LabelScope, check_labels
 from skep.api.types.contents import Cause
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.stacks import FieldChange
-from typing import Any
-import hmac
 
 _DATA_CHANGE = FieldChange("Data", "(old content)", "(new content)")
 

@@ -1,45 +1,43 @@
 """Keep rotated secrets through a stack's deploys and rollbacks, and name changed credentials."""
 
 from __future__ import annotations
+
+from msgspec.structs import replace
+
 from manager.orchestrator.core.kept_secrets import list_secret_references
 from manager.secrets.complete_spec import keeps_value
-from manager.secrets.core.env_changes import join_variable_names
-from manager.secrets.core.env_changes import list_changed_variables
-from manager.secrets.core.env_changes import list_reverted_credentials
+from manager.secrets.core.env_changes import (
+    join_variable_names,
+    list_changed_variables,
+    list_reverted_credentials,
+)
 from manager.secrets.core.old_values import find_replaced_number
 from manager.secrets.core.usage import list_services_using
 from manager.secrets.expiry.core.label import inherit_labels
 from manager.secrets.generate.core.settings import is_generated
 from manager.services.core.image_registry import get_registry
 from manager.stacks.changeset import Changeset
-from manager.stacks.core.history import find_latest
 from manager.stacks.core.hotfix import is_undone_value
-from manager.state.core.secret_references import find_newest_versions
 from manager.state.core.secret_references import with_versions
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
-from manager.state.objects.stack import SavedContent
-from manager.state.objects.stack import SavedService
-from manager.state.objects.stack import StackRevision
-from manager.state.objects.stack import StackSnapshot
+from manager.state.objects.stack import SavedContent, SavedService, StackRevision, StackSnapshot
 from manager.state.queries.secret_names import get_original_name
-from manager.state.queries.secret_versions import get_current_since_ns
-from manager.state.queries.secret_versions import get_number
-from manager.state.queries.secret_versions import list_older_versions
-from msgspec.structs import replace
+from manager.state.queries.secret_versions import (
+    find_newest_versions,
+    get_current_since_ns,
+    get_number,
+    list_older_versions,
+)
+from manager.state.queries.stacks import find_latest
 from skep.api.errors import Conflict
-from skep.api.field_changes import get_variable_name
-from skep.api.field_changes import is_password_name
+from skep.api.field_changes import get_variable_name, is_password_name
 from skep.api.labels.secret_variables import find_env_files
-from skep.api.types.hazards import Hazard
-from skep.api.types.hazards import HazardKind
+from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.secrets import SecretSpec
-from skep.api.types.services import ServiceSpec
-from skep.api.types.services import UpdateState
-from skep.api.types.stacks import DeployState
-from skep.api.types.stacks import StackDefaults
-from skep.api.types.stacks import StackDeployRequest
+from skep.api.types.services import ServiceSpec, UpdateState
+from skep.api.types.stacks import DeployState, StackDefaults, StackDeployRequest
 
 _CHANGE_ON_SERVER = "change it in the database too, as with PostgreSQL's ALTER ROLE"
 

@@ -18,7 +18,7 @@ from manager.secrets.generate.core.settings import is_generated
 from manager.stacks.apply import apply_spec
 from manager.stacks.changeset import Changeset, describe_fault
 from manager.stacks.core.admission import check_deadline, check_stack_spec
-from manager.stacks.core.history import find_latest, find_matching
+from manager.stacks.core.history import find_matching
 from manager.stacks.core.hotfix import find_in_progress, list_running_jobs
 from manager.stacks.core.members import take_snapshot
 from manager.stacks.core.notes import check_notes, record_notes
@@ -31,6 +31,7 @@ from manager.state.core.errors import ChangeTooLarge
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import StackRevision, StackSnapshot
+from manager.state.queries.stacks import find_latest
 from manager.trust.core.checks import get_policy
 from skep.api.access.principal import Principal
 from skep.api.access.unrestricted import UNRESTRICTED

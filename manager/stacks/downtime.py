@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from manager.dispatcher.core.network_members import is_target
 from manager.orchestrator.claims.core.overlap import (
     find_exclusive_source,
     starts_first_by_default,
@@ -19,13 +18,14 @@ from manager.orchestrator.core.update_order import explain_conflict, explain_no_
 from manager.orchestrator.core.wanted_slots import count_wanted_tasks
 from manager.orchestrator.drain.core import budget
 from manager.orchestrator.drain.core.order import takes_traffic
-from manager.rollouts.core.changes import active_rollout
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.ended import has_ended_server, list_completed_tasks
-from manager.stacks.core.members import list_services
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.queries.mounts import list_mounts
+from manager.state.queries.rollouts import active_rollout
+from manager.state.queries.stacks import list_services
+from manager.state.queries.targets import is_target
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.services import UpdateState
 from skep.api.types.stacks import StackDefaults, TaskForecast

@@ -6,10 +6,10 @@ from msgspec.structs import replace
 
 from manager.orchestrator.data_loss.core.hazards import list_data_hazards
 from manager.stacks.changeset import Changeset
-from manager.stacks.core.members import list_services
 from manager.stacks.core.trial import forecast_tasks
 from manager.stacks.downtime import list_downtime_hazards, list_outage_hazards
 from manager.state.objects.task import Task
+from manager.state.queries.stacks import list_services
 from skep.api.types.stacks import StackChange, StackDefaults, TaskForecast
 from skep.api.types.tasks import TaskState
 

@@ -46,7 +46,7 @@ from manager.orchestrator.claims.core.placement import (
 )
 from manager.scheduler.core.constraint import is_met, parse_constraints
 from manager.stacks.changeset import Changeset
-from manager.stacks.core.members import list_services
+from manager.state.queries.stacks import list_services
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.services import ReplicatedService, ServiceMode, ServiceSpec
 from skep.api.types.stacks import StackDefaults

@@ -11,10 +11,10 @@ from msgspec.structs import replace
 from manager.logs.core.lines import TIMESTAMP, MergedLogParser
 from manager.logs.core.selection import LogSelector
 from manager.routing.env import ClusterEnv
-from manager.services.refs import resolve_service
-from manager.stacks.core.members import list_services
 from manager.stacks.status import NoSuchStack
 from manager.state.core.query import View
+from manager.state.queries.stacks import list_services
+from manager.state.refs import resolve_service
 from skep.api.errors import NotFound, Unavailable
 from skep.api.frames import Stream
 from skep.api.types.logs import LogOptions, StackLogLine

@@ -12,9 +12,7 @@ from manager.loops.controller import run_controller
 from manager.loops.delay_queue import DelayQueue
 from manager.loops.isolation import RETRY_S, isolate
 from manager.stacks.core.failed_tasks import is_failure, select_failed_tasks
-from manager.stacks.core.history import delete_history_if_empty, find_latest
 from manager.stacks.core.machine import advance
-from manager.stacks.core.members import list_services
 from manager.stacks.core.progress import assess_deploy
 from manager.stacks.core.pulls import list_leftover_pull_tasks, remove_leftover_pull_tasks
 from manager.stacks.task_output import read_failed_tasks
@@ -27,6 +25,7 @@ from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
 from manager.state.objects.task import Task
+from manager.state.queries.stacks import delete_history_if_empty, find_latest, list_services
 from manager.state.replicated_store import ReplicatedStore
 from manager.tunnel.tunnels import OpenStream
 from skep.api.types.stacks import NAMESPACE_LABEL

@@ -19,7 +19,7 @@ from manager.stacks.apply import write_objects
 from manager.stacks.changeset import Changeset
 from manager.stacks.contents import get_kind
 from manager.stacks.core.hotfix import list_versions_of
-from manager.stacks.core.members import list_services, take_snapshot
+from manager.stacks.core.members import take_snapshot
 from manager.stacks.core.phases import DependencyGraph, build_graph, order_steps
 from manager.stacks.core.pulls import plan_pulls
 from manager.stacks.credentials import with_deployed_secrets
@@ -30,6 +30,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.stack import DeployStep, StackRevision, StackSnapshot, WatchedService
 from manager.state.queries.secret_names import get_original_name
 from manager.state.queries.secret_versions import T, get_current_since_ns
+from manager.state.queries.stacks import list_services
 from manager.trust.core.checks import get_image, record_check
 from skep.api.types.assignments import Confinement
 from skep.api.types.stacks import (

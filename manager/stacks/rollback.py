@@ -12,9 +12,9 @@ from manager.stacks.apply import apply_snapshot
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.admission import check_deadline
 from manager.stacks.core.ended import iter_rerun_hazards
-from manager.stacks.core.history import find_latest, find_matching, list_revisions
+from manager.stacks.core.history import find_matching
 from manager.stacks.core.machine import fail
-from manager.stacks.core.members import list_services, take_snapshot
+from manager.stacks.core.members import take_snapshot
 from manager.stacks.core.notes import check_notes, record_notes
 from manager.stacks.core.rollbacks import (
     ROLLBACK_SUMMARY,
@@ -29,6 +29,7 @@ from manager.stacks.images import StackImages, check_snapshot_images
 from manager.stacks.transitions import store_revision, undo_deploy
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import StackRevision, StackSnapshot
+from manager.state.queries.stacks import find_latest, list_revisions, list_services
 from skep.api.access.principal import Principal
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import Conflict, NotFound

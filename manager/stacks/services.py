@@ -8,19 +8,15 @@ from manager.autoscale.core.count import is_scaled_automatically, keep_count
 from manager.orchestrator.claims.core.writers import check_writers
 from manager.orchestrator.core.cron_schedule import LABEL as SCHEDULE_LABEL
 from manager.orchestrator.core.dependencies import Condition, meets_condition
+from manager.orchestrator.core.spec_versions import with_new_spec
 from manager.orchestrator.core.update_order import keep_unset_order
 from manager.orchestrator.core.updater import is_updating
-from manager.rollouts.core.changes import active_rollout, store_rollout, supersede_rollout
+from manager.rollouts.core.changes import store_rollout, supersede_rollout
 from manager.rollouts.core.history import get_strategy_name
 from manager.services.core.services import check_service_spec
 from manager.services.create import add_service
 from manager.services.references import resolve_networks
-from manager.services.update import (
-    check_replacement,
-    manual_rollback_status,
-    store_update,
-    with_new_spec,
-)
+from manager.services.update import check_replacement, manual_rollback_status, store_update
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.diff import diff_specs, keep_equivalent_tasks
 from manager.stacks.core.ended import has_ended_server
@@ -33,6 +29,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.stack import SavedService
 from manager.state.queries.compatibility import get_level
 from manager.state.queries.revisions import record_revision
+from manager.state.queries.rollouts import active_rollout
 from manager.upgrades.core.features import FeatureUnavailable, WriteRequest, find_missing_feature
 from skep.api.cluster_errors import ReferencesMissing
 from skep.api.errors import Conflict

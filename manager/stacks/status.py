@@ -10,13 +10,12 @@ from msgspec.structs import replace
 
 from manager.routing.env import ClusterEnv
 from manager.services.render import compute_service_status
-from manager.stacks.core.history import find_latest, list_revisions
 from manager.stacks.core.machine import advance
-from manager.stacks.core.members import list_services
 from manager.stacks.core.progress import ServiceProgress, assess_deploy
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
+from manager.state.queries.stacks import find_latest, list_revisions, list_services
 from skep.api.errors import NotFound
 from skep.api.types.stacks import (
     NAMESPACE_LABEL,

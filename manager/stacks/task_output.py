@@ -11,11 +11,11 @@ from typing import Final
 import msgspec
 
 from manager.dispatcher.core.member_names import get_container_id
-from manager.orchestrator.core.view import is_up
 from manager.stacks.core.failed_tasks import TaskOutput, describe_failed_task
 from manager.stacks.core.masking import MAX_LINES
 from manager.state.core.query import View
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import is_up
 from manager.tunnel.tunnels import OpenStream
 from protos.skep.v1.tunnel_pb2 import RequestHead
 from protos.tunnel import StreamBroken

@@ -16,16 +16,10 @@ from manager.stacks.apply import apply_baseline
 from manager.stacks.changeset import Changeset
 from manager.stacks.contents import get_kind
 from manager.stacks.core.failed_tasks import is_failure
-from manager.stacks.core.history import (
-    add_revision,
-    find_latest,
-    find_matching,
-    list_referring_revisions,
-    trim_history,
-)
+from manager.stacks.core.history import add_revision, find_matching, trim_history
 from manager.stacks.core.hotfix import end_replaced, list_written, take_over
 from manager.stacks.core.machine import advance, fail, without_next_steps
-from manager.stacks.core.members import list_contents, list_services, take_snapshot
+from manager.stacks.core.members import list_contents, take_snapshot
 from manager.stacks.core.progress import assess_deploy
 from manager.stacks.core.pulls import create_pull_tasks, remove_leftover_pull_tasks
 from manager.stacks.phases import write_step
@@ -35,6 +29,7 @@ from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.objects.stack import StackRevision, StackSnapshot
 from manager.state.queries.secret_names import get_original_name, is_older_version
+from manager.state.queries.stacks import find_latest, list_referring_revisions, list_services
 from skep.api.errors import SkepError
 from skep.api.ids import new_object_id
 from skep.api.types.stacks import DeployState, FailedTask

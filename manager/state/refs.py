@@ -5,9 +5,10 @@ from __future__ import annotations
 from typing import TypeVar
 
 from manager.state.core.query import Rows
-from manager.state.core.tables import Table
+from manager.state.core.tables import SERVICES, Table
 from manager.state.objects.meta import StoredObject
-from skep.api.cluster_errors import AmbiguousRef
+from manager.state.objects.service import Service
+from skep.api.cluster_errors import AmbiguousRef, NoSuchService
 
 T = TypeVar("T", bound=StoredObject)
 
@@ -20,3 +21,14 @@ def resolve(table: Table[T], rows: Rows[T], ref: str) -> T:
     if len(matches) > 1:
         raise AmbiguousRef(table.kind, ref, len(matches))
     return matches[0]
+
+
+def resolve_service(rows: Rows[Service], ref: str) -> Service:
+    """Return the service with this id, name or id prefix, unless it was removed.
+
+    Errors:  NoSuchService, AmbiguousRef.
+    """
+    service = resolve(SERVICES, rows, ref)
+    if service.is_removed:
+        raise NoSuchService(ref)
+    return service

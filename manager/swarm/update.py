@@ -1,10 +1,16 @@
 """`docker swarm update`: change the spec, and rotate join tokens, the unlock key or the root CA."""
 
 from __future__ import annotations
-from manager.ca.change import apply_ca_config
-from manager.ca.change import normalise_ca_config
-from manager.ca.change import with_new_tokens
-from manager.ca.change import without_signing_key
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from manager.ca.change import (
+    apply_ca_config,
+    normalise_ca_config,
+    with_new_tokens,
+    without_signing_key,
+)
 from manager.ca.core.token_expiry import check_ttl_label
 from manager.gateway.core.acme_settings import check_acme_labels
 from manager.identity.core.settings import check_identity_labels
@@ -18,10 +24,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.cluster import Cluster
 from manager.state.queries.compatibility import get_level
 from manager.swarm.core.validate import check_swarm_spec
-from manager.upgrades.core.features import FeatureUnavailable
-from manager.upgrades.core.features import NOTIFICATIONS
-from msgspec import Struct
-from msgspec.structs import replace
+from manager.upgrades.core.features import NOTIFICATIONS, FeatureUnavailable
 from skep.api.cluster_errors import StaleVersion
 from skep.api.labels.check import LabelScope
 from skep.api.labels.log import check_and_log_labels

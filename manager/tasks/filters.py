@@ -9,15 +9,14 @@ from itertools import chain
 
 from manager.orchestrator.core.dirty import is_stale
 from manager.orchestrator.core.replicated import get_replicas
-from manager.orchestrator.core.view import is_up
-from manager.rollouts.core.changes import active_rollout
-from manager.services.refs import resolve_service
 from manager.state.core.query import View
 from manager.state.core.tables import NODES, TASKS
 from manager.state.object_filters import has_labels, has_prefix, parse_label_filters
 from manager.state.objects.task import Task
 from manager.state.paging import get_id, iter_rows
-from manager.state.refs import resolve
+from manager.state.queries.node_status import is_up
+from manager.state.queries.rollouts import active_rollout
+from manager.state.refs import resolve, resolve_service
 from skep.api.errors import InvalidArgument
 from skep.api.filters import Filters
 from skep.api.paging import Page, PageRequest, select_page

@@ -5,18 +5,18 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from manager.allocator.core.networks import is_address_visible
-from manager.dispatcher.core.network_members import gets_traffic
 from manager.orchestrator.core.anchors import find_anchors
 from manager.orchestrator.core.reload_progress import get_reload_error
 from manager.orchestrator.core.update_reasons import get_blocked_reason
-from manager.orchestrator.core.view import is_refused_by_scheduler, is_temporarily_down
 from manager.secrets.vault.core.status import describe_task_problem
 from manager.state.core.query import View
 from manager.state.core.tables import slot_key
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task as StoredTask
 from manager.state.queries.cluster_network import find_network, network_to_api
-from manager.state.queries.node_status import is_disconnected, is_unreachable
+from manager.state.queries.node_status import is_disconnected, is_temporarily_down, is_unreachable
+from manager.state.queries.targets import gets_traffic
+from manager.state.queries.task_state import is_refused_by_scheduler
 from skep.api.types.cluster_networks import NetworkAttachment
 from skep.api.types.objects import ObjectVersion
 from skep.api.types.tasks import Task, TaskState, TaskStatus

@@ -7,14 +7,13 @@ from collections.abc import Awaitable, Callable
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from manager.orchestrator.core.actions import RejectTask
-from manager.orchestrator.core.apply_actions import apply_action
-from manager.scheduler.core.requirements import list_cluster_mounts
 from manager.state.core.query import View
 from manager.state.core.tables import VOLUMES
 from manager.state.core.transaction import Transaction
 from manager.state.interface import Store
 from manager.state.objects.volume import Volume
+from manager.state.queries.mounts import list_cluster_mounts
+from manager.state.queries.task_state import reject_task
 from manager.state.versions import effective_version
 from manager.volumes.core.placement import describe_use
 from manager.volumes.core.publications import abandon
@@ -71,7 +70,7 @@ async def update_volume(store: Store, ref: str, version: int, spec: ClusterVolum
         if spec.Availability == "drain":
             for publication in volume.publications.values():
                 for task_id in publication.tasks:
-                    apply_action(tx, RejectTask(task_id, f"the volume {volume.name} was drained"))
+                    reject_task(tx, task_id, f"the volume {volume.name} was drained")
             volume = abandon(volume, tx.nodes, is_confirmed=True)
         expected = effective_version(store, VOLUMES, stored, version, lambda state: state.spec)
         tx.volumes.update(volume, version=expected)

@@ -137,3 +137,19 @@ def _expand_values(
     options: dict[str, str] | UnsetType | None, expand: Expand
 ) -> dict[str, str] | UnsetType | None:
     return {key: expand(value) for key, value in options.items()} if options else options
+
+
+MAX_HOSTNAME_BYTES = 64  # sethostname(2)
+
+# Sample values for validating templates. They have the maximum length, so that `slice` succeeds.
+SAMPLE_CONTEXT = TemplateContext(
+    service_id="serviceid".ljust(25, "0"),
+    service_name="servicename",
+    node_id="nodeid".ljust(25, "0"),
+    node_hostname="nodeHostname".ljust(MAX_HOSTNAME_BYTES, "0"),
+    node_os="linux",
+    node_architecture="architecture",
+    task_id="taskid".ljust(25, "0"),
+    task_name="taskname".ljust(MAX_HOSTNAME_BYTES, "0"),
+    task_slot="1",
+)

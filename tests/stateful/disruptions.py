@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections import Counter
 
-from manager.stacks.core.history import has_new_defaults
 from manager.state.core.query import View
 from manager.state.objects.task import Task
+from manager.state.queries.stacks import has_new_defaults
 from skep.api.types.tasks import TaskState
 from tests.stateful.specs import BUDGET
 

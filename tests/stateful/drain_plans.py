@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from manager.orchestrator.core.view import is_up
 from manager.orchestrator.drain.plan import build_plan
+from manager.state.queries.node_status import is_up
 from skep.api.types.drain_plans import DrainAction
 from skep.api.types.nodes import DrainRequest
 from tests.stateful.cluster import Cluster

@@ -1,24 +1,19 @@
 """Properties of the cluster's state. They read the objects, and avoid the manager's own logic."""
 
 from __future__ import annotations
+
+from math import ceil
+
 from manager.secrets.kinds import SECRET
 from manager.state.core.query import View
-from manager.state.objects.rollout import Rollout
-from manager.state.objects.rollout import RolloutState
+from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.rollout_reasons import GATE
-from math import ceil
 from skep.api.labels.secret_variables import parse_variables
-from skep.api.types.tasks import LEASE_ENDING
-from skep.api.types.tasks import TaskSpec
-from skep.api.types.tasks import TaskState
-from tests.stateful.cluster import Cluster
-from tests.stateful.cluster import NODES
-from tests.stateful.specs import CONTENTS
-from tests.stateful.specs import content_ids
-from tests.stateful.specs import content_versions
-from tests.stateful.specs import to_variable_name
+from skep.api.types.tasks import LEASE_ENDING, TaskSpec, TaskState
+from tests.stateful.cluster import NODES, Cluster
+from tests.stateful.specs import CONTENTS, content_ids, content_versions, to_variable_name
 
 S = TaskState
 

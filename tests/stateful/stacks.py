@@ -1,7 +1,11 @@
 """Deploys and rollbacks of one stack, and the model of their results."""
 
 from __future__ import annotations
+
 from dataclasses import dataclass
+
+from msgspec.structs import replace
+
 from manager.secrets.kinds import SECRET
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.stacks.deploy import deploy_stack
@@ -9,27 +13,23 @@ from manager.stacks.rollback import roll_back_stack
 from manager.state.core.secret_references import without_versions
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
-from msgspec.structs import replace
 from skep.api.access.principal import SYSTEM
 from skep.api.types.claims import VOLUME_LABEL
 from skep.api.types.cluster_networks import NetworkAttachmentConfig
-from skep.api.types.containers import Mount
-from skep.api.types.containers import VolumeOptions
-from skep.api.types.secrets import FileTarget
-from skep.api.types.secrets import SecretReference
-from skep.api.types.secrets import SecretSpec
+from skep.api.types.containers import Mount, VolumeOptions
+from skep.api.types.secrets import FileTarget, SecretReference, SecretSpec
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import DeployState
-from skep.api.types.stacks import NAMESPACE_LABEL
-from skep.api.types.stacks import StackDeployRequest
-from skep.api.types.stacks import StackRollbackRequest
-from skep.api.types.stacks import StackSpec
+from skep.api.types.stacks import (
+    NAMESPACE_LABEL,
+    DeployState,
+    StackDeployRequest,
+    StackRollbackRequest,
+    StackSpec,
+)
 from tests.stateful import invariants
 from tests.stateful.cluster import Cluster
 from tests.stateful.disk import IMAGE_WITH_VOLUME
-from tests.stateful.specs import KINDS
-from tests.stateful.specs import content_values
-from tests.stateful.specs import with_container
+from tests.stateful.specs import KINDS, content_values, with_container
 from tests.unit.manager.orchestrator.core.world import replicas
 
 _STACK, _KEY = "shop", "shop_key"

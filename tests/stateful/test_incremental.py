@@ -13,13 +13,13 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from manager.dispatcher.core.network_members import is_member, is_target_of
 from manager.orchestrator.core.actions import Action
 from manager.orchestrator.core.reconcile import reconcile
 from manager.orchestrator.service_views import build_service_view
 from manager.rollouts.core.machine import InvalidTransition, RolloutCommand
 from manager.rollouts.operations import NoRollout, control_rollout
 from manager.services.remove import remove_service
+from manager.state.queries.targets import is_member, is_target_of
 from skep.api.cluster_errors import StaleVersion
 from skep.api.types.services import ServiceSpec, UpdateConfig
 from skep.api.types.tasks import Placement

@@ -13,7 +13,6 @@ from manager.access.admission.core.one_offs import admit_one_off
 from manager.access.admission.core.quota import check_quotas
 from manager.access.admission.core.review import Review
 from manager.access.admission.core.services import admit_service, choose_confinement
-from manager.access.core.state import get_access_policy
 from manager.orchestrator.claims.core.homes import list_claim_services
 from manager.scheduler.core.scopes import may_run_on
 from manager.state.core.transaction import Transaction
@@ -24,6 +23,7 @@ from manager.state.objects.rollout import Rollout
 from manager.state.objects.stack import StackRevision
 from manager.state.objects.sync_problem import SyncProblem
 from manager.state.objects.task import Task
+from manager.state.queries.scopes import get_access_policy
 from skep.api.access.grants import GrantIndex
 from skep.api.access.rights import AdminRequired, Rights
 from skep.api.access.roles import ADMIN, ALL

@@ -12,7 +12,6 @@ from manager.access.admission.core.fields import list_service_requirements
 from manager.access.admission.core.limits import list_new_port_requirements
 from manager.access.admission.core.services import only_scales_or_restarts
 from manager.access.core.changes import describe_grant
-from manager.access.core.state import get_access_policy
 from manager.scheduler.core.scopes import may_run_on
 from manager.state.core.command import Difference
 from manager.state.core.query import View
@@ -29,6 +28,7 @@ from manager.state.objects.revision import Revision
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from manager.state.objects.volume import Volume
+from manager.state.queries.scopes import get_access_policy
 from manager.state.queries.secret_names import VERSION_OF_LABEL, get_original_name
 from skep.api.access.request import ObjectChange, ObjectState
 from skep.api.access.scopes import ScopeIndex

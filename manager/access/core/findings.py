@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from manager.access.core.state import get_access_policy
 from manager.reporting.finding import FindingSubject, join_names
 from manager.reporting.object_events import ObjectEvent
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View
 from manager.state.objects.access import AccessSettings
+from manager.state.queries.scopes import get_access_policy
 from manager.trust.core.checks import list_older_nodes
 from skep.api.types.overview import Finding, FindingLevel
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Final, TypeVar
 
-from manager.access.core.state import get_access_policy
 from manager.access.logins.core.credentials import get_now_s, list_credentials
 from manager.state.core.entry import Change
 from manager.state.core.transaction import Transaction
+from manager.state.queries.scopes import get_access_policy
 from skep.api.access.grants import GrantIndex
 from skep.api.access.identity import UserIdentity
 from skep.api.errors import Conflict

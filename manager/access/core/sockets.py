@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from manager.access.core.state import get_access_policy
 from manager.reporting.finding import FindingSubject
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
+from manager.state.queries.scopes import get_access_policy
 from skep.api.access.roles import ALL, BUILT_IN_ROLES
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels import limited_socket

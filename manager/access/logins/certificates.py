@@ -7,7 +7,6 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from manager.access.core.state import get_access_policy
 from manager.access.logins.authority import create_authority, sign_certificate
 from manager.access.logins.core.credentials import (
     Login,
@@ -21,6 +20,7 @@ from manager.access.propagation import wait_for_nodes
 from manager.routing.env import ClusterEnv
 from manager.state.core.transaction import Transaction
 from manager.state.objects.access import ACCESS_SETTINGS_ID
+from manager.state.queries.scopes import get_access_policy
 from skep.api.access.credentials import compute_credential_id
 from skep.api.errors import Conflict
 from skep.api.types.access import CredentialKind

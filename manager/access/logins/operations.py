@@ -6,7 +6,6 @@ import secrets
 from collections.abc import Callable
 from typing import Final
 
-from manager.access.core.state import get_access_policy
 from manager.access.logins.core import users
 from manager.access.logins.core.credentials import list_credentials, revoke_credential
 from manager.access.logins.core.tokens import (
@@ -18,6 +17,7 @@ from manager.access.logins.core.tokens import (
 from manager.access.propagation import wait_for_nodes
 from manager.routing.env import ClusterEnv
 from manager.state.core.transaction import Transaction
+from manager.state.queries.scopes import get_access_policy
 from skep.api.access.credentials import ONE_TIME_TOKEN_PREFIX, TOKEN_PREFIX, compute_credential_id
 from skep.api.errors import InvalidArgument
 from skep.api.ids import new_object_id

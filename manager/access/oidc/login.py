@@ -9,7 +9,6 @@ from typing import TypeVar
 import structlog
 from msgspec.structs import replace
 
-from manager.access.core.state import get_access_policy
 from manager.access.logins.certificates import issue_certificate
 from manager.access.logins.core.credentials import Login, get_now_s
 from manager.access.logins.sessions import issue_session
@@ -26,6 +25,7 @@ from manager.access.oidc.core.users import UserRefused, admit_user, record_refus
 from manager.access.propagation import wait_for_nodes
 from manager.routing.env import ClusterEnv
 from manager.state.core.transaction import Transaction
+from manager.state.queries.scopes import get_access_policy
 from skep.api.errors import Conflict, InvalidArgument, NotFound
 from skep.api.oidc.discovery import ProviderUnavailable, derive_nonce, derive_session_nonce
 from skep.api.types.access import AccessPolicy

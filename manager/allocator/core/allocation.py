@@ -23,12 +23,12 @@ from manager.allocator.core.vips import (
     list_service_networks,
     vips_by_network,
 )
-from manager.dispatcher.core.outdated_nodes import is_outdated
 from manager.state.core.node_local import NODE_LOCAL_NETWORKS
 from manager.state.objects.network import Network
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task, TaskNetwork
+from manager.state.queries.node_status import is_outdated
 from skep.api.cluster_errors import FailedPrecondition
 from skep.api.node_networks import is_node_local
 from skep.api.types.cluster_networks import Endpoint, NetworkAttachmentConfig

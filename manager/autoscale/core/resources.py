@@ -9,13 +9,14 @@ from msgspec import Struct
 
 from manager.autoscale.core.reading import Reading
 from manager.autoscale.core.targets import TaskTarget, get_limit
-from manager.dispatcher.core.network_members import is_target
 from manager.monitoring.stats.core.store import StatsStore
-from manager.rollouts.core.changes import active_rollout, split_canary_and_stable
+from manager.rollouts.core.changes import split_canary_and_stable
 from manager.rollouts.core.traffic import compute_target_weights
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.rollouts import active_rollout
+from manager.state.queries.targets import is_target
 from skep.api.types.autoscale import Metric
 
 # Tasks that use this much of their CPU limit are saturated: their demand is unknown, and higher.

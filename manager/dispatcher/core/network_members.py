@@ -1,10 +1,8 @@
 """Build the overlay state that nodes receive: members, and services with their target weights.
 
 A *member* is a task, node or HTTP gateway with an address on a network. A *target* is a task that
-its service's load balancer may send connections to. A task is a member from its assignment until
-it ends, but a target only while it is healthy and its desired state is running. Nodes therefore
-know its address before the first connection, and until after the last. With `skep.dns.early`,
-starting tasks stand in while a service has no target.
+its service's load balancer may send connections to (`state/queries/targets.py`). With
+`skep.dns.early`, starting tasks stand in while a service has no target.
 
 This is where the canary weight of a rollout reaches the nodes: `build_overlay_service` puts each
 target's weight (see `rollout/traffic.py`) into `OverlayService.targets`, and the weights for the
@@ -20,7 +18,6 @@ from manager.allocator.core.port_addresses import map_port_subnets
 from manager.allocator.core.vips import get_network_attachments, group_vip_addresses
 from manager.dispatcher.core.member_names import get_primary_names, has_slot_names, list_dns_names
 from manager.gateway.core.routes import build_route
-from manager.orchestrator.core.view import is_up, may_get_traffic
 from manager.rollouts.core.traffic import (
     compute_target_weights,
     get_side_name_and_tasks,
@@ -31,51 +28,14 @@ from manager.state.objects.network import Network
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task, TaskNetwork
+from manager.state.queries.node_status import is_up, may_get_traffic
 from manager.state.queries.scopes import find_hidden_alias
+from manager.state.queries.targets import is_member
 from skep.api.labels.compose import EARLY_NAMES, is_on
 from skep.api.types.cluster_networks import PortConfig, PublishMode
 from skep.api.types.gateway import PORT_LABEL, gateway_id
 from skep.api.types.overlay import Member, OverlayService, canary_side_id
-from skep.api.types.tasks import UNHEALTHY, TaskState
-
-
-def is_member(task: Task) -> bool:
-    """Return whether a task is assigned to a node and has not ended."""
-    return bool(task.node_id) and TaskState.ASSIGNED <= task.status.State <= TaskState.RUNNING
-
-
-def is_target(task: Task) -> bool:
-    """Return whether a task may receive traffic."""
-    return (
-        is_member(task)
-        and task.status.State is TaskState.RUNNING
-        and task.status.Err != UNHEALTHY
-        and task.desired_state <= TaskState.RUNNING
-    )
-
-
-def gets_traffic(view: View, task: Task) -> bool:
-    """Return whether a task is a target, and its node is within reach.
-
-    On a down node, no agent would notice that a task has failed, and a global service's task is
-    never replaced. So it is used only while the service has no task on a node that is up.
-    """
-    node = view.nodes.get(task.node_id)
-    if not is_target(task) or not may_get_traffic(node):
-        return False
-    if task.slot or is_up(node):
-        return True
-    others = map(view.tasks.require, view.tasks.list_ids(service=task.service_id))
-    return not any(
-        is_target(other) and is_up(peer := view.nodes.get(other.node_id)) and may_get_traffic(peer)
-        for other in others
-    )
-
-
-def is_target_of(view: View, task: Task, service_id: str, network_id: str) -> bool:
-    """Return whether a task is a target of a service on a network, and gets traffic."""
-    is_attached = any(network.network_id == network_id for network in task.networks)
-    return is_attached and task.service_id == service_id and gets_traffic(view, task)
+from skep.api.types.tasks import TaskState
 
 
 def has_early_targets(service: Service | None, network: Network) -> bool:

@@ -10,26 +10,15 @@ from __future__ import annotations
 from typing import Final
 
 from manager.orchestrator.core.immediate import is_immediate
-from manager.orchestrator.core.view import is_refused_by_scheduler, may_get_traffic
 from manager.state.core.query import View
 from manager.state.core.tables import TASKS
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
-from skep.api.types.nodes import NodeState
+from manager.state.queries.task_state import is_refused_by_scheduler
 from skep.api.types.tasks import TaskState
 
 LINGER_S: Final = 60.0
 """For so long after a node has become outdated, replaced tasks keep running for it."""
-
-
-def is_outdated(node: Node | None) -> bool:
-    """Return whether a node has lost its session, but may still serve."""
-    return (
-        node is not None
-        and node.status.State != NodeState.READY
-        and bool(node.data_path_address)
-        and may_get_traffic(node)
-    )
 
 
 def may_route_to(view: View, node: Node, task: Task) -> bool:

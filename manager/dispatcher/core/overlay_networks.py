@@ -20,21 +20,20 @@ from manager.dispatcher.core.network_members import (
     build_network_member,
     build_overlay_service,
     has_early_targets,
-    is_member,
     is_starting,
-    is_target_of,
 )
 from manager.dispatcher.core.overlay_feed import CurrentValues, Feed
 from manager.dispatcher.core.overlays import DirtySet
 from manager.dispatcher.core.probe_partners import PartnerRing
-from manager.orchestrator.core.view import is_up
-from manager.rollouts.core.changes import active_rollout
 from manager.rollouts.core.traffic import side_ids, split_side_id
 from manager.state.core.node_local import NODE_LOCAL_NETWORKS
 from manager.state.core.query import View
 from manager.state.objects.network import Network
 from manager.state.objects.task import Task
 from manager.state.queries.cluster_network import network_to_api
+from manager.state.queries.node_status import is_up
+from manager.state.queries.rollouts import active_rollout
+from manager.state.queries.targets import is_member, is_target_of
 from skep.api.node_networks import is_node_local
 
 _TASKS_PER_STEP = 100

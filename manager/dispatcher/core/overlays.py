@@ -12,13 +12,14 @@ from dataclasses import dataclass, field
 
 from manager.allocator.core.vips import list_service_networks
 from manager.dispatcher.core.member_names import get_container_id, has_hostname, has_slot_names
-from manager.dispatcher.core.network_members import is_member, is_starting, is_target
-from manager.orchestrator.core.view import is_up, may_get_traffic
+from manager.dispatcher.core.network_members import is_starting
 from manager.state.core.node_local import NODE_LOCAL_NETWORKS
 from manager.state.core.query import View
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import is_up, may_get_traffic
+from manager.state.queries.targets import is_member, is_target
 from skep.api.labels.compose import EARLY_NAMES, is_on
 from skep.api.types.gateway import gateway_id
 

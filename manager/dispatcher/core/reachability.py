@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from manager.dispatcher.core.network_members import is_target
 from manager.state.core.query import View
 from manager.state.objects.node import Node
 from manager.state.queries.node_status import is_live
+from manager.state.queries.targets import is_target
 from skep.api.engineless import has_engine
 from skep.api.types.node_health import BrokenPath
 from skep.api.types.nodes import NodeState

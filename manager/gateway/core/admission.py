@@ -10,11 +10,11 @@ from manager.gateway.core.certificate_label import list_host_names, parse_certif
 from manager.gateway.core.labels import HOST, PORT, http_settings, parse_http_labels
 from manager.gateway.core.networks import list_overlays
 from manager.rollouts.core import http_split
-from manager.rollouts.core.changes import active_rollout, stable_service
 from manager.state.core.endpoint_keys import ANY_HOST_KEY, format_host_key, list_port_keys
 from manager.state.core.node_local import NODE_LOCAL_NETWORKS
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
+from manager.state.queries.rollouts import active_rollout, stable_service
 from manager.state.queries.specs_in_use import find_endpoint_users, specs_in_use
 from skep.api.errors import Conflict
 from skep.api.labels.tasks import has_same_template

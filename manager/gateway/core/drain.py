@@ -7,10 +7,10 @@ from msgspec import Struct
 from manager.gateway.core.labels import DRAIN, http_settings
 from manager.gateway.core.stop_delay import get_stop_delay_ns
 from manager.orchestrator.core.immediate import is_immediate
-from manager.stacks.core.history import has_new_defaults
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.queries.compatibility import is_withheld
+from manager.state.queries.stacks import has_new_defaults
 from skep.api.compatibility import TRAEFIK_DELAY
 from skep.api.types.services import UpdateState
 from skep.api.types.tasks import TaskState

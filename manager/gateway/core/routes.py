@@ -10,13 +10,14 @@ from manager.autoscale.core.policy import get_policy
 from manager.gateway.core.certificates import with_certificates
 from manager.gateway.core.labels import http_settings
 from manager.gateway.core.networks import publishes_port, select_host_route_network
-from manager.rollouts.core.changes import active_rollout, split_canary_and_stable
+from manager.rollouts.core.changes import split_canary_and_stable
 from manager.rollouts.core.http_split import build_split
 from manager.rollouts.core.traffic import effective_share
 from manager.state.core.query import View
 from manager.state.objects.network import Network
 from manager.state.objects.service import Service
 from manager.state.queries.compatibility import is_withheld
+from manager.state.queries.rollouts import active_rollout
 from skep.api.compatibility import HTTP_RETRIES
 from skep.api.types.gateway import HttpRoute, Split
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from manager.dispatcher.core.network_members import gets_traffic
 from manager.rollouts.core.traffic import compute_target_weights
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.targets import gets_traffic
 
 
 def list_serving_tasks(view: View, service: Service) -> list[Task]:

@@ -17,7 +17,6 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from manager.allocator.core.vips import list_service_networks
-from manager.dispatcher.core.network_members import is_target_of
 from manager.gateway.core.labels import HttpSettings, http_settings
 from manager.gateway.core.traefik_labels import (
     HTTP_PROVIDER,
@@ -33,11 +32,13 @@ from manager.gateway.core.traefik_options import (
     Document,
     translate,
 )
-from manager.rollouts.core.changes import active_rollout, split_canary_and_stable
+from manager.rollouts.core.changes import split_canary_and_stable
 from manager.rollouts.core.http_split import build_split
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.rollouts import active_rollout
+from manager.state.queries.targets import is_target_of
 from skep.api.node_networks import is_node_local
 from skep.api.types.gateway import RequestField, Split
 

@@ -16,14 +16,14 @@ from manager.gateway.core.traefik_labels import HTTP_PROVIDER, TraefikLabels, tr
 from manager.gateway.core.traefik_options import ROUTER_OPTIONS, SERVICE_OPTIONS, translate
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.replicated import get_replicas
-from manager.orchestrator.core.view import is_up
 from manager.rollouts.core import http_split
-from manager.rollouts.core.changes import active_rollout
 from manager.rollouts.core.policy import Strategy, parse_rollout_policy
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
 from manager.state.objects.rollout import Rollout
 from manager.state.objects.service import Service
+from manager.state.queries.node_status import is_up
+from manager.state.queries.rollouts import active_rollout
 from skep.api.labels.tasks import has_same_template
 from skep.api.types.cluster_networks import EndpointSpec, PublishMode, ResolutionMode
 from skep.api.types.gateway import GatewayReport

@@ -7,10 +7,10 @@ from typing import Final
 
 from manager.health.core.graph import BrokenLinks, blame_nodes, build_links
 from manager.health.core.problems import suggest_doctor
-from manager.orchestrator.core.view import is_up
 from manager.reporting.finding import FindingSubject, join_names
 from manager.state.core.query import View
 from manager.state.objects.node import Node
+from manager.state.queries.node_status import is_up
 from skep.api.path_remedies import PATH_REASONS, describe_remedy
 from skep.api.types.node_health import BrokenPath, HealthReport, PathFault
 from skep.api.types.nodes import NodeState

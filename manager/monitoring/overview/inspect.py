@@ -9,7 +9,6 @@ from contextlib import contextmanager
 import structlog
 from msgspec.structs import replace
 
-from manager.access.core.state import get_access_policy
 from manager.autoscale.status import list_autoscalers
 from manager.monitoring.overview.core.cluster import Voter
 from manager.monitoring.overview.core.manager_links import ManagerLink
@@ -18,6 +17,7 @@ from manager.monitoring.summaries.index_cache import TaskIndexCache
 from manager.relay.cut_off import explain_cut_off
 from manager.routing.env import ClusterEnv
 from manager.routing.manager_env import ManagerEnv
+from manager.state.queries.scopes import get_access_policy
 from manager.swarm.status import get_cluster_status
 from manager.trust.admission import list_mirrors
 from skep.api.access.unrestricted import UNRESTRICTED

@@ -18,7 +18,6 @@ from manager.monitoring.stats.core.render import (
 from manager.monitoring.stats.core.series import SeriesTable
 from manager.monitoring.stats.core.sums import sample_running_tasks
 from manager.monitoring.stats.scan import sum_tasks
-from manager.services.refs import resolve_service
 from manager.state.core.query import View
 from manager.state.core.tables import ID_BUCKET_CHARACTERS, NODES
 from manager.state.object_filters import NameFilters
@@ -26,7 +25,7 @@ from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.task_state import is_terminal
-from manager.state.refs import resolve
+from manager.state.refs import resolve, resolve_service
 from skep.api.filters import Filters
 from skep.api.types.cluster_stats import NodeStats, ServiceStats, StatsPage, StatsT, TaskStats
 from skep.process.batches import iter_batches

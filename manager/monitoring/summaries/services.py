@@ -9,18 +9,17 @@ from manager.monitoring.summaries.core.query import SummaryQuery, get_image, get
 from manager.monitoring.summaries.core.task_index import TaskIndex
 from manager.monitoring.summaries.index_cache import TaskIndexCache
 from manager.monitoring.summaries.steps import iter_steps, render_page, select_by_name
-from manager.rollouts.core.changes import is_latest_update
 from manager.routing.env import ClusterEnv
 from manager.services.list import get_mode_name
-from manager.services.refs import resolve_service
-from manager.stacks.core.history import find_latest
-from manager.stacks.core.members import list_services
 from manager.stacks.status import require_revisions, to_history_entry
 from manager.state.core.query import View
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.queries.revisions import revisions_of
 from manager.state.queries.rollout_reasons import is_halted
+from manager.state.queries.rollouts import is_latest_update
+from manager.state.queries.stacks import find_latest, list_services
+from manager.state.refs import resolve_service
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.summaries import ServiceSummary, StackSummary, SummaryPage
 from skep.process.times import to_api_time

@@ -1,28 +1,21 @@
 """List the summaries of tasks."""
 
 from __future__ import annotations
-from collections.abc import Callable
-from collections.abc import Iterable
-from collections.abc import Mapping
-from collections.abc import Sequence
-from functools import cache
-from functools import partial
-from functools import reduce
-from itertools import chain
-from itertools import islice
-from manager.monitoring.summaries.core.query import SummaryQuery
-from manager.monitoring.summaries.core.query import get_image
-from manager.monitoring.summaries.core.task_entry import TaskEntry
-from manager.monitoring.summaries.core.task_entry import get_recency_key
+
+import heapq
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import cache, partial, reduce
+from itertools import chain, islice
+
+from msgspec import Struct
+
+from manager.monitoring.summaries.core.query import SummaryQuery, get_image
+from manager.monitoring.summaries.core.task_entry import TaskEntry, get_recency_key
 from manager.monitoring.summaries.index_cache import TaskIndexCache
 from manager.monitoring.summaries.services import find_services
-from manager.monitoring.summaries.steps import iter_steps
-from manager.monitoring.summaries.steps import render_page
-from manager.monitoring.summaries.steps import select_by_name
+from manager.monitoring.summaries.steps import iter_steps, render_page, select_by_name
 from manager.orchestrator.core.dirty import SideClassifier
 from manager.orchestrator.core.reload_progress import list_notified_ids
-from manager.rollouts.core.changes import active_rollout
-from manager.rollouts.core.changes import stable_service
 from manager.routing.env import ClusterEnv
 from manager.secrets.kinds import SECRET
 from manager.secrets.queries import resolve_versions
@@ -31,16 +24,12 @@ from manager.state.core.secret_references import secret_and_config_ids
 from manager.state.core.tables import NODES
 from manager.state.objects.owners import get_owner
 from manager.state.objects.task import Task
+from manager.state.queries.rollouts import active_rollout, stable_service
 from manager.state.refs import resolve
 from manager.tasks.refs import resolve_task
 from manager.tasks.render import get_displayed_status
-from msgspec import Struct
-from skep.api.types.summaries import SummaryPage
-from skep.api.types.summaries import TaskSelection
-from skep.api.types.summaries import TaskSummary
-from skep.process.times import ZERO_TIME
-from skep.process.times import to_api_time
-import heapq
+from skep.api.types.summaries import SummaryPage, TaskSelection, TaskSummary
+from skep.process.times import ZERO_TIME, to_api_time
 
 # Sorting up to this many tasks again is faster than finding them among all.
 _MAX_REGROUPED_TASKS = 1000

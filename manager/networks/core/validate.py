@@ -7,7 +7,7 @@ from ipaddress import IPv4Network, IPv6Network, ip_address
 from manager.allocator.core.networks import has_default_ipam
 from manager.allocator.core.vnis import LAST_VNI, VNI_OPTION, parse_vnis
 from manager.state.core.names import check_dns_name
-from manager.state.core.node_local import PREDEFINED_LABEL
+from manager.state.core.node_local import NODE_LOCAL_DRIVERS, PREDEFINED_LABEL
 from manager.state.core.storable import check_storable
 from skep.api.addresses import parse_cidr, parse_ip
 from skep.api.cluster_errors import InvalidSpec, rpc_text
@@ -17,7 +17,6 @@ from skep.api.types.cluster_networks import ClusterIPAMConfig, IPAMOptions, Netw
 from skep.api.types.objects import Driver
 
 INTERNAL_LABEL = "com.docker.swarm.internal"
-NODE_LOCAL_DRIVERS = frozenset(("bridge", "host", "ipvlan", "macvlan"))
 
 _MTU_OPTION = "com.docker.network.driver.mtu"
 _MIN_MTU, _MAX_MTU = 68, 65535

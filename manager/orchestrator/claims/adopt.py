@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from manager.dispatcher.core.network_members import is_member
 from manager.inventory.core.locations import has_volume
 from manager.orchestrator.claims.core.adoption import (
     list_mounting_tasks,
@@ -30,6 +29,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.claim import Claim
 from manager.state.objects.node import Node
 from manager.state.objects.owners import get_owner
+from manager.state.queries.targets import is_member
 from manager.state.refs import resolve
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted

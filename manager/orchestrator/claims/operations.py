@@ -6,7 +6,6 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from manager.dispatcher.core.network_members import is_member
 from manager.orchestrator.claims.core.binding import has_container, store_claim
 from manager.orchestrator.claims.core.homes import (
     State,
@@ -22,7 +21,6 @@ from manager.orchestrator.claims.core.serving import describe_serving, find_serv
 from manager.orchestrator.core.actions import SetDesiredState
 from manager.orchestrator.core.apply_actions import apply_action
 from manager.orchestrator.core.replicated import get_replicas
-from manager.orchestrator.core.view import is_up
 from manager.routing.env import ClusterEnv
 from manager.state.core.additions import FIELDS
 from manager.state.core.query import View
@@ -31,6 +29,8 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.claim import Claim, claim_id, source_claim_id
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import is_up
+from manager.state.queries.targets import is_member
 from manager.state.refs import resolve
 from skep.api.errors import Conflict, NotFound
 from skep.api.types.claims import ClaimState, ClaimStatus

@@ -14,15 +14,19 @@ from manager.orchestrator.claims.core.homes import has_claims
 from manager.orchestrator.claims.core.labels import is_stateful
 from manager.orchestrator.core.dirty import needs_update
 from manager.orchestrator.core.immediate import is_rushed
-from manager.orchestrator.core.view import is_down_but_serving, is_temporarily_down, may_get_traffic
 from manager.orchestrator.drain.core.lifecycle import is_healthy
 from manager.scheduler.core.pipeline import fits_any
-from manager.scheduler.core.requirements import list_cluster_mounts
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.compatibility import is_withheld
+from manager.state.queries.mounts import list_cluster_mounts
+from manager.state.queries.node_status import (
+    is_down_but_serving,
+    is_temporarily_down,
+    may_get_traffic,
+)
 from skep.api.compatibility import ABSENT_DAEMON_UPDATES
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.tasks import TaskState

@@ -32,11 +32,9 @@ from manager.orchestrator.core.task_version import with_wire_version
 from manager.state.core.transaction import Transaction
 from manager.state.objects.task import Task
 from manager.state.queries.revisions import delete_revisions, record_revision
-from manager.state.queries.task_state import apply_status
-from skep.api.types.tasks import TaskState, TaskStatus
-from skep.process.times import to_api_time
+from manager.state.queries.task_state import reject_task
+from skep.api.types.tasks import TaskState
 
-REJECTED_MESSAGE = "task rejected by constraint enforcer"
 ROLLBACK_AUTHOR = "failed update"
 
 _TEMPLATE_FIELDS = attrgetter(
@@ -74,9 +72,7 @@ def apply_action(tx: Transaction, action: Action) -> None:
         case ReloadTask():
             _reload_task(tx, action)
         case RejectTask(task_id, reason):
-            task = tx.tasks.get(task_id)
-            if task is not None and task.status.State <= TaskState.RUNNING:
-                tx.tasks.update(_reject(task, reason, tx.now_ns))
+            reject_task(tx, task_id, reason)
         case SetWaitReason(task_id, reason):
             task = tx.tasks.get(task_id)
             if task is not None and task.status.State is TaskState.READY:
@@ -148,14 +144,3 @@ def _apply_service_action(
             record_revision(tx, service, tx.services.update(rolled_back), ROLLBACK_AUTHOR)
         case _:
             assert_never(action)
-
-
-def _reject(task: Task, reason: str, now_ns: int) -> Task:
-    status = TaskStatus(
-        Timestamp=to_api_time(now_ns),
-        State=TaskState.REJECTED,
-        Message=REJECTED_MESSAGE,
-        Err=reason,
-        ContainerStatus=task.status.ContainerStatus,
-    )
-    return apply_status(task, status, now_ns)

@@ -8,21 +8,17 @@ from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.dirty import needs_update
 from manager.orchestrator.core.draft import get_slot_key
 from manager.orchestrator.core.rollout_nodes import build_sample_task, list_rollout_nodes
-from manager.rollouts.core.changes import active_rollout
 from manager.scheduler.core.node_info import NodeInfo
 from manager.scheduler.core.pipeline import FilterPipeline
-from manager.scheduler.core.requirements import (
-    Requirements,
-    build_requirements,
-    host_ports,
-    list_cluster_mounts,
-)
+from manager.scheduler.core.requirements import Requirements, build_requirements, host_ports
+from manager.scheduler.core.scopes import restrict_nodes
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from manager.state.queries.scopes import restrict_nodes
+from manager.state.queries.mounts import list_cluster_mounts
+from manager.state.queries.rollouts import active_rollout
 from skep.api.types.services import UpdateState
 from skep.api.types.tasks import TaskState
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 from manager.orchestrator.core.draft import ServiceDraft, slot_order
 from manager.orchestrator.core.replicated import get_replicas, is_filled
 from manager.orchestrator.core.restart import is_finished
-from manager.rollouts.core.machine import desired_canaries
 from manager.state.objects.task import Task
+from manager.state.queries.rollouts import desired_canaries
 
 
 def roll_out(draft: ServiceDraft) -> None:

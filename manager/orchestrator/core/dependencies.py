@@ -10,7 +10,6 @@ from typing import Final
 from msgspec import Struct
 
 from manager.autoscale.core.count import is_scaled_automatically
-from manager.dispatcher.core.network_members import is_target
 from manager.orchestrator.core.anchors import describe_awaited_node
 from manager.orchestrator.core.completion import has_completed
 from manager.orchestrator.core.cron_schedule import LABEL as SCHEDULE_LABEL
@@ -19,8 +18,11 @@ from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.stacks import list_services
+from manager.state.queries.targets import is_target
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskState
 
 LABEL: Final = "skep.depends_on"
@@ -232,3 +234,13 @@ def _count_desired_tasks(service: Service, tasks: Iterable[Task]) -> int:
         return len({task.node_id for task in tasks if task.desired_state <= TaskState.COMPLETE})
     replicated = mode.Replicated
     return 1 if replicated is None or replicated.Replicas is None else replicated.Replicas
+
+
+def list_dependencies_on(view: View | Transaction, service: Service) -> list[Dependency]:
+    """Return the dependencies that the services of its stack have on a service."""
+    return [
+        dependency
+        for other in list_services(view, service.spec.Labels.get(NAMESPACE_LABEL, ""))
+        for dependency in parse_dependencies(other.spec)
+        if (target := find_service(view, other.spec, dependency.name)) and target.id == service.id
+    ]

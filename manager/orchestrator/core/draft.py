@@ -25,12 +25,13 @@ from manager.orchestrator.core.dirty import SideClassifier
 from manager.orchestrator.core.new_task import new_task
 from manager.orchestrator.core.omitted_slots import MAX_SLOTS_PER_PASS, OmittedSlots, SlotKey
 from manager.orchestrator.core.reload_progress import request_reload
-from manager.orchestrator.core.view import NewId, ServiceView, is_up
+from manager.orchestrator.core.view import NewId, ServiceView
 from manager.scheduler.core.pipeline import fits_any
 from manager.state.objects.node import Node
 from manager.state.objects.rollout import DEFAULT_INTERVAL_NS, Rollout
 from manager.state.objects.service import Service
 from manager.state.objects.task import CrashCount, Task
+from manager.state.queries.node_status import is_up
 from skep.api.types.tasks import PORT_TIMEOUT_LABEL, TaskState
 
 _NONE_OMITTED = OmittedSlots()

@@ -19,11 +19,11 @@ from manager.orchestrator.core.handover import (
     list_handovers,
     replace_stop_first,
 )
-from manager.orchestrator.core.view import is_up
 from manager.orchestrator.drain.core.budget import count_update_stops
 from manager.orchestrator.drain.core.moves import RETRY_DELAY_NS
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import is_up
 from skep.api.types.tasks import LEASE_ENDING, TaskState
 from skep.process.durations import SECOND_NS
 

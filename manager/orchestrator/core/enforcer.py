@@ -6,12 +6,12 @@ from collections.abc import Callable, Iterable
 
 from manager.orchestrator.core.actions import RejectTask
 from manager.orchestrator.core.updater import is_updating
-from manager.orchestrator.core.view import is_schedulable
 from manager.scheduler.core.constraint import is_met, parse_constraints
 from manager.scheduler.core.resources import NO_RESERVATION, AvailableResources, get_reservation
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import is_schedulable
 from skep.api.labels.host_access import is_allowed_by, list_privileges
 from skep.api.labels.tasks import required_task_version
 from skep.api.types.tasks import Placement, TaskState

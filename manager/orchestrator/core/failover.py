@@ -13,10 +13,10 @@ from __future__ import annotations
 from manager.orchestrator.claims.core.labels import is_stateful
 from manager.orchestrator.core.defaults import restart_policy
 from manager.orchestrator.core.draft import ServiceDraft
-from manager.orchestrator.core.view import is_up
 from manager.orchestrator.drain.core.lifecycle import is_healthy
-from manager.scheduler.core.requirements import list_cluster_mounts
 from manager.state.objects.task import Task
+from manager.state.queries.mounts import list_cluster_mounts
+from manager.state.queries.node_status import is_up
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.tasks import RestartCondition, TaskState
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from manager.orchestrator.core.draft import ServiceDraft
 from manager.orchestrator.core.replicated import remove_slot
 from manager.orchestrator.core.restart import is_finished, may_stay_on_down_node
-from manager.orchestrator.core.view import is_schedulable, is_temporarily_down, may_keep_tasks
 from manager.orchestrator.drain.core.lifecycle import may_stay_during_drain
 from manager.scheduler.core.constraint import is_met, parse_constraints
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
+from manager.state.queries.node_status import is_schedulable, is_temporarily_down, may_keep_tasks
 from skep.api.types.tasks import TaskState
 
 

@@ -13,12 +13,12 @@ from manager.orchestrator.core.global_ import meets_constraints
 from manager.orchestrator.core.replace_on_nodes import replace_on_nodes
 from manager.orchestrator.core.restart import is_finished
 from manager.orchestrator.core.rollout_nodes import build_sample_task, list_rollout_nodes
-from manager.orchestrator.core.view import is_schedulable
-from manager.rollouts.core.machine import desired_canaries, is_kept_for_inspection
 from manager.state.objects.node import Node
 from manager.state.objects.rollout import Rollout
 from manager.state.objects.service import Service
+from manager.state.queries.node_status import is_schedulable
 from manager.state.queries.rollout_reasons import is_paused_manually
+from manager.state.queries.rollouts import desired_canaries, is_kept_for_inspection
 from skep.api.types.tasks import TaskState
 
 

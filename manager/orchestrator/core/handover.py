@@ -15,13 +15,13 @@ from typing import Final
 from manager.orchestrator.core.draft import ServiceDraft, get_slot_key
 from manager.orchestrator.core.failover import may_overlap, may_stand_in
 from manager.orchestrator.core.restart import is_delayed
-from manager.orchestrator.core.view import is_refused_by_scheduler
 from manager.orchestrator.drain.core import budget
 from manager.orchestrator.drain.core.lifecycle import is_healthy, is_moving_tasks
 from manager.scheduler.core.filters import is_lack_of_room
-from manager.scheduler.core.requirements import list_cluster_mounts
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.mounts import list_cluster_mounts
+from manager.state.queries.task_state import is_refused_by_scheduler
 from skep.api.types.nodes import NodeState
 from skep.api.types.tasks import TaskState
 from skep.process.durations import SECOND_NS

@@ -8,8 +8,8 @@ from __future__ import annotations
 from manager.orchestrator.core.draft import ServiceDraft
 from manager.orchestrator.core.global_ import meets_constraints
 from manager.orchestrator.core.restart import is_finished
-from manager.orchestrator.core.view import is_schedulable
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import is_schedulable
 from skep.api.types.tasks import TaskState
 
 

@@ -13,12 +13,12 @@ from manager.orchestrator.core.dirty import is_dirty
 from manager.orchestrator.core.draft import ServiceDraft
 from manager.orchestrator.core.global_ import meets_constraints
 from manager.orchestrator.core.move import MOVE_TIMEOUT_NS, creation_order, is_move_in_progress
-from manager.orchestrator.core.view import is_schedulable
 from manager.orchestrator.drain.core.lifecycle import is_moving_tasks
 from manager.scheduler.core.constraint import get_node_label
 from manager.scheduler.core.requirements import list_spread_labels
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import is_schedulable
 from skep.api.types.tasks import TaskState
 from skep.process.durations import MINUTE_NS, SECOND_NS
 

@@ -7,10 +7,10 @@ from collections.abc import Mapping
 from msgspec.structs import replace
 
 from manager.orchestrator.core.dirty import needs_update
-from manager.orchestrator.core.view import is_up
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import is_up
 from skep.api.labels.change_mode import is_reloadable
 from skep.api.labels.secret_variables import list_variable_ids
 from skep.api.labels.tasks import has_same_tasks

@@ -6,9 +6,9 @@ from manager.orchestrator.core.defaults import UpdateSettings
 from manager.orchestrator.core.draft import ServiceDraft
 from manager.orchestrator.core.reload_eligibility import may_reload
 from manager.orchestrator.core.reload_progress import get_ready_ns, has_reload_failed, is_reloading
-from manager.orchestrator.core.view import is_up
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import is_up
 from skep.api.labels.change_mode import is_reloadable
 from skep.api.types.tasks import TaskState
 

@@ -18,9 +18,9 @@ from manager.orchestrator.core.handover import fall_back_to_stop_first, replace_
 from manager.orchestrator.core.new_task import NO_ENDPOINT
 from manager.orchestrator.core.reload_planning import holds_batch, try_reload
 from manager.orchestrator.core.restart import is_finished
-from manager.orchestrator.core.view import is_refused_by_scheduler
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.task_state import is_refused_by_scheduler
 from skep.api.types.cluster_networks import PublishMode
 from skep.api.types.tasks import TaskState
 from skep.process.durations import SECOND_NS

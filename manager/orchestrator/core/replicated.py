@@ -11,8 +11,8 @@ from manager.orchestrator.claims.core.labels import is_stateful
 from manager.orchestrator.core.draft import ServiceDraft, slot_order
 from manager.orchestrator.core.omitted_slots import SlotKey
 from manager.orchestrator.core.restart import is_finished
-from manager.orchestrator.core.view import is_up
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import is_up
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState
 

@@ -22,15 +22,15 @@ from manager.orchestrator.core.defaults import RestartSettings, restart_policy
 from manager.orchestrator.core.draft import ServiceDraft, get_slot_key
 from manager.orchestrator.core.failover import has_claim, has_healthy_successor, may_stand_in
 from manager.orchestrator.core.move import is_move_in_progress
-from manager.orchestrator.core.view import (
+from manager.orchestrator.drain.core.lifecycle import is_drain_replacement, may_stay_during_drain
+from manager.state.core.service_spec import stop_grace_ns
+from manager.state.objects.task import Task
+from manager.state.queries.node_status import (
     is_schedulable,
     is_temporarily_down,
     is_up,
     may_keep_tasks,
 )
-from manager.orchestrator.drain.core.lifecycle import is_drain_replacement, may_stay_during_drain
-from manager.state.core.service_spec import stop_grace_ns
-from manager.state.objects.task import Task
 from skep.api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, RestartCondition, TaskState
 from skep.process.backoff import Backoff
 from skep.process.durations import MINUTE_NS, SECOND_NS

@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
 
 from msgspec.structs import replace
 
 from manager.orchestrator.core.new_task import new_task
-from manager.orchestrator.core.view import ServiceView, is_up
+from manager.orchestrator.core.view import ServiceView
 from manager.scheduler.core.node_info import NodeInfo
 from manager.scheduler.core.pipeline import FilterPipeline
 from manager.scheduler.core.requirements import build_requirements
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import is_up
 from skep.api.types.nodes import NodeAvailability, NodeState
 from skep.api.types.tasks import TaskState
 
@@ -37,25 +38,6 @@ def list_rollout_nodes(service: Service, nodes: Iterable[Node]) -> list[Node]:
 def build_sample_task(service: Service) -> Task:
     """Return an unstored task of the service, for running the scheduler's node filters."""
     return new_task(ServiceView(service=service), "", 0, desired=TaskState.RUNNING)
-
-
-def is_canary_minority(canary_tasks: Collection[Task], stable_tasks: Collection[Task]) -> bool:
-    """Return whether the canary runs on about half of the nodes or fewer.
-
-    The stable tasks can then take all traffic while all canary tasks are stopped at once.
-    """
-    canary_count, stable_count = (
-        len(_running_nodes(tasks)) for tasks in (canary_tasks, stable_tasks)
-    )
-    return stable_count > 0 and canary_count <= stable_count + 1
-
-
-def _running_nodes(tasks: Iterable[Task]) -> set[str]:
-    return {
-        task.node_id
-        for task in tasks
-        if task.status.State is TaskState.RUNNING and task.desired_state is TaskState.RUNNING
-    }
 
 
 def _as_ready(node: Node) -> Node:

@@ -23,11 +23,12 @@ from manager.orchestrator.core.omitted_slots import MAX_SLOTS_PER_PASS, OmittedS
 from manager.orchestrator.core.restart import is_finished
 from manager.orchestrator.core.secret_rotation import holds_rotation
 from manager.orchestrator.core.updater import RunningUpdate, get_running_update
-from manager.orchestrator.core.view import ServiceView, is_schedulable, may_keep_tasks
+from manager.orchestrator.core.view import ServiceView
 from manager.orchestrator.drain.core.lifecycle import is_healthy
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import is_schedulable, may_keep_tasks
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState
 

@@ -7,12 +7,12 @@ from collections.abc import Collection
 from manager.orchestrator.core.draft import get_slot_key
 from manager.orchestrator.core.global_ import meets_constraints
 from manager.orchestrator.core.omitted_slots import SlotKey
-from manager.orchestrator.core.view import is_up
+from manager.scheduler.core.scopes import restrict_nodes
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from manager.state.queries.scopes import restrict_nodes
+from manager.state.queries.node_status import is_up
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.tasks import TaskState
 

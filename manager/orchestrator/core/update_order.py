@@ -17,13 +17,12 @@ from manager.orchestrator.core.immediate import is_rushed
 from manager.orchestrator.core.replicated import get_replicas
 from manager.orchestrator.drain.core import order as drain_order
 from manager.orchestrator.drain.core.order import takes_traffic
-from manager.scheduler.core.requirements import host_ports, list_cluster_mounts
-from manager.stacks.core.history import has_new_defaults
-from manager.stacks.core.members import list_services
+from manager.scheduler.core.requirements import host_ports
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
-from manager.state.queries.mounts import list_mounts
+from manager.state.queries.mounts import list_cluster_mounts, list_mounts
+from manager.state.queries.stacks import has_new_defaults, list_services
 from skep.api.types.claims import VolumeUse, get_volume_use
 from skep.api.types.gateway import PORT_LABEL
 from skep.api.types.services import ServiceSpec, UpdateConfig, UpdateOrder

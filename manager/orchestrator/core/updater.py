@@ -47,11 +47,12 @@ from manager.orchestrator.core.update_reasons import (
     format_wait_reason,
     remove_reason,
 )
-from manager.orchestrator.core.view import is_refused_by_scheduler, is_temporarily_down
 from manager.orchestrator.drain.core import budget
 from manager.orchestrator.drain.core.lifecycle import is_healthy, is_moving_tasks
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import is_temporarily_down
+from manager.state.queries.task_state import is_refused_by_scheduler
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.services import FailureAction, UpdateState, UpdateStatus
 from skep.api.types.tasks import TaskState

@@ -1,14 +1,4 @@
-"""The input of an orchestrator: one service, its tasks, and the nodes.
-
-A node's state answers three questions, each in one function:
-
-| the node is                  | `is_schedulable` | `may_get_traffic` | `may_keep_tasks` |
-| ready                        | yes              | yes               | yes              |
-| disconnected, or unknown     | no               | yes               | yes              |
-| disconnected and unreachable | no               | no                | yes              |
-| down, but serving            | no               | yes               | no: failover.py  |
-| down                         | no               | no                | no               |
-"""
+"""The input of an orchestrator: one service, its tasks, and the nodes."""
 
 from __future__ import annotations
 
@@ -22,10 +12,7 @@ from manager.state.objects.node import Node
 from manager.state.objects.rollout import Rollout
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from manager.state.queries.node_status import is_unreachable
-from skep.api.types.nodes import NodeAvailability, NodeState
 from skep.api.types.objects import Driver
-from skep.api.types.tasks import TaskState
 
 NewId = Callable[[], str]
 """Returns a new, unused id. The caller provides the randomness."""
@@ -84,48 +71,3 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     cut_off: CutOffNodes = NONE_CUT_OFF
     anchored_task_ids: frozenset[str] = frozenset()
     omitted: OmittedSlots | None = None
-
-
-def is_up(node: Node | None) -> bool:
-    """Return whether a node is connected or expected back, so that its tasks still count."""
-    return node is not None and node.status.State != NodeState.DOWN
-
-
-def is_down_but_serving(node: Node | None) -> bool:
-    """Return whether a node is down, but other nodes still reach its containers."""
-    return node is not None and node.is_serving and not is_up(node)
-
-
-def may_get_traffic(node: Node | None) -> bool:
-    """Return whether other nodes send connections to a node's tasks."""
-    return node is not None and (not is_unreachable(node) if is_up(node) else node.is_serving)
-
-
-def is_temporarily_down(node: Node | None) -> bool:
-    """Return whether a node is down but not drained, so it may return with its tasks."""
-    return (
-        node is not None
-        and node.status.State == NodeState.DOWN
-        and node.spec.Availability != NodeAvailability.DRAIN
-    )
-
-
-def may_keep_tasks(node: Node | None) -> bool:
-    """Return whether tasks may stay on a node: it is neither down nor drained."""
-    return (
-        node is not None
-        and node.status.State != NodeState.DOWN
-        and node.spec.Availability != NodeAvailability.DRAIN
-    )
-
-
-def is_refused_by_scheduler(task: Task) -> bool:
-    """Return whether the scheduler has found no node for a task."""
-    return task.status.State is TaskState.PENDING and bool(task.status.Err)
-
-
-def is_schedulable(node: Node) -> bool:
-    """Return whether a node may get new tasks."""
-    return (
-        node.status.State == NodeState.READY and node.spec.Availability == NodeAvailability.ACTIVE
-    )

@@ -16,7 +16,6 @@ from manager.allocator.core.tasks import allocate_task
 from manager.orchestrator.claims.core.placement import pin_to_claim
 from manager.orchestrator.core.apply_actions import apply_actions
 from manager.orchestrator.core.reconcile import reconcile
-from manager.orchestrator.core.view import is_up
 from manager.orchestrator.drain.core.lifecycle import advance_drain, request_drain
 from manager.orchestrator.drain.loop import is_draining
 from manager.orchestrator.service_views import build_service_view
@@ -27,7 +26,7 @@ from manager.state.core.query import Rows, View
 from manager.state.core.tables import T, Table, slot_key
 from manager.state.core.transaction import Transaction
 from manager.state.objects.task import Task
-from manager.state.queries.node_status import LEADER_CHANGED_MESSAGE
+from manager.state.queries.node_status import LEADER_CHANGED_MESSAGE, is_up
 from manager.state.queries.task_state import apply_status
 from skep.api.types.nodes import DrainRequest, DrainState, NodeState, NodeStatus
 from skep.api.types.tasks import ContainerStatus, TaskState, TaskStatus

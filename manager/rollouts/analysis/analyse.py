@@ -12,9 +12,9 @@ from functools import partial
 
 import structlog
 
-from manager.dispatcher.core.network_members import is_member
 from manager.loops.controller import NEVER, run_controller
-from manager.rollouts.core.changes import apply_verdict, describe, split_canary_and_stable
+from manager.outbound.credentials import read_credentials
+from manager.rollouts.core.changes import apply_verdict, split_canary_and_stable
 from manager.rollouts.core.checks import substitute_task_names, uses_stable
 from manager.rollouts.core.connections import ConnectionReports
 from manager.rollouts.core.machine import (
@@ -43,13 +43,14 @@ from manager.rollouts.core.smoke import (
     start_smoke_test,
 )
 from manager.rollouts.metrics_provider import MetricsProvider
-from manager.secrets.core.label_references import read_credentials
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View
 from manager.state.core.tables import ROLLOUTS
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.rollout import Analysis, Check, Rollout, RolloutState
 from manager.state.objects.service import Service
+from manager.state.queries.rollouts import describe
+from manager.state.queries.targets import is_member
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import SkepError, Unavailable
 from skep.process.clock import Clock

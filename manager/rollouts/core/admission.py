@@ -11,12 +11,12 @@ from manager.allocator.core.vips import get_network_attachments
 from manager.autoscale.core.count import is_scaled_automatically
 from manager.gateway.core.warnings import iter_canary_weight_warnings
 from manager.orchestrator.core.replicated import get_replicas
-from manager.rollouts.core.changes import active_rollout, stable_service
 from manager.state.core.node_local import NODE_LOCAL_NETWORKS
 from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.queries.revisions import revisions_of
+from manager.state.queries.rollouts import active_rollout, stable_service
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.tasks import has_same_template
 from skep.api.types.cluster_networks import EndpointSpec, PublishMode, ResolutionMode

@@ -6,91 +6,46 @@ the canary weight in percent.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable
 
 from msgspec.structs import replace
 
 from manager.orchestrator.core.dirty import SideClassifier, differs_beyond_versions, is_dirty
 from manager.orchestrator.core.kept_secrets import keeps_secrets, with_rotations_of
 from manager.orchestrator.core.reload_eligibility import is_reload
-from manager.orchestrator.core.rollout_nodes import is_canary_minority, list_rollout_nodes
+from manager.orchestrator.core.rollout_nodes import list_rollout_nodes
 from manager.rollouts.core.history import with_result
 from manager.rollouts.core.machine import Verdict, apply_analysis
 from manager.rollouts.core.policy import RolloutPolicy, Strategy, parse_rollout_policy
 from manager.rollouts.notifications.core.queue import with_notification
+from manager.scheduler.core.scopes import restrict_nodes
 from manager.state.core.additions import KINDS
 from manager.state.core.errors import NeedsNewerManagers
 from manager.state.core.query import View
-from manager.state.core.secret_references import describe_older_versions
 from manager.state.core.tables import ROLLOUTS, SERVICES
 from manager.state.core.transaction import Transaction
-from manager.state.objects.revision import Revision
-from manager.state.objects.rollout import Analysis, Rollout, RolloutState
+from manager.state.objects.rollout import FULL_SHARE, Analysis, Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.compatibility import is_withheld
-from manager.state.queries.revisions import record_revision, revisions_of
+from manager.state.queries.revisions import get_revision, record_revision, revisions_of
 from manager.state.queries.rollout_reasons import is_halted
-from manager.state.queries.scopes import restrict_nodes
+from manager.state.queries.rollouts import (
+    active_rollout,
+    as_revision,
+    describe,
+    stable_service,
+)
+from manager.state.queries.secret_versions import describe_older_versions
 from skep.api.compatibility import ROLLOUT_STATES
-from skep.api.labels.tasks import has_same_tasks, with_task_labels
+from skep.api.labels.tasks import has_same_tasks
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.services import UpdateState, UpdateStatus
 from skep.api.types.tasks import TaskState
 from skep.process.times import to_api_time
 
-_FULL_SHARE = 100
 # An entry of the log has room for about 12,000 stops. The orchestrator stops the remaining tasks.
 _MAX_STOPS_PER_ENTRY = 5000
-_STACK_IMAGE_LABEL = "com.docker.stack.image"
-
-
-def active_rollout(view: View | Transaction, service_id: str) -> Rollout | None:
-    """Return a service's rollout if it is in progress, else None."""
-    rollout = view.rollouts.get(service_id)
-    return None if rollout is None or rollout.is_finished else rollout
-
-
-def stable_service(view: View | Transaction, service: Service, rollout: Rollout) -> Service:
-    """Return the service with the task template of the stable revision.
-
-    The number of replicas and the labels, other than task labels, remain those of the current spec.
-    """
-    return as_revision(service, _get_revision(view, service, rollout.stable))
-
-
-def as_revision(service: Service, revision: Revision) -> Service:
-    """Return a service with the task template, task labels and endpoint spec of a revision."""
-    return replace(
-        service,
-        spec=replace(
-            service.spec,
-            TaskTemplate=revision.spec.TaskTemplate,
-            EndpointSpec=revision.spec.EndpointSpec,
-            Labels=with_revision_labels(service, revision),
-        ),
-        spec_version=revision.spec_version,
-        registry_auth=revision.registry_auth,
-    )
-
-
-def with_revision_labels(service: Service, revision: Revision) -> dict[str, str]:
-    """Return a service's labels, with the task labels and `com.docker.stack.image` of a revision.
-
-    `docker stack deploy` keeps a service's image if the latter equals the image in the file.
-    """
-    labels = with_task_labels(service.spec.Labels, revision.spec.Labels)
-    image = revision.spec.Labels.get(_STACK_IMAGE_LABEL)
-    if image == labels.get(_STACK_IMAGE_LABEL):
-        return labels
-    other_labels = {name: text for name, text in labels.items() if name != _STACK_IMAGE_LABEL}
-    return other_labels if image is None else {**other_labels, _STACK_IMAGE_LABEL: image}
-
-
-def _get_revision(view: View | Transaction, service: Service, number: int) -> Revision:
-    return next(
-        revision for revision in revisions_of(view, service.id) if revision.number == number
-    )
 
 
 def record_service_change(
@@ -123,7 +78,7 @@ def record_service_change(
 
 def _pass_rotation_to_stable(tx: Transaction, before: Service, after: Service, stable: int) -> None:
     """Give the stable side a rotation whose rollout another change replaces: an abort keeps it."""
-    revision = _get_revision(tx, after, stable)
+    revision = get_revision(tx, after, stable)
     spec = with_rotations_of(tx, before.spec, revision.spec)
     if spec != revision.spec and differs_beyond_versions(after.spec, spec):
         # A negative version cannot collide with those of the service's own specs.
@@ -158,11 +113,11 @@ def supersede_rollout(tx: Transaction, service: Service, rollout: Rollout) -> in
     Returns the stable revision for the next rollout: the canary revision if it had all traffic,
     otherwise the old stable revision. Returns 0 if the service was reverted to its stable spec.
     """
-    if has_same_tasks(service.spec, _get_revision(tx, service, rollout.stable).spec):
+    if has_same_tasks(service.spec, get_revision(tx, service, rollout.stable).spec):
         _end_rollout(tx, service, rollout, RolloutState.ABORTED, "the service was changed back")
         _report_rollback_completed(tx, service.id)
         return 0
-    has_all_traffic = rollout.share == _FULL_SHARE
+    has_all_traffic = rollout.share == FULL_SHARE
     state = RolloutState.COMPLETED if has_all_traffic else RolloutState.ABORTED
     _stop_discarded_tasks(tx, service, rollout, state)
     _save(tx, service, _mark_ended(tx, rollout, state, "another update replaced it"))
@@ -257,7 +212,7 @@ def _stop_discarded_tasks(
     tx: Transaction, service: Service, rollout: Rollout, state: RolloutState
 ) -> None:
     """Stop the stable tasks of a completed rollout, or the canary tasks of an aborted one."""
-    canary = as_revision(service, _get_revision(tx, service, rollout.canary))
+    canary = as_revision(service, get_revision(tx, service, rollout.canary))
     canary_tasks, stable_tasks = split_canary_and_stable(tx, canary)
     tasks = stable_tasks if state is RolloutState.COMPLETED else canary_tasks
     if rollout.is_global:
@@ -290,7 +245,7 @@ def split_canary_and_stable(
     canary_tasks: list[Task] = []
     stable_tasks: list[Task] = []
     rollout = active_rollout(view, service.id)
-    stable = None if rollout is None else _get_revision(view, service, rollout.stable).spec
+    stable = None if rollout is None else get_revision(view, service, rollout.stable).spec
     is_canary = SideClassifier(service, stable, view.nodes.get).is_canary
     for task in view.tasks.by(service=service.id) if tasks is None else tasks:
         (canary_tasks if is_canary(task) else stable_tasks).append(task)
@@ -336,23 +291,20 @@ def _to_update_state(tx: Transaction, rollout: Rollout) -> UpdateState:
     return UpdateState.PAUSED if is_paused else UpdateState.UPDATING
 
 
-def is_latest_update(service: Service, rollout: Rollout) -> bool:
-    """Return whether a rollout belongs to the most recent update of its service."""
-    status = service.update_status
-    return not rollout.is_finished or (status is not None and status.Message == describe(rollout))
+def is_canary_minority(canary_tasks: Collection[Task], stable_tasks: Collection[Task]) -> bool:
+    """Return whether the canary runs on about half of the nodes or fewer.
+
+    The stable tasks can then take all traffic while all canary tasks are stopped at once.
+    """
+    canary_count, stable_count = (
+        len(_running_nodes(tasks)) for tasks in (canary_tasks, stable_tasks)
+    )
+    return stable_count > 0 and canary_count <= stable_count + 1
 
 
-def describe(rollout: Rollout) -> str:
-    """Return a rollout's state as text."""
-    return " ".join(_description_parts(rollout))
-
-
-def _description_parts(rollout: Rollout) -> Iterator[str]:
-    if rollout.is_finished:
-        yield f"rollout {rollout.state}" + (f": {rollout.reason}" if rollout.reason else "")
-        return
-    yield f"step {rollout.step + 1}/{len(rollout.steps)}"
-    yield f"({rollout.steps[rollout.step].share} %),"
-    yield f"{rollout.share} % of traffic is on revision {rollout.canary}: {rollout.state}"
-    if rollout.reason:
-        yield f"({rollout.reason})"
+def _running_nodes(tasks: Iterable[Task]) -> set[str]:
+    return {
+        task.node_id
+        for task in tasks
+        if task.status.State is TaskState.RUNNING and task.desired_state is TaskState.RUNNING
+    }

@@ -12,8 +12,9 @@ from typing import Final
 
 from msgspec import Struct
 
-from manager.rollouts.core.machine import is_kept_for_inspection, needs_smoke_test
+from manager.rollouts.core.machine import needs_smoke_test
 from manager.state.objects.rollout import Rollout
+from manager.state.queries.rollouts import is_kept_for_inspection
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.values import label_error, unquote
 from skep.api.types.gateway import RequestField, Split

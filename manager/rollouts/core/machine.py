@@ -14,18 +14,16 @@ The functions are pure: the leader's loop passes in the task counts, and stores 
 from __future__ import annotations
 
 from enum import StrEnum
-from math import ceil
 
 from msgspec import Struct
 from msgspec.structs import replace
 
-from manager.rollouts.core.policy import FULL_SET, MATCH_SHARE
-from manager.state.objects.rollout import Rollout, RolloutState
+from manager.state.objects.rollout import FULL_SHARE, Rollout, RolloutState
 from manager.state.queries import rollout_reasons
+from manager.state.queries.rollouts import desired_canaries, is_kept_for_inspection
 from skep.api.errors import Conflict
 from skep.process.printable import sanitize_line
 
-_FULL_SHARE = 100
 _REQUESTS_POLL_NS = 500_000_000
 
 
@@ -79,23 +77,6 @@ class InvalidTransition(Conflict):
 
     def __init__(self, command: RolloutCommand, state: RolloutState) -> None:
         super().__init__(f"cannot {command} a rollout that is {state}")
-
-
-def desired_canaries(rollout: Rollout, replicas: int) -> int:
-    """Return how many canary tasks the rollout needs in its current state."""
-    share = (
-        _FULL_SHARE if rollout.state is RolloutState.BAKING else rollout.steps[rollout.step].share
-    )
-    if share >= _FULL_SHARE or rollout.canaries == FULL_SET:
-        return replicas
-    count = (
-        max(ceil(share * replicas / _FULL_SHARE), 1)
-        if rollout.canaries == MATCH_SHARE
-        else rollout.canaries
-    )
-    # In a global service, canaries replace stable tasks. Keep one for the remaining traffic.
-    keeps_stable_task = rollout.is_global and replicas > (1 if rollout.is_single_node else 0)
-    return min(count, replicas - 1 if keeps_stable_task else replicas)
 
 
 def advance(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
@@ -160,11 +141,6 @@ def may_fail_on_checks(rollout: Rollout) -> bool:
     return is_monitored(rollout) or (rollout.state is RolloutState.STARTING and rollout.share > 0)
 
 
-def is_kept_for_inspection(rollout: Rollout) -> bool:
-    """Return whether the canary has failed, and `on-fail=pause` keeps it without traffic."""
-    return rollout.pauses_on_failure and not rollout.share and rollout_reasons.is_halted(rollout)
-
-
 def needs_smoke_test(rollout: Rollout) -> bool:
     """Return whether the rollout has a smoke test, and this attempt has not yet passed it."""
     has_test = rollout.analysis is not None and bool(rollout.analysis.smoke)
@@ -195,7 +171,7 @@ def _raise_global_share(rollout: Rollout, counts: TaskCounts) -> Rollout:
 
     Otherwise the remaining stable nodes would be overloaded.
     """
-    share = min(_FULL_SHARE * counts.ready // counts.replicas, rollout.steps[rollout.step].share)
+    share = min(FULL_SHARE * counts.ready // counts.replicas, rollout.steps[rollout.step].share)
     return replace(rollout, share=share) if rollout.is_global and share > rollout.share else rollout
 
 
@@ -237,7 +213,7 @@ def _apply_analysis_while_paused(rollout: Rollout, verdict: Verdict, now_ns: int
 
 def _is_at_gate(rollout: Rollout) -> bool:
     step = rollout.steps[rollout.step]
-    return step.hold_ns is None and step.share < _FULL_SHARE
+    return step.hold_ns is None and step.share < FULL_SHARE
 
 
 def _end_ns(rollout: Rollout) -> int:
@@ -268,7 +244,7 @@ def _advance_holding(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple
     if counts.ready == 0 < desired_canaries(rollout, counts.replicas):
         return _enter_state(rollout, RolloutState.STARTING, now_ns), now_ns  # the step starts again
     step = rollout.steps[rollout.step]
-    if step.share >= _FULL_SHARE:
+    if step.share >= FULL_SHARE:
         return _enter_state(rollout, RolloutState.BAKING, now_ns), now_ns + rollout.bake_ns
     if needs_smoke_test(rollout):
         return _wait_for_smoke_test(rollout, now_ns)
@@ -291,7 +267,7 @@ def has_step_elapsed(rollout: Rollout, now_ns: int) -> bool:
     is_timed = (
         rollout.state is RolloutState.HOLDING
         and step.hold_ns is not None
-        and step.share < _FULL_SHARE
+        and step.share < FULL_SHARE
     )
     return (is_timed or rollout.state is RolloutState.BAKING) and now_ns >= _end_ns(rollout)
 
@@ -364,7 +340,7 @@ def apply_command(rollout: Rollout, command: RolloutCommand, now_ns: int) -> Rol
             )
             return replace(_start_step(rollout, step, now_ns), attempt_started_ns=now_ns)
         case RolloutCommand.COMPLETE if state is RolloutState.BAKING or (
-            state is RolloutState.PAUSED and rollout.share == _FULL_SHARE
+            state is RolloutState.PAUSED and rollout.share == FULL_SHARE
         ):
             return _enter_state(rollout, RolloutState.COMPLETED, now_ns)
         case RolloutCommand.COMPLETE if rollout_reasons.awaits_capacity(rollout):

@@ -16,7 +16,14 @@ from msgspec.structs import replace
 
 from manager.outbound.credentials import is_http_url
 from manager.rollouts.core.checks import parse_check, validate_check
-from manager.state.objects.rollout import DEFAULT_INTERVAL_NS, Analysis, ConnectionLimit, Step
+from manager.state.objects.rollout import (
+    DEFAULT_INTERVAL_NS,
+    FULL_SET,
+    MATCH_SHARE,
+    Analysis,
+    ConnectionLimit,
+    Step,
+)
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.values import parse_duration, unquote
 from skep.api.types.gateway import PORT_LABEL
@@ -24,8 +31,6 @@ from skep.api.types.services import ServiceSpec
 from skep.process.durations import MINUTE_NS, SECOND_NS
 
 PREFIX: Final = "skep.rollout."
-# Special numbers of canary tasks: in proportion to the canary weight, and one for each replica.
-MATCH_SHARE, FULL_SET = 0, -1
 MAX_LABEL_LENGTH: Final = 4096
 MAX_CHECKS: Final = 20
 MAX_CHECKS_LENGTH: Final = 8192

@@ -8,16 +8,16 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from manager.rollouts.core.changes import active_rollout, split_canary_and_stable
+from manager.rollouts.core.changes import split_canary_and_stable
 from manager.rollouts.core.weights import compute_side_weights
 from manager.state.core.query import View
-from manager.state.objects.rollout import Rollout
+from manager.state.objects.rollout import FULL_SHARE, Rollout
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.rollouts import active_rollout
 from skep.api.types.overlay import canary_side_id
 
 _SEPARATOR: Final = "+"
-_FULL_SHARE: Final = 100
 _CANARY, _STABLE = "new", "old"  # part of the ids that nodes receive
 
 
@@ -42,7 +42,7 @@ def effective_share(rollout: Rollout, stable_count: int) -> int:
 
     It is 100 once the canary has replaced the only task of a global service.
     """
-    return _FULL_SHARE if rollout.is_single_node and not stable_count else rollout.share
+    return FULL_SHARE if rollout.is_single_node and not stable_count else rollout.share
 
 
 def side_ids(service_id: str) -> tuple[str, str]:

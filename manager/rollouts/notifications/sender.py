@@ -8,11 +8,11 @@ from typing import Final
 
 import structlog
 
+from manager.outbound.credentials import read_credentials
 from manager.rollouts.metrics_provider import MetricsProvider
 from manager.rollouts.notifications.core import labels
 from manager.rollouts.notifications.core.messages import choose_format, render
 from manager.rollouts.notifications.core.queue import finish_notification
-from manager.secrets.core.label_references import read_credentials
 from manager.state.objects.rollout import Notification
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import SkepError, Unavailable

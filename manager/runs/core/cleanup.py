@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from manager.orchestrator.core.view import is_up, may_keep_tasks
 from manager.orchestrator.drain.core.lifecycle import is_moving_tasks
 from manager.state.core.query import View
 from manager.state.objects.task import OneOff, Task
 from manager.state.queries.cluster_network import find_network
+from manager.state.queries.node_status import is_up, may_keep_tasks
 from skep.api.types.tasks import TaskState
 
 

@@ -12,13 +12,13 @@ from manager.orchestrator.claims.core.placement import NO_NODE, Home, explain_sp
 from manager.orchestrator.core.global_ import meets_constraints
 from manager.orchestrator.core.replicated import get_replicas
 from manager.orchestrator.core.slots import is_global
-from manager.orchestrator.core.view import is_schedulable, is_up
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.mounts import SourceExpander, list_mounts
+from manager.state.queries.node_status import is_schedulable, is_up
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.types.claims import CLAIMED_VOLUMES_LABEL
 from skep.api.types.node_volumes import VolumeStorage

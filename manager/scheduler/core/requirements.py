@@ -17,7 +17,7 @@ from skep.api.types.claims import list_claimable_volumes
 from skep.api.types.cluster_networks import PortConfig, PublishMode
 from skep.api.types.containers import Mount
 from skep.api.types.nodes import Platform
-from skep.api.types.tasks import Placement, TaskSpec
+from skep.api.types.tasks import Placement
 
 HostPort = tuple[str, int]
 """Protocol and number."""
@@ -99,17 +99,6 @@ def build_requirements(task: Task, scope_constraints: tuple[Constraint, ...] = (
         writes_volume=bool(mounts and list_claimable_volumes(mounts)),
         scope_constraints=scope_constraints,
     )
-
-
-def list_cluster_mounts(spec: TaskSpec) -> list[Mount]:
-    """Return a task's mounts of cluster volumes."""
-    mounts = spec.ContainerSpec.Mounts if spec.ContainerSpec is not None else ()
-    return [mount for mount in mounts if mount.Type == "cluster"] if mounts else []
-
-
-def has_placeholders(mounts: Iterable[Mount]) -> bool:
-    """Return whether the sources of mounts may differ between the tasks of a service."""
-    return any("{{" in (mount.Source or "") for mount in mounts)
 
 
 def list_spread_labels(placement: Placement | None) -> tuple[str, ...]:

@@ -26,16 +26,11 @@ from manager.scheduler.core.place import (
     place_tasks,
 )
 from manager.scheduler.core.pull_retries import PullRetryFilter, find_failed_pulls
-from manager.scheduler.core.requirements import (
-    Requirements,
-    ServiceVersion,
-    build_requirements,
-    has_placeholders,
-    list_cluster_mounts,
-)
+from manager.scheduler.core.requirements import Requirements, ServiceVersion, build_requirements
 from manager.scheduler.core.spread import ServiceLoad
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
+from manager.state.queries.mounts import has_placeholders, list_cluster_mounts
 from manager.state.queries.node_status import LEADER_CHANGED_MESSAGE, is_disconnected
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.tasks import TaskState

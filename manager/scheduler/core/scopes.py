@@ -1,13 +1,22 @@
-"""The nodes that a scope may use."""
+"""Restrict the tasks of an access scope to the scope's nodes."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from functools import lru_cache
 from typing import Final
 
+from msgspec.structs import replace
+
 from manager.scheduler.core.constraint import Constraint, is_met, parse_constraints
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
+from manager.state.objects.service import Service
+from manager.state.objects.task import Task
+from manager.state.queries.scopes import find_scope
 from skep.api.types.access import AccessScope
+from skep.api.types.nodes import NodeAvailability
 
 _WORKERS: Final = "node.role != manager"
 
@@ -25,3 +34,26 @@ def may_run_on(scope: AccessScope, node: Node) -> bool:
 @lru_cache(maxsize=256)
 def _parse(*texts: str) -> tuple[Constraint, ...]:
     return tuple(parse_constraints(texts))
+
+
+def get_task_constraints(state: View | Transaction, task: Task) -> tuple[Constraint, ...]:
+    """Return the constraints that a task has from the scope of its service."""
+    return list_scope_constraints(find_scope(state, state.services.get(task.service_id)))
+
+
+def restrict_nodes(
+    state: View | Transaction, service: Service, nodes: Iterable[Node]
+) -> Iterable[Node]:
+    """Return the nodes as a service must see them: those that its scope excludes are paused.
+
+    A paused node gets no new tasks, and keeps those that it has.
+    """
+    scope = find_scope(state, service)
+    if scope is None:
+        return nodes
+    return [
+        replace(node, spec=replace(node.spec, Availability=NodeAvailability.PAUSE))
+        if node.spec.Availability == NodeAvailability.ACTIVE and not may_run_on(scope, node)
+        else node
+        for node in nodes
+    ]

@@ -9,13 +9,16 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final, TypeAlias
 
-from manager.outbound.credentials import NO_CREDENTIALS, HttpCredentials, parse_credentials
+from manager.outbound.credentials import (
+    parse_credentials,
+)
 from manager.rollouts.notifications.core.labels import parse_webhook_secret
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import NO_DATA_REASON, Secret
+from manager.state.queries.secret_names import find_secret
+from manager.volumes.core.spec import check_volume_secret
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.errors import InvalidArgument
 from skep.api.labels.values import unquote
 
 Labels: TypeAlias = Mapping[str, str]
@@ -34,37 +37,6 @@ SECRET_LABELS: Final[Mapping[str, Validator]] = {
 """The labels whose value is a secret's name, or a comma-separated list of names."""
 
 SWARM_REFERRER: Final = "(the swarm)"
-
-_MAX_VOLUME_SECRET_BYTES: Final = 16 << 10
-_STACK_LABEL: Final = "com.docker.stack.namespace"
-
-
-def find_secret(view: View | Transaction, labels: Labels, name: str) -> Secret | None:
-    """Return the secret with this name. If `labels` name a stack, its secrets take precedence."""
-    stack = labels.get(_STACK_LABEL, "")
-    for full_name in (f"{stack}_{name}", name) if stack else (name,):
-        secret = view.unfiltered.secrets.find(name=full_name)
-        if secret is not None and not secret.is_internal:
-            return secret
-    return None
-
-
-def read_credentials(
-    view: View,
-    labels: Labels,
-    name: str,
-    parse: Callable[[bytes], HttpCredentials] = parse_credentials,
-) -> HttpCredentials:
-    """Return the credentials in a secret, empty if `name` is "". Errors: InvalidArgument."""
-    if not name:
-        return NO_CREDENTIALS
-    secret = find_secret(view, labels, name)
-    if secret is None:
-        raise InvalidArgument(f"secret not found: {name}")
-    try:
-        return parse(secret.spec.Data)
-    except ValueError as error:
-        raise InvalidArgument(f"cannot use secret {name}: {error}") from None
 
 
 def parse_secret_names(labels: Labels, label: str) -> list[str]:
@@ -99,15 +71,6 @@ def check_new_version(view: View | Transaction, secret: Secret) -> None:
         _validate(label, secret, labels, f" of {referrer}")
     for volume in view.volumes.by(secret=secret.spec.Name):
         check_volume_secret(volume.name, secret)
-
-
-def check_volume_secret(volume_name: str, secret: Secret) -> None:
-    """Reject a secret that cannot be passed to a CSI plugin. Errors: InvalidSpec."""
-    subject, data = f"volume {volume_name}: secret {secret.spec.Name}", secret.spec.Data
-    if not data or secret.spec.Templating:
-        raise InvalidSpec(f"{subject} {NO_DATA_REASON}")
-    if len(data) > _MAX_VOLUME_SECRET_BYTES or data.decode(errors="ignore").encode() != data:
-        raise InvalidSpec(f"{subject} must be UTF-8 text of at most 16 KiB")
 
 
 def _validate(label: str, secret: Secret, labels: Labels, owner: str = "") -> None:

@@ -19,17 +19,17 @@ from manager.orchestrator.core.reload_progress import (
 )
 from manager.orchestrator.core.update_reasons import get_blocked_reason
 from manager.orchestrator.core.updater import is_update_paused, is_updating
-from manager.orchestrator.core.view import is_up
 from manager.orchestrator.core.wanted_slots import count_wanted_tasks
 from manager.orchestrator.drain.core.lifecycle import is_healthy
-from manager.rollouts.core.changes import active_rollout, describe, stable_service
 from manager.secrets.core.usage import is_active, list_services_using
 from manager.state.core.query import View
 from manager.state.core.secret_references import uses_any
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import is_up
 from manager.state.queries.rollout_reasons import is_halted
+from manager.state.queries.rollouts import active_rollout, describe, stable_service
 from skep.api.types.contents import RotationState, ServiceRotation
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.tasks import TaskState

@@ -13,13 +13,13 @@ from manager.gateway.core.certificate_secrets import load_secret_certificate
 from manager.monitoring.events.core.updates import get_node_name
 from manager.orchestrator.core.dirty import is_canary_task
 from manager.orchestrator.core.reload_progress import list_notified_ids
-from manager.rollouts.core.changes import active_rollout, stable_service
 from manager.secrets.core.label_references import SWARM_REFERRER, iter_label_uses
 from manager.state.core.query import View
 from manager.state.core.secret_references import secret_and_config_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.rollouts import active_rollout, stable_service
 from manager.state.queries.secret_names import get_original_name, is_older_version
 from manager.state.queries.secret_versions import T
 from skep.api.labels.values import unquote

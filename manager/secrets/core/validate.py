@@ -13,12 +13,11 @@ from manager.secrets.generate.core.settings import (
     check_has_driver,
     is_generated,
 )
-from manager.services.core.containers import SAMPLE_CONTEXT
 from manager.state.core.names import check_file_name
 from manager.state.core.storable import check_storable
 from manager.state.queries.secret_names import check_version_label
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.container_templates import TEMPLATE_NAME, build_expander
+from skep.api.container_templates import SAMPLE_CONTEXT, TEMPLATE_NAME, build_expander
 from skep.api.templates.errors import CallError, TemplateError
 from skep.api.templates.execute import render
 from skep.api.templates.limits import Budget

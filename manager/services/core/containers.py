@@ -7,7 +7,12 @@ from msgspec import UNSET
 from manager.services.core.mounts import check_mounts
 from manager.state.core.names import quoted
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.container_templates import TemplateContext, expand_container
+from skep.api.container_templates import (
+    MAX_HOSTNAME_BYTES,
+    SAMPLE_CONTEXT,
+    TemplateContext,
+    expand_container,
+)
 from skep.api.references import InvalidReference, parse_normalized
 from skep.api.templates.errors import TemplateError
 from skep.api.templates.limits import Budget
@@ -16,20 +21,6 @@ from skep.api.types.containers import HealthConfig
 from skep.process.durations import MILLISECOND_NS
 
 MIN_HEALTH_DURATION_NS = MILLISECOND_NS
-_MAX_HOSTNAME_BYTES = 64  # sethostname(2)
-
-# Sample values for validating templates. They have the maximum length, so that `slice` succeeds.
-SAMPLE_CONTEXT = TemplateContext(
-    service_id="serviceid".ljust(25, "0"),
-    service_name="servicename",
-    node_id="nodeid".ljust(25, "0"),
-    node_hostname="nodeHostname".ljust(_MAX_HOSTNAME_BYTES, "0"),
-    node_os="linux",
-    node_architecture="architecture",
-    task_id="taskid".ljust(25, "0"),
-    task_name="taskname".ljust(_MAX_HOSTNAME_BYTES, "0"),
-    task_slot="1",
-)
 
 
 def check_container(
@@ -44,8 +35,8 @@ def check_container(
     for variable in expanded.Env:
         if not variable or variable.startswith("=") or "\0" in variable:
             raise InvalidSpec(f"ContainerSpec: invalid environment variable: {quoted(variable)}")
-    if "{{" not in spec.Hostname and len(spec.Hostname.encode()) > _MAX_HOSTNAME_BYTES:
-        raise InvalidSpec(f"ContainerSpec: Hostname is longer than {_MAX_HOSTNAME_BYTES} bytes")
+    if "{{" not in spec.Hostname and len(spec.Hostname.encode()) > MAX_HOSTNAME_BYTES:
+        raise InvalidSpec(f"ContainerSpec: Hostname is longer than {MAX_HOSTNAME_BYTES} bytes")
     check_mounts(expanded.Mounts)
     if spec.Healthcheck is not None:
         _check_health(spec.Healthcheck)

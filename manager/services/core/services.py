@@ -6,7 +6,6 @@ from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
-from manager.services.core.containers import SAMPLE_CONTEXT
 from manager.services.core.endpoints import check_endpoint_spec
 from manager.services.core.ignored import list_ignored_service_fields
 from manager.services.core.labels import check_service_labels
@@ -18,6 +17,7 @@ from manager.state.core.storable import check_storable
 from manager.state.objects.node import Node
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
+from skep.api.container_templates import SAMPLE_CONTEXT
 from skep.api.data_root import DOCKER_PATHS_PLUGIN, data_root_hint, has_counterpart
 from skep.api.errors import InvalidArgument
 from skep.api.templates.limits import Budget

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from manager.scheduler.core.constraint import parse_constraints
 from manager.scheduler.core.requirements import PREFERENCE_LIMIT
-from manager.services.core.containers import SAMPLE_CONTEXT, check_container
+from manager.services.core.containers import check_container
 from manager.services.core.references import check_references
 from manager.services.core.resources import check_resources
 from manager.state.core.names import quoted
 from skep.api.cluster_errors import InvalidSpec, Unimplemented
-from skep.api.container_templates import TemplateContext
+from skep.api.container_templates import SAMPLE_CONTEXT, TemplateContext
 from skep.api.errors import InvalidArgument
 from skep.api.templates.limits import Budget
 from skep.api.types.tasks import Placement, RestartCondition, RestartPolicy, RuntimeType, TaskSpec

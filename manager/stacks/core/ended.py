@@ -11,14 +11,13 @@ from typing import Final
 
 from manager.orchestrator.core.completion import has_completed
 from manager.orchestrator.core.defaults import restart_policy
-from manager.orchestrator.core.dependencies import Condition
+from manager.orchestrator.core.dependencies import Condition, list_dependencies_on
 from manager.orchestrator.core.wanted_slots import group_slots
-from manager.stacks.core.history import list_revisions
-from manager.stacks.core.members import list_dependencies_on
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.stacks import list_revisions
 from skep.api.labels.compose import MAY_EXIT, is_on
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.stacks import NAMESPACE_LABEL, StackChange

@@ -12,17 +12,17 @@ from collections.abc import Collection
 from msgspec.structs import replace
 
 from manager.orchestrator.core.cron_schedule import LABEL as SCHEDULE_LABEL
-from manager.orchestrator.core.view import is_up
-from manager.stacks.core.history import find_latest
 from manager.state.core.query import View
-from manager.state.core.secret_references import find_newest_versions, with_versions
+from manager.state.core.secret_references import with_versions
 from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from manager.state.objects.stack import SavedContent, StackRevision, StackSnapshot, WatchedService
+from manager.state.queries.node_status import is_up
 from manager.state.queries.secret_names import get_original_name
-from manager.state.queries.secret_versions import get_current_since_ns
+from manager.state.queries.secret_versions import find_newest_versions, get_current_since_ns
+from manager.state.queries.stacks import find_latest
 from skep.api.types.stacks import DeployState
 from skep.api.types.tasks import TaskState
 

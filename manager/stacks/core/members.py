@@ -6,26 +6,19 @@ from collections.abc import Collection
 
 from msgspec.structs import replace
 
-from manager.orchestrator.core.dependencies import Dependency, find_service, parse_dependencies
 from manager.orchestrator.core.kept_secrets import keeps_secrets, with_rotations_of
-from manager.rollouts.core.changes import active_rollout, stable_service
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
 from manager.state.objects.network import Network
 from manager.state.objects.secret import Secret
-from manager.state.objects.service import Service
 from manager.state.objects.stack import SavedContent, SavedService, StackSnapshot
+from manager.state.queries.rollouts import active_rollout, stable_service
 from manager.state.queries.secret_names import is_older_version
+from manager.state.queries.stacks import list_services
 from skep.api.types.cluster_networks import NetworkAttachmentConfig
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL
-
-
-def list_services(view: View | Transaction, stack: str) -> list[Service]:
-    """Return a stack's services, sorted by name."""
-    services = view.services.by(label=f"{NAMESPACE_LABEL}={stack}")
-    return sorted((s for s in services if not s.is_removed), key=lambda s: s.spec.Name)
 
 
 def list_networks(view: View | Transaction, stack: str) -> list[Network]:
@@ -85,13 +78,3 @@ def with_network_names(view: View | Transaction, spec: ServiceSpec) -> ServiceSp
 
     template = replace(spec.TaskTemplate, Networks=rename(spec.TaskTemplate.Networks))
     return replace(spec, TaskTemplate=template, Networks=rename(spec.Networks))
-
-
-def list_dependencies_on(view: View | Transaction, service: Service) -> list[Dependency]:
-    """Return the dependencies that the services of its stack have on a service."""
-    return [
-        dependency
-        for other in list_services(view, service.spec.Labels.get(NAMESPACE_LABEL, ""))
-        for dependency in parse_dependencies(other.spec)
-        if (target := find_service(view, other.spec, dependency.name)) and target.id == service.id
-    ]

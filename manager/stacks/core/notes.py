@@ -6,9 +6,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.stacks.core.history import list_revisions
 from manager.stacks.core.rollbacks import ROLLBACK_SUMMARY
 from manager.state.core.transaction import Transaction
+from manager.state.queries.stacks import list_revisions
 from manager.upgrades.core.features import REVISION_NOTES, FeatureUnavailable
 from skep.api.errors import InvalidArgument
 from skep.api.types.stacks import (

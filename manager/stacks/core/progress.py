@@ -8,16 +8,13 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from manager.dispatcher.core.network_members import is_target
 from manager.orchestrator.core.crash_loops import MAX_CRASHES
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.dependencies import describe_unmet_dependencies
 from manager.orchestrator.core.reload_progress import get_ready_ns, is_reloading
 from manager.orchestrator.core.restart import is_finished
 from manager.orchestrator.core.updater import is_update_paused, is_updating
-from manager.orchestrator.core.view import is_up
 from manager.orchestrator.core.wanted_slots import count_wanted_tasks, group_slots, is_outdated
-from manager.rollouts.core.changes import active_rollout, describe
 from manager.rollouts.core.failures import died_with_node
 from manager.stacks.core.crash_loops import find_new_crash_loop, is_any_absent
 from manager.stacks.core.diff import is_same_release
@@ -30,8 +27,11 @@ from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, WatchedService
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import is_up
 from manager.state.queries.revisions import revisions_of
 from manager.state.queries.rollout_reasons import is_halted
+from manager.state.queries.rollouts import active_rollout, describe
+from manager.state.queries.targets import is_target
 from skep.api.types.services import UpdateState
 from skep.api.types.stacks import NAMESPACE_LABEL, DeployState, ServiceState
 from skep.api.types.tasks import TaskState

@@ -11,8 +11,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.orchestrator.core.view import may_keep_tasks
-from manager.stacks.core.history import find_latest
 from manager.stacks.core.trial import list_likely_nodes
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
@@ -20,6 +18,8 @@ from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.stack import ImagePull, StackRevision
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import may_keep_tasks
+from manager.state.queries.stacks import find_latest
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.stacks import NAMESPACE_LABEL, ServiceState
 from skep.api.types.tasks import TaskSpec, TaskState, TaskStatus

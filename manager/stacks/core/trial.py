@@ -22,16 +22,16 @@ from manager.orchestrator.core.reload_eligibility import may_reload
 from manager.orchestrator.core.slots import is_global, list_eligible_node_ids
 from manager.orchestrator.core.view import ServiceView
 from manager.orchestrator.core.wanted_slots import count_wanted_tasks, group_slots, is_outdated
-from manager.rollouts.core.changes import active_rollout
 from manager.scheduler.core.pipeline import fits_any
 from manager.scheduler.core.place import Unschedulable
 from manager.scheduler.core.scheduler import Scheduler
+from manager.scheduler.core.scopes import get_task_constraints
 from manager.state.core.tables import slot_key
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from manager.state.queries.scopes import get_task_constraints
+from manager.state.queries.rollouts import active_rollout
 from skep.api.errors import SkepError
 from skep.api.types.nodes import NodeState
 from skep.api.types.stacks import TaskForecast

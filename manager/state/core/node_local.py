@@ -13,6 +13,7 @@ from skep.api.types.objects import Driver
 
 PREDEFINED_LABEL = "com.docker.swarm.predefined"
 """Tells agents to use the node's own network of this name."""
+NODE_LOCAL_DRIVERS = frozenset(("bridge", "host", "ipvlan", "macvlan"))
 
 
 def _build_network(name: str, driver: str) -> Network:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final
 
 from msgspec import Struct
@@ -53,3 +54,14 @@ class SourceExpander(Struct, frozen=True):
 def list_mounts(template: TaskSpec) -> list[Mount]:
     """Return all mounts of a task."""
     return [] if template.ContainerSpec is None else template.ContainerSpec.Mounts
+
+
+def list_cluster_mounts(spec: TaskSpec) -> list[Mount]:
+    """Return a task's mounts of cluster volumes."""
+    mounts = spec.ContainerSpec.Mounts if spec.ContainerSpec is not None else ()
+    return [mount for mount in mounts if mount.Type == "cluster"] if mounts else []
+
+
+def has_placeholders(mounts: Iterable[Mount]) -> bool:
+    """Return whether the sources of mounts may differ between the tasks of a service."""
+    return any("{{" in (mount.Source or "") for mount in mounts)

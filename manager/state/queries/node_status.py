@@ -1,11 +1,18 @@
-"""Update a node's status when its agent registers or disconnects.
+"""A node's status: how it changes when its agent registers or disconnects, and what it allows.
 
     ready ──session lost──► disconnected ──time-out──► down, serving
                                  │ out of reach             │ out of reach
                                  ▼                          ▼
                    disconnected, unreachable ──time-out──► down
 
-A registration makes any of them ready. orchestrator/view.py says what each means for tasks.
+A registration makes any of them ready. The state answers three questions, each in one function:
+
+| the node is                  | `is_schedulable` | `may_get_traffic` | `may_keep_tasks` |
+| ready                        | yes              | yes               | yes              |
+| disconnected, or unknown     | no               | yes               | yes              |
+| disconnected and unreachable | no               | no                | yes              |
+| down, but serving            | no               | yes               | no               |
+| down                         | no               | no                | no               |
 """
 
 from __future__ import annotations
@@ -188,3 +195,53 @@ def _replace_if_changed(node: Node, **changes: object) -> Node:
     if all(getattr(node, name) == value for name, value in changes.items()):
         return node
     return replace(node, **changes)
+
+
+def is_up(node: Node | None) -> bool:
+    """Return whether a node is connected or expected back, so that its tasks still count."""
+    return node is not None and node.status.State != NodeState.DOWN
+
+
+def is_down_but_serving(node: Node | None) -> bool:
+    """Return whether a node is down, but other nodes still reach its containers."""
+    return node is not None and node.is_serving and not is_up(node)
+
+
+def may_get_traffic(node: Node | None) -> bool:
+    """Return whether other nodes send connections to a node's tasks."""
+    return node is not None and (not is_unreachable(node) if is_up(node) else node.is_serving)
+
+
+def is_temporarily_down(node: Node | None) -> bool:
+    """Return whether a node is down but not drained, so it may return with its tasks."""
+    return (
+        node is not None
+        and node.status.State == NodeState.DOWN
+        and node.spec.Availability != NodeAvailability.DRAIN
+    )
+
+
+def may_keep_tasks(node: Node | None) -> bool:
+    """Return whether tasks may stay on a node: it is neither down nor drained."""
+    return (
+        node is not None
+        and node.status.State != NodeState.DOWN
+        and node.spec.Availability != NodeAvailability.DRAIN
+    )
+
+
+def is_schedulable(node: Node) -> bool:
+    """Return whether a node may get new tasks."""
+    return (
+        node.status.State == NodeState.READY and node.spec.Availability == NodeAvailability.ACTIVE
+    )
+
+
+def is_outdated(node: Node | None) -> bool:
+    """Return whether a node has lost its session, but may still serve."""
+    return (
+        node is not None
+        and node.status.State != NodeState.READY
+        and bool(node.data_path_address)
+        and may_get_traffic(node)
+    )

@@ -72,3 +72,10 @@ def _build_revision(service: Service, last_number: int, author: str) -> Revision
         registry_auth=service.registry_auth,
         author=author,
     )
+
+
+def get_revision(view: View | Transaction, service: Service, number: int) -> Revision:
+    """Return a revision that a rollout of the service refers to, and that therefore exists."""
+    return next(
+        revision for revision in revisions_of(view, service.id) if revision.number == number
+    )

@@ -1,26 +1,24 @@
-"""Apply a service's scope to its nodes, its volumes, and its names on shared networks."""
+"""Look up the access policy, and apply a service's scope to its volumes and network names."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from typing import ClassVar
 
-from msgspec.structs import replace
-
-from manager.access.core.state import get_access_policy
-from manager.scheduler.core.constraint import Constraint
-from manager.scheduler.core.scopes import list_scope_constraints, may_run_on
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
+from manager.state.objects.access import ACCESS_SETTINGS_ID
 from manager.state.objects.network import Network
-from manager.state.objects.node import Node
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
-from manager.state.objects.task import Task
 from skep.api.access.fields.references import may_refer
 from skep.api.access.scopes import ScopeIndex
 from skep.api.types.access import AccessPolicy, AccessScope
-from skep.api.types.nodes import NodeAvailability
+
+
+def get_access_policy(state: View | Transaction) -> AccessPolicy | None:
+    """Return the policy; None while access control is off."""
+    settings = state.access_settings.get(ACCESS_SETTINGS_ID)
+    return None if settings is None else settings.policy
 
 
 class _IndexCache:
@@ -58,29 +56,6 @@ def _find_scopes(state: View | Transaction) -> ScopeIndex | None:
     if cached is None or cached[0] is not policy:
         cached = _IndexCache.last = policy, ScopeIndex(policy.Scopes)
     return cached[1]
-
-
-def get_task_constraints(state: View | Transaction, task: Task) -> tuple[Constraint, ...]:
-    """Return the constraints that a task has from the scope of its service."""
-    return list_scope_constraints(find_scope(state, state.services.get(task.service_id)))
-
-
-def restrict_nodes(
-    state: View | Transaction, service: Service, nodes: Iterable[Node]
-) -> Iterable[Node]:
-    """Return the nodes as a service must see them: those that its scope excludes are paused.
-
-    A paused node gets no new tasks, and keeps those that it has.
-    """
-    scope = find_scope(state, service)
-    if scope is None:
-        return nodes
-    return [
-        replace(node, spec=replace(node.spec, Availability=NodeAvailability.PAUSE))
-        if node.spec.Availability == NodeAvailability.ACTIVE and not may_run_on(scope, node)
-        else node
-        for node in nodes
-    ]
 
 
 def is_outside_scope(state: View | Transaction, service: Service, other: Service | Network) -> bool:

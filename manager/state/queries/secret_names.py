@@ -1,4 +1,4 @@
-"""Names of the older versions of a secret or config.
+"""Find secrets by name, and name the older versions of a secret or config.
 
 Rotating a secret or config creates a new object under the same name. The previous object is kept
 under a suffixed name, with a label that holds the original name.
@@ -9,9 +9,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.stacks import NAMESPACE_LABEL
 
 VERSION_OF_LABEL: Final = "skep.version-of"
 """The label on an older version that holds the original name of the secret or config."""
@@ -56,3 +59,13 @@ def get_original_name(version: Secret | Config) -> str:
 def is_older_version(version: Secret | Config) -> bool:
     """Return whether a newer version has replaced a secret or config."""
     return VERSION_OF_LABEL in version.spec.Labels
+
+
+def find_secret(view: View | Transaction, labels: Mapping[str, str], name: str) -> Secret | None:
+    """Return the secret with this name. If `labels` name a stack, its secrets take precedence."""
+    stack = labels.get(NAMESPACE_LABEL, "")
+    for full_name in (f"{stack}_{name}", name) if stack else (name,):
+        secret = view.unfiltered.secrets.find(name=full_name)
+        if secret is not None and not secret.is_internal:
+            return secret
+    return None

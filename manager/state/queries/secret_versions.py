@@ -1,9 +1,9 @@
 """Number the versions of a secret or config.
 
 A version is an object of its own. The current version has the name; the older ones are renamed
-(names.py). Each time an object becomes current it gets a record with the name's next number, so
-the current version always has the highest number. Objects that release 0.2 wrote have no records,
-and are numbered in the order of their creation.
+(secret_names.py). Each time an object becomes current it gets a record with the name's next number,
+so the current version always has the highest number. Objects that release 0.2 wrote have no
+records, and are numbered in the order of their creation.
 """
 
 from __future__ import annotations
@@ -13,12 +13,20 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from manager.state.core.query import Rows
+from manager.state.core.query import Rows, View
+from manager.state.core.secret_references import secret_and_config_ids
+from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.objects.version_record import VersionRecord
-from manager.state.queries.secret_names import VERSION_OF_LABEL, get_original_name, is_older_version
+from manager.state.queries.secret_names import (
+    VERSION_OF_LABEL,
+    get_kind_name,
+    get_original_name,
+    is_older_version,
+)
 from skep.api.types.contents import Cause
+from skep.api.types.tasks import TaskSpec
 
 T = TypeVar("T", Secret, Config)
 
@@ -75,3 +83,24 @@ def find_rolled_back(rows: Rows[T], current: T) -> T | None:
 
 def _creation_order(version: Secret | Config) -> tuple[bool, int, int]:
     return not is_older_version(version), version.meta.created_ns, version.meta.version_index
+
+
+def find_newest_versions(view: View | Transaction, spec: TaskSpec) -> dict[str, Secret | Config]:
+    """Map the id of each outdated secret or config in a spec to its newest version."""
+    newest: dict[str, Secret | Config] = {}
+    for content_id in secret_and_config_ids(spec):
+        for table in (view.secrets, view.configs):
+            referenced = table.get(content_id)
+            name = "" if referenced is None else referenced.spec.Labels.get(VERSION_OF_LABEL, "")
+            latest = table.find(name=name) if name else None
+            if latest is not None and latest.id != content_id:
+                newest[content_id] = latest
+    return newest
+
+
+def describe_older_versions(view: View | Transaction, spec: TaskSpec) -> list[str]:
+    """Return a warning for each older version of a secret or config that a spec uses."""
+    return [
+        f"the service uses an older version of {get_kind_name(new)} {new.spec.Name}"
+        for new in find_newest_versions(view, spec).values()
+    ]

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from manager.rollouts.core.changes import active_rollout, stable_service
 from manager.state.core.query import View
 from manager.state.core.tables import TASKS
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.rollouts import active_rollout, stable_service
 from skep.api.labels.tasks import has_same_task_labels
 from skep.api.types.services import FailureAction, ServiceSpec, UpdateState
 from skep.api.types.tasks import TaskSpec, TaskState

@@ -13,9 +13,12 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from manager.state.core.transaction import Transaction
 from manager.state.objects.task import Task
 from skep.api.types.tasks import TaskState, TaskStatus
+from skep.process.times import to_api_time
 
+_REJECTED_MESSAGE = "task rejected by constraint enforcer"
 _TERMINAL = frozenset(
     (
         TaskState.COMPLETE,
@@ -64,3 +67,23 @@ def apply_status(task: Task, status: TaskStatus, now_ns: int) -> Task:
 def is_terminal(state: TaskState) -> bool:
     """Return whether a state is terminal: the task has ended."""
     return state in _TERMINAL
+
+
+def is_refused_by_scheduler(task: Task) -> bool:
+    """Return whether the scheduler has found no node for a task."""
+    return task.status.State is TaskState.PENDING and bool(task.status.Err)
+
+
+def reject_task(tx: Transaction, task_id: str, reason: str) -> None:
+    """Mark a task as rejected, unless it has ended."""
+    task, now_ns = tx.tasks.get(task_id), tx.now_ns
+    if task is None or task.status.State > TaskState.RUNNING:
+        return
+    status = TaskStatus(
+        Timestamp=to_api_time(now_ns),
+        State=TaskState.REJECTED,
+        Message=_REJECTED_MESSAGE,
+        Err=reason,
+        ContainerStatus=task.status.ContainerStatus,
+    )
+    tx.tasks.update(apply_status(task, status, now_ns))

@@ -6,11 +6,11 @@ from collections.abc import Callable
 from functools import cached_property
 from typing import Any, Final, TypeVar
 
-from manager.orchestrator.core.view import is_up
 from manager.state.core.memos import Memo
 from manager.state.core.query import View
 from manager.state.core.tables import TASKS
 from manager.state.objects.service import Service
+from manager.state.queries.node_status import is_up
 
 T = TypeVar("T")
 

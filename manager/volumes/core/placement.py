@@ -7,12 +7,12 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.scheduler.core.requirements import has_placeholders, list_cluster_mounts
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
 from manager.state.objects.volume import Publication, Volume
+from manager.state.queries.mounts import has_placeholders, list_cluster_mounts
 from manager.volumes.core.publications import find_obstacle, reserve
 from skep.api.container_templates import TemplateContext, expand_container
 from skep.api.templates.limits import Budget

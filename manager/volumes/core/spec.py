@@ -7,9 +7,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.secrets.core.label_references import check_volume_secret
 from manager.state.core.names import quoted
 from manager.state.core.transaction import Transaction
+from manager.state.objects.secret import NO_DATA_REASON, Secret
 from manager.state.queries.secret_names import get_original_name
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.cluster_volumes import (
@@ -23,6 +23,7 @@ _NAME: Final = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,127}")  # CSI allows 128
 _SECRET_KEY: Final = re.compile(r"[a-zA-Z0-9_.-]+")
 _AVAILABILITIES: Final = ("active", "pause", "drain")
 _MAX_BYTES: Final = (1 << 63) - 1
+_MAX_VOLUME_SECRET_BYTES: Final = 16 << 10
 
 
 def check_name(noun: str, name: str) -> None:
@@ -87,3 +88,12 @@ def _parse_choice(noun: str, value: str, choices: tuple[str, ...]) -> str:
     if value and value not in choices:
         raise InvalidSpec(f"invalid {noun} {quoted(value)}: expected one of {', '.join(choices)}")
     return value or choices[0]
+
+
+def check_volume_secret(volume_name: str, secret: Secret) -> None:
+    """Reject a secret that cannot be passed to a CSI plugin. Errors: InvalidSpec."""
+    subject, data = f"volume {volume_name}: secret {secret.spec.Name}", secret.spec.Data
+    if not data or secret.spec.Templating:
+        raise InvalidSpec(f"{subject} {NO_DATA_REASON}")
+    if len(data) > _MAX_VOLUME_SECRET_BYTES or data.decode(errors="ignore").encode() != data:
+        raise InvalidSpec(f"{subject} must be UTF-8 text of at most 16 KiB")

@@ -13,12 +13,12 @@ from manager.access.admission.core.placeholders import get_fixed_prefix
 from manager.access.admission.core.quota import iter_missing_limits
 from manager.access.admission.core.references import iter_used_objects
 from manager.access.admission.core.violations import list_services
-from manager.access.core.state import get_access_policy
 from manager.reporting.finding import join_names
 from manager.scheduler.core.scopes import may_run_on
 from manager.state.core.query import View
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
+from manager.state.queries.scopes import get_access_policy
 from manager.state.queries.secret_names import is_older_version
 from manager.trust.core.checks import parse_image
 from skep.api.access.fields.references import may_refer

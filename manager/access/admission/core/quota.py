@@ -20,7 +20,6 @@ from manager.autoscale.core.policy import get_policy
 from manager.orchestrator.core.global_ import meets_constraints
 from manager.orchestrator.core.replicated import get_replicas
 from manager.orchestrator.core.slots import is_global
-from manager.rollouts.core.changes import stable_service
 from manager.scheduler.core.scopes import may_run_on
 from manager.state.core.query import View
 from manager.state.core.tables import ROLLOUTS, SERVICES
@@ -29,6 +28,7 @@ from manager.state.objects.owners import get_owner
 from manager.state.objects.rollout import Rollout
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.rollouts import stable_service
 from manager.state.queries.specs_in_use import specs_in_use
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import PermissionDenied

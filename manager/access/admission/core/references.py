@@ -8,13 +8,13 @@ from typing import Final
 from manager.access.admission.core.names import check_dns_names, check_volume_name
 from manager.gateway.core.certificate_label import get_certificate_settings
 from manager.orchestrator.core.dependencies import find_service, parse_dependencies
-from manager.secrets.core.label_references import SECRET_LABELS, find_secret, parse_secret_names
+from manager.secrets.core.label_references import SECRET_LABELS, parse_secret_names
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
 from manager.state.objects.owners import get_owner
 from manager.state.objects.secret import Secret
-from manager.state.queries.secret_names import get_original_name
+from manager.state.queries.secret_names import find_secret, get_original_name
 from skep.api.access.fields.references import ListedKind, check_reference, get_listed_names
 from skep.api.access.ownership import check_name
 from skep.api.access.rights import Rights

@@ -16,13 +16,13 @@ from manager.access.admission.core.owners import (
 from manager.access.admission.core.references import check_references
 from manager.access.admission.core.registry_auth import check_registry_auth
 from manager.access.admission.core.review import Review
-from manager.access.core.state import get_access_policy
-from manager.rollouts.core.changes import stable_service
 from manager.state.core.service_spec import with_defaults
 from manager.state.core.tables import ROLLOUTS, SERVICES
 from manager.state.objects.owners import get_owner
 from manager.state.objects.rollout import RolloutState
 from manager.state.objects.service import Service
+from manager.state.queries.rollouts import stable_service
+from manager.state.queries.scopes import get_access_policy
 from manager.state.queries.specs_in_use import may_roll_back
 from skep.api.access.rights import AdminRequired, OutsideScope
 from skep.api.labels import identity_token

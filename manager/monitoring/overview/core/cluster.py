@@ -9,12 +9,11 @@ from typing import Final
 
 from msgspec import Struct
 
-from manager.orchestrator.core.view import is_up
 from manager.orchestrator.drain.core.status import describe_drain
 from manager.reporting.finding import FindingSubject, join_names
 from manager.state.core.query import View
 from manager.state.objects.node import IssuanceState
-from manager.state.queries.node_status import is_disconnected, is_paused, is_unreachable
+from manager.state.queries.node_status import is_disconnected, is_paused, is_unreachable, is_up
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level

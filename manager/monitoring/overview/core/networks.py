@@ -10,10 +10,10 @@ from typing import Final
 from manager.allocator.core.addresses import describe_remedy, list_ipv4_capacities
 from manager.allocator.core.allocation import holds_addresses
 from manager.allocator.core.host_networks import find_hidden_networks
-from manager.orchestrator.core.view import is_up
 from manager.reporting.finding import FindingSubject, join_names
 from manager.state.core.query import View
 from manager.state.objects.network import Network
+from manager.state.queries.node_status import is_up
 from skep.api.subnet_choice import contains
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level

@@ -10,7 +10,6 @@ from msgspec import Struct
 
 from manager.access.core.findings import check_access, check_audit_log
 from manager.access.core.sockets import check_socket
-from manager.access.core.state import get_access_policy
 from manager.access.oidc.core.findings import check_providers
 from manager.gateway.core.status import ORDER_IN_PROGRESS, build_gateway_status
 from manager.health.core.paths import check_paths
@@ -36,6 +35,7 @@ from manager.secrets.generate.core.findings import check_renewals
 from manager.secrets.vault.core.status import check_synced_secrets, check_unstable_secrets
 from manager.state.core.query import View
 from manager.state.objects.service import Service
+from manager.state.queries.scopes import get_access_policy
 from manager.state.queries.task_summaries import TaskSummaries
 from manager.trust.core.findings import check_trust
 from skep.api.types.autoscale import AutoscalerStatus

@@ -19,7 +19,6 @@ from manager.orchestrator.core.replicated import get_replicas
 from manager.orchestrator.core.restart import is_finished
 from manager.orchestrator.core.slots import group_slot_histories, is_global, list_eligible_node_ids
 from manager.orchestrator.core.updater import is_updating
-from manager.orchestrator.core.view import is_refused_by_scheduler, is_up
 from manager.orchestrator.drain.core.lifecycle import is_healthy
 from manager.reporting.finding import FindingSubject, suggest_task_list
 from manager.stacks.core.ended import is_ended_server
@@ -27,7 +26,8 @@ from manager.state.core.query import View
 from manager.state.core.tables import slot_key
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from manager.state.queries.node_status import is_disconnected
+from manager.state.queries.node_status import is_disconnected, is_up
+from manager.state.queries.task_state import is_refused_by_scheduler
 from manager.state.queries.task_summaries import TaskSummaries
 from skep.api.labels.compose import MAY_EXIT
 from skep.api.types.overview import Finding

@@ -10,11 +10,11 @@ from manager.monitoring.overview.core.tasks import is_steady
 from manager.monitoring.stats.core.sums import get_resources
 from manager.monitoring.summaries.core.query import get_image_name, join_searchable
 from manager.orchestrator.core.reload_progress import get_reload_error
-from manager.orchestrator.core.view import is_temporarily_down, is_up
 from manager.services.render import counts_as_desired, counts_as_running
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import is_temporarily_down, is_up
 from skep.api.types.cluster_stats import ResourceAmount
 from skep.api.types.tasks import TaskState
 

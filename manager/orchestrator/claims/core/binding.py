@@ -19,7 +19,6 @@ from itertools import chain
 
 from msgspec.structs import replace
 
-from manager.dispatcher.core.network_members import is_member
 from manager.orchestrator.claims.core.choice import choose_home, count_tasks
 from manager.orchestrator.claims.core.dependency_homes import list_dependency_homes
 from manager.orchestrator.claims.core.homes import (
@@ -48,6 +47,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.claim import Claim, claim_id, source_claim_id
 from manager.state.objects.owners import get_owner
 from manager.state.objects.task import Task
+from manager.state.queries.targets import is_member
 from skep.api.errors import SkepError
 from skep.api.types.claims import (
     CLAIMED_VOLUMES_LABEL,

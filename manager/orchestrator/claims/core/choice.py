@@ -8,7 +8,6 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from manager.dispatcher.core.network_members import is_member
 from manager.orchestrator.claims.core.homes import State, VolumeUser
 from manager.orchestrator.core.new_task import new_task
 from manager.orchestrator.core.view import ServiceView
@@ -19,6 +18,7 @@ from manager.scheduler.core.scopes import list_scope_constraints
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.queries.scopes import find_scope
+from manager.state.queries.targets import is_member
 from skep.api.types.nodes import NodeState
 from skep.api.types.tasks import TaskState
 

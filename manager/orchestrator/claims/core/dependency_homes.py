@@ -17,8 +17,8 @@ from manager.orchestrator.claims.core.homes import (
 from manager.orchestrator.claims.core.mounts import list_data_mounts
 from manager.orchestrator.core.dependencies import find_service, parse_dependencies
 from manager.orchestrator.core.update_order import get_repository, has_several_replicas
-from manager.stacks.core.members import list_services
 from manager.state.objects.service import Service
+from manager.state.queries.stacks import list_services
 from skep.api.types.services import ServiceSpec
 
 

@@ -8,7 +8,6 @@ from typing import Final
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from manager.dispatcher.core.network_members import is_member
 from manager.orchestrator.claims.core.choice import list_suitable_nodes
 from manager.orchestrator.claims.core.homes import (
     State,
@@ -26,6 +25,7 @@ from manager.state.objects.claim import Claim
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_disconnected, is_lost
+from manager.state.queries.targets import is_member
 from skep.api.types.nodes import NodeAvailability, NodeState
 from skep.api.types.tasks import TaskState
 

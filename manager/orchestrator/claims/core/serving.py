@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from manager.dispatcher.core.network_members import is_target
 from manager.orchestrator.claims.core.homes import State
-from manager.orchestrator.core.view import is_down_but_serving
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import is_down_but_serving
+from manager.state.queries.targets import is_target
 
 
 def find_serving_task(state: State, tasks: Iterable[Task]) -> Task | None:

@@ -6,11 +6,10 @@ from manager.autoscale.core.count import is_scaled_automatically
 from manager.orchestrator.claims.core.homes import State, get_service_user
 from manager.orchestrator.claims.core.mounts import DataKind, describe_data
 from manager.orchestrator.claims.core.overlap import find_exclusive_source
-from manager.orchestrator.core.dependencies import parse_dependencies
+from manager.orchestrator.core.dependencies import list_dependencies_on, parse_dependencies
 from manager.orchestrator.core.update_order import has_several_replicas
-from manager.stacks.core.history import list_revisions
-from manager.stacks.core.members import list_dependencies_on
 from manager.state.objects.service import Service
+from manager.state.queries.stacks import list_revisions
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.services import ServiceSpec

@@ -15,10 +15,11 @@ from manager.orchestrator.core.draft import ServiceDraft
 from manager.orchestrator.core.immediate import is_rushed
 from manager.orchestrator.core.move import MOVE_TIMEOUT_NS
 from manager.orchestrator.core.replicated import get_replicas
-from manager.orchestrator.core.view import is_refused_by_scheduler, is_up
 from manager.orchestrator.drain.core.lifecycle import is_healthy
 from manager.state.core.names import quoted
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import is_up
+from manager.state.queries.task_state import is_refused_by_scheduler
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.values import unquote
 from skep.api.types.services import ServiceSpec

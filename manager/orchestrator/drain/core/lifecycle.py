@@ -17,10 +17,10 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.orchestrator.core.view import is_up
 from manager.state.objects.node import Node, NodeDrain
 from manager.state.objects.task import Task
 from manager.state.objects.volume import Volume
+from manager.state.queries.node_status import is_up
 from skep.api.types.cluster_volumes import PublishState
 from skep.api.types.nodes import DrainRequest, DrainState, NodeAvailability
 from skep.api.types.tasks import UNHEALTHY, TaskState

@@ -17,7 +17,6 @@ from manager.orchestrator.core.draft import ServiceDraft
 from manager.orchestrator.core.global_ import meets_constraints
 from manager.orchestrator.core.handover import can_start
 from manager.orchestrator.core.restart import reschedule
-from manager.orchestrator.core.view import is_refused_by_scheduler, is_temporarily_down
 from manager.orchestrator.drain.core.budget import (
     count_drain_stops,
     count_prepared_stops,
@@ -27,7 +26,8 @@ from manager.orchestrator.drain.core.lifecycle import is_moving_tasks
 from manager.orchestrator.drain.core.order import explain_stop_first, find_written_source
 from manager.scheduler.core.filters import names_cut_off_node
 from manager.state.objects.task import Task
-from manager.state.queries.node_status import is_awaited
+from manager.state.queries.node_status import is_awaited, is_temporarily_down
+from manager.state.queries.task_state import is_refused_by_scheduler
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.tasks import TaskState
 from skep.process.durations import MINUTE_NS, SECOND_NS

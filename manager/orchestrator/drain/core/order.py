@@ -7,8 +7,8 @@ from typing import Final
 
 from manager.allocator.core.vips import get_network_attachments
 from manager.orchestrator.claims.core.labels import is_stateful
-from manager.scheduler.core.requirements import list_cluster_mounts
 from manager.state.core.names import quoted
+from manager.state.queries.mounts import list_cluster_mounts
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.values import unquote
 from skep.api.types.containers import Mount

@@ -6,7 +6,6 @@ from msgspec.structs import replace
 
 from manager.orchestrator.claims.core.labels import is_stateful_task
 from manager.orchestrator.claims.core.placement import pin_to_claim
-from manager.orchestrator.core.view import is_refused_by_scheduler, is_up
 from manager.orchestrator.drain.core import budget
 from manager.orchestrator.drain.core.lifecycle import (
     is_moving_tasks,
@@ -19,7 +18,8 @@ from manager.state.core.tables import slot_key
 from manager.state.objects.node import Node, NodeDrain
 from manager.state.objects.task import Task
 from manager.state.queries.compatibility import is_withheld
-from manager.state.queries.node_status import is_disconnected
+from manager.state.queries.node_status import is_disconnected, is_up
+from manager.state.queries.task_state import is_refused_by_scheduler
 from skep.api.compatibility import DRAIN_ORDER
 from skep.api.types.nodes import DrainState, DrainStatus, DrainTask, NodeAvailability
 from skep.api.types.tasks import TaskState, TaskStatus

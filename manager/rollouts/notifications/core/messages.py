@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 from msgspec import to_builtins
 
 from manager.rollouts.notifications.core.labels import Format
-from manager.state.objects.rollout import Notification, RolloutState
+from manager.state.objects.rollout import FULL_SHARE, Notification, RolloutState
 from manager.state.objects.service import Service
 from skep.api.types.rollouts import RolloutResult, RolloutSide
 from skep.process.printable import sanitize_line
@@ -16,7 +16,6 @@ from skep.process.times import to_api_time
 
 _SLACK_HOSTS: Final = frozenset({"hooks.slack.com", "hooks.slack-gov.com"})
 _SLACK_ESCAPES: Final = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;"})
-_FULL_SHARE: Final = 100
 
 
 def choose_format(label: str, address: str) -> Format:
@@ -56,9 +55,7 @@ def render(
         "IsHalted": notification.is_halted,
         "Step": notification.step,
         "Steps": notification.steps,
-        "Share": _FULL_SHARE
-        if notification.state is RolloutState.COMPLETED
-        else notification.share,
+        "Share": FULL_SHARE if notification.state is RolloutState.COMPLETED else notification.share,
         "Reason": notification.reason,
         "Message": text,
         "Sides": to_builtins(sides),

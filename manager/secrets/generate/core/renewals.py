@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Set
 
 from manager.orchestrator.core.updater import has_unfinished_update, is_update_paused
-from manager.rollouts.core.changes import active_rollout
 from manager.secrets.core.usage import list_services_using
 from manager.secrets.generate.core.settings import is_generated, parse_settings
 from manager.state.core.query import View
@@ -14,6 +13,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
+from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.secret_names import is_older_version
 from manager.state.queries.secret_versions import get_current_since_ns, list_older_versions
 from manager.state.queries.specs_in_use import task_specs_in_use

@@ -1,23 +1,25 @@
 """Group the synced secrets that one request reads, and schedule the requests."""
 
 from __future__ import annotations
+
+import zlib
+from typing import Final, NamedTuple
+
 from manager.identity.core.claims import get_stack
-from manager.secrets.core.history import list_versions
-from manager.secrets.core.names import get_original_name
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
-from manager.state.queries.secret_names import is_older_version
+from manager.state.queries.secret_names import get_original_name, is_older_version
+from manager.state.queries.secret_versions import list_versions
 from skep.api.types.secrets import SecretSpec
 from skep.process.backoff import Backoff
-from skep.vault.core.sources import PATH
-from skep.vault.core.sources import VaultSource
-from skep.vault.core.sources import collect_labels
-from skep.vault.core.sources import is_synced
-from skep.vault.core.sources import parse_source_labels
-from typing import Final
-from typing import NamedTuple
-import zlib
+from skep.vault.core.sources import (
+    PATH,
+    VaultSource,
+    collect_labels,
+    is_synced,
+    parse_source_labels,
+)
 
 # The rest of the interval is the time for the request and the commit.
 _PERIOD_SHARE: Final = 0.9

@@ -11,11 +11,11 @@ from msgspec.structs import replace
 
 from manager.autoscale.core.targets import get_limit
 from manager.autoscale.status import inspect_autoscaler
-from manager.dispatcher.core.network_members import is_target
 from manager.rollouts.core.traffic import compute_target_weights
 from manager.services.create import create_service
 from manager.services.update import update_service
 from manager.state.objects.service import Service
+from manager.state.queries.targets import is_target
 from skep.api.types.autoscale import AutoscalerStatus
 from skep.api.types.gateway import GatewayReport, ServiceRequests
 from skep.api.types.resources import Limit, ResourceObject, ResourceRequirements

@@ -12,12 +12,17 @@ from msgspec.structs import replace
 from manager.dispatcher.agent_sessions import AgentSessions, NoSession
 from manager.dispatcher.core.session_info import SessionInfo
 from manager.monitoring.overview.core.cluster import check_nodes
-from manager.orchestrator.core.view import is_schedulable, may_get_traffic, may_keep_tasks
 from manager.overload.admission import AdmissionQueue, QueueLimits
 from manager.overload.core.findings import check_evictions
 from manager.raft.outcomes import NotLeader
 from manager.state.objects.node import IssuanceState, ManagerMember, Node
-from manager.state.queries.node_status import Registration, is_lost
+from manager.state.queries.node_status import (
+    Registration,
+    is_lost,
+    is_schedulable,
+    may_get_traffic,
+    may_keep_tasks,
+)
 from skep.api.cluster_errors import NoSuchNode
 from skep.api.errors import Overloaded
 from skep.api.types.node_health import BrokenPath, HealthReport, PathFault

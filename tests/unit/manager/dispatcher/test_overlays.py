@@ -13,7 +13,6 @@ import pytest
 from msgspec.structs import replace
 
 from manager.allocator.network_keys import NetworkKeyLoop
-from manager.dispatcher.core.network_members import is_target
 from manager.dispatcher.core.outdated_nodes import LINGER_S, may_linger
 from manager.dispatcher.core.reachability import is_within_reach
 from manager.dispatcher.overlays import OverlayLoop
@@ -32,6 +31,7 @@ from manager.state.queries.node_status import (
     mark_unknown,
     mark_unreachable,
 )
+from manager.state.queries.targets import is_target
 from manager.tasks.render import to_api as task_to_api
 from skep.api.addresses import AddressOutside
 from skep.api.cluster_errors import FailedPrecondition

@@ -16,12 +16,12 @@ from manager.rollouts.core.machine import (
     TaskCounts,
     advance,
     apply_command,
-    desired_canaries,
 )
 from manager.rollouts.core.policy import FULL_SET, parse_rollout_policy, validate_labels
 from manager.rollouts.core.weights import compute_side_weights
 from manager.state.objects.rollout import Rollout, RolloutState, Step
 from manager.state.objects.task import Task
+from manager.state.queries.rollouts import desired_canaries
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.services import ServiceSpec
 

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from manager.networks.create import add_network, new_ingress_network
 from manager.networks.remove import remove_network
+from manager.orchestrator.core.spec_versions import with_new_spec
 from manager.rollouts.core.changes import record_service_change
 from manager.rollouts.core.machine import RolloutCommand
 from manager.rollouts.core.traffic import compute_target_weights
@@ -19,7 +20,7 @@ from manager.secrets.rotate import rotate_secret_or_config
 from manager.secrets.update import update_secret_or_config
 from manager.services.create import create_service
 from manager.services.revisions import roll_back_to_revision
-from manager.services.update import update_service, with_new_spec
+from manager.services.update import update_service
 from manager.state.core.transaction import Transaction
 from manager.state.objects.network import Network
 from skep.api.access.principal import SYSTEM

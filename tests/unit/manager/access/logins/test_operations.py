@@ -7,7 +7,6 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from manager.access.core.state import get_access_policy
 from manager.access.logins import operations
 from manager.access.logins.certificates import log_in_with_token
 from manager.access.logins.core import credentials, users
@@ -18,6 +17,7 @@ from manager.access.logins.sessions import start_session_with_token
 from manager.state.core.tables import USERS
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.access import ACCESS_SETTINGS_ID, AccessSettings
+from manager.state.queries.scopes import get_access_policy
 from skep.api.access.credentials import compute_credential_id
 from skep.api.errors import Conflict, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
 from skep.api.types.access import AccessPolicy, Grant, User

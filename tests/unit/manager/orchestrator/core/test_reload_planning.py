@@ -1,10 +1,18 @@
 """Reloads in the leader's loops: batches, failures, rollouts, jobs and faults."""
 
 from __future__ import annotations
+
 from collections.abc import AsyncIterator
-from manager.orchestrator.core.reload_progress import get_reload_number
-from manager.orchestrator.core.reload_progress import is_reloading
-from manager.orchestrator.core.reload_progress import list_notified_ids
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from manager.orchestrator.core.reload_progress import (
+    get_reload_number,
+    is_reloading,
+    list_notified_ids,
+)
 from manager.secrets.core.usage import list_uses
 from manager.secrets.dry_run import plan_rotation
 from manager.secrets.kinds import SECRET
@@ -13,37 +21,24 @@ from manager.state.objects.task import Task
 from manager.state.queries.secret_versions import list_versions
 from manager.tasks.list import list_tasks
 from manager.tasks.render import to_api
-from msgspec.structs import replace
 from skep.api.filters import Filters
 from skep.api.labels.change_mode import MODE_LABEL
 from skep.api.types.assignments import AssignedSecret
-from skep.api.types.contents import PlannedUpdate
-from skep.api.types.contents import UpdateAction
+from skep.api.types.contents import PlannedUpdate, UpdateAction
 from skep.api.types.nodes import NodeState
-from skep.api.types.secrets import FileTarget
-from skep.api.types.secrets import SecretReference
-from skep.api.types.secrets import SecretSpec
-from skep.api.types.services import ServiceMode
-from skep.api.types.services import UpdateConfig
-from skep.api.types.services import UpdateState
-from skep.api.types.tasks import NODE_RESTARTED
-from skep.api.types.tasks import ReloadStatus
-from skep.api.types.tasks import TaskState
-from skep.api.types.tasks import TaskStatus
-from skep.api.types.tasks import UNHEALTHY
-from tests.fakes.service_cluster import ServiceCluster
-from tests.fakes.service_cluster import service_cluster
-from tests.unit.manager.orchestrator.core.world import GLOBAL
-from tests.unit.manager.orchestrator.core.world import job
-from tests.unit.manager.orchestrator.core.world import replicas
-from tests.unit.manager.secrets.test_rotate import CANARY
-from tests.unit.manager.secrets.test_rotate import change_container
-from tests.unit.manager.secrets.test_rotate import roll_back
-from tests.unit.manager.secrets.test_rotate import rotate
-from tests.unit.manager.secrets.test_rotate import wait_for_pause
-from tests.unit.manager.secrets.test_rotate import with_secret
-from typing import Any
-import pytest
+from skep.api.types.secrets import FileTarget, SecretReference, SecretSpec
+from skep.api.types.services import ServiceMode, UpdateConfig, UpdateState
+from skep.api.types.tasks import NODE_RESTARTED, UNHEALTHY, ReloadStatus, TaskState, TaskStatus
+from tests.fakes.service_cluster import ServiceCluster, service_cluster
+from tests.unit.manager.orchestrator.core.world import GLOBAL, job, replicas
+from tests.unit.manager.secrets.test_rotate import (
+    CANARY,
+    change_container,
+    roll_back,
+    rotate,
+    wait_for_pause,
+    with_secret,
+)
 
 SECOND_NS = 10**9
 THREE = replicas(3)

@@ -20,10 +20,11 @@ from manager.orchestrator.core.actions import (
 )
 from manager.orchestrator.core.reaper import reap
 from manager.orchestrator.core.reconcile import reconcile
-from manager.orchestrator.core.view import ServiceView, is_schedulable
+from manager.orchestrator.core.view import ServiceView
 from manager.state.objects.node import Node
 from manager.state.objects.service import JobRun, Service
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import is_schedulable
 from manager.state.queries.task_state import apply_status
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.services import (

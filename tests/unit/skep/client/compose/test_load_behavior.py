@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from manager.services.core.containers import SAMPLE_CONTEXT, check_container
+from manager.services.core.containers import check_container
 from manager.state.core.names import check_dns_name, check_file_name
-from skep.api.container_templates import build_expander, expand_container
+from skep.api.container_templates import SAMPLE_CONTEXT, build_expander, expand_container
 from skep.api.templates.limits import Budget
 from skep.api.types.stacks import StackDefaults, StackSettings
 from skep.client.compose.core.braces import protect_braces

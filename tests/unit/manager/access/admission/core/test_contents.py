@@ -1,29 +1,29 @@
 """Owners of secrets and configs, their sources, and the services that a new version changes."""
 
+import pytest
+from msgspec.structs import replace
+
 from manager.secrets.dry_run import plan_rotation
 from manager.secrets.kinds import SECRET
-from manager.secrets.operations import remove_object
-from manager.secrets.operations import update_object
+from manager.secrets.operations import remove_object, update_object
 from manager.secrets.rollback import roll_back_secret_or_config
 from manager.secrets.update import update_secret_or_config
 from manager.services.create import create_service
 from manager.state.queries.secret_names import format_old_version_name
-from msgspec.structs import replace
 from skep.api.access.principal import SYSTEM
-from skep.api.errors import Conflict
-from skep.api.errors import InvalidArgument
+from skep.api.errors import Conflict, InvalidArgument
 from skep.api.types.secrets import SecretSpec
-from skep.api.types.stacks import NAMESPACE_LABEL
-from skep.api.types.stacks import StackSpec
+from skep.api.types.stacks import NAMESPACE_LABEL, StackSpec
 from tests.fakes.web_certificates import make_certificate
-from tests.unit.manager.access.admission.harness import CANARY
-from tests.unit.manager.access.admission.harness import IN_SHOP
-from tests.unit.manager.access.admission.harness import labels
-from tests.unit.manager.access.admission.harness import mount
-from tests.unit.manager.access.admission.harness import refused
-from tests.unit.manager.access.admission.harness import secret
-from tests.unit.manager.access.admission.harness import vault
-import pytest
+from tests.unit.manager.access.admission.harness import (
+    CANARY,
+    IN_SHOP,
+    labels,
+    mount,
+    refused,
+    secret,
+    vault,
+)
 
 
 def relabel(teams, user, name, values):

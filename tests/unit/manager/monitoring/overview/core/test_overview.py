@@ -10,7 +10,6 @@ from msgspec.structs import replace
 
 from manager.monitoring.overview.core.cluster import Voter, check_quorum
 from manager.monitoring.overview.core.overview import MAX_FINDINGS, Observations, build_overview
-from manager.rollouts.core.changes import describe
 from manager.state.core.tables import TABLES
 from manager.state.core.transaction import Transaction
 from manager.state.objects.meta import StoredObject
@@ -20,6 +19,7 @@ from manager.state.objects.service import JobRun, Service
 from manager.state.objects.stack import StackRevision
 from manager.state.objects.task import Task
 from manager.state.queries.rollout_reasons import GATE
+from manager.state.queries.rollouts import describe
 from skep.api.types.nodes import EngineDescription, NodeDescription, NodeState, NodeStatus
 from skep.api.types.overview import Overview
 from skep.api.types.services import (

@@ -1,0 +1,40 @@
+"""Give a service a new spec, and keep the current one for a rollback."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from manager.orchestrator.core.cron_schedule import LABEL as SCHEDULE_LABEL
+from manager.state.objects.service import JobRun, Service
+from skep.api.types.services import (
+    ServiceSpec,
+)
+
+
+def with_new_spec(service: Service, spec: ServiceSpec, now_ns: int) -> Service:
+    """Return the service with a new spec; the current spec becomes the previous spec."""
+    return replace(
+        service,
+        spec=spec,
+        spec_version=next_spec_version(service),
+        previous_spec=service.spec,
+        previous_spec_version=service.spec_version,
+        previous_registry_auth=service.registry_auth,
+        update_status=None,
+        job=_next_job_run(service.job, spec, now_ns),
+    )
+
+
+def next_spec_version(service: Service) -> int:
+    """Return an unused version number for a service's next spec.
+
+    The object's version is not sufficient: it is provisional if one Raft entry has two updates.
+    """
+    return max(service.meta.version_index, service.spec_version + 1)
+
+
+def _next_job_run(job: JobRun | None, spec: ServiceSpec, now_ns: int) -> JobRun | None:
+    """Return the job run that an update starts; a cron job keeps its schedule."""
+    if job is None or SCHEDULE_LABEL in spec.Labels:
+        return job
+    return JobRun(iteration=job.iteration + 1, started_ns=now_ns)

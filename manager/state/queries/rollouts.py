@@ -1,0 +1,105 @@
+"""Read a stored rollout: its stable side, its number of canary tasks, and its state as text."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from math import ceil
+
+from msgspec.structs import replace
+
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.revision import Revision
+from manager.state.objects.rollout import FULL_SET, FULL_SHARE, MATCH_SHARE, Rollout, RolloutState
+from manager.state.objects.service import Service
+from manager.state.queries import rollout_reasons
+from manager.state.queries.revisions import get_revision
+from skep.api.labels.tasks import with_task_labels
+
+_STACK_IMAGE_LABEL = "com.docker.stack.image"
+
+
+def active_rollout(view: View | Transaction, service_id: str) -> Rollout | None:
+    """Return a service's rollout if it is in progress, else None."""
+    rollout = view.rollouts.get(service_id)
+    return None if rollout is None or rollout.is_finished else rollout
+
+
+def stable_service(view: View | Transaction, service: Service, rollout: Rollout) -> Service:
+    """Return the service with the task template of the stable revision.
+
+    The number of replicas and the labels, other than task labels, remain those of the current spec.
+    """
+    return as_revision(service, get_revision(view, service, rollout.stable))
+
+
+def as_revision(service: Service, revision: Revision) -> Service:
+    """Return a service with the task template, task labels and endpoint spec of a revision."""
+    return replace(
+        service,
+        spec=replace(
+            service.spec,
+            TaskTemplate=revision.spec.TaskTemplate,
+            EndpointSpec=revision.spec.EndpointSpec,
+            Labels=with_revision_labels(service, revision),
+        ),
+        spec_version=revision.spec_version,
+        registry_auth=revision.registry_auth,
+    )
+
+
+def with_revision_labels(service: Service, revision: Revision) -> dict[str, str]:
+    """Return a service's labels, with the task labels and `com.docker.stack.image` of a revision.
+
+    `docker stack deploy` keeps a service's image if the latter equals the image in the file.
+    """
+    labels = with_task_labels(service.spec.Labels, revision.spec.Labels)
+    image = revision.spec.Labels.get(_STACK_IMAGE_LABEL)
+    if image == labels.get(_STACK_IMAGE_LABEL):
+        return labels
+    other_labels = {name: text for name, text in labels.items() if name != _STACK_IMAGE_LABEL}
+    return other_labels if image is None else {**other_labels, _STACK_IMAGE_LABEL: image}
+
+
+def is_latest_update(service: Service, rollout: Rollout) -> bool:
+    """Return whether a rollout belongs to the most recent update of its service."""
+    status = service.update_status
+    return not rollout.is_finished or (status is not None and status.Message == describe(rollout))
+
+
+def describe(rollout: Rollout) -> str:
+    """Return a rollout's state as text."""
+    return " ".join(_description_parts(rollout))
+
+
+def _description_parts(rollout: Rollout) -> Iterator[str]:
+    if rollout.is_finished:
+        yield f"rollout {rollout.state}" + (f": {rollout.reason}" if rollout.reason else "")
+        return
+    yield f"step {rollout.step + 1}/{len(rollout.steps)}"
+    yield f"({rollout.steps[rollout.step].share} %),"
+    yield f"{rollout.share} % of traffic is on revision {rollout.canary}: {rollout.state}"
+    if rollout.reason:
+        yield f"({rollout.reason})"
+
+
+def desired_canaries(rollout: Rollout, replicas: int) -> int:
+    """Return how many canary tasks the rollout needs in its current state."""
+    share = (
+        FULL_SHARE if rollout.state is RolloutState.BAKING else rollout.steps[rollout.step].share
+    )
+    if share >= FULL_SHARE or rollout.canaries == FULL_SET:
+        return replicas
+    count = (
+        max(ceil(share * replicas / FULL_SHARE), 1)
+        if rollout.canaries == MATCH_SHARE
+        else rollout.canaries
+    )
+    # In a global service, canaries replace stable tasks. Keep one for the remaining traffic.
+    keeps_stable_task = rollout.is_global and replicas > (1 if rollout.is_single_node else 0)
+    return min(count, replicas - 1 if keeps_stable_task else replicas)
+
+
+def is_kept_for_inspection(rollout: Rollout) -> bool:
+    """Return whether the canary has failed, and `on-fail=pause` keeps it without traffic."""
+    return rollout.pauses_on_failure and not rollout.share and rollout_reasons.is_halted(rollout)

@@ -1,0 +1,69 @@
+"""Look up a stack's services, revisions and defaults."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+
+from manager.state.core.additions import FIELDS
+from manager.state.core.query import View
+from manager.state.core.secret_references import secret_and_config_ids
+from manager.state.core.transaction import Transaction
+from manager.state.objects.service import Service
+from manager.state.objects.stack import StackRevision
+from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import NAMESPACE_LABEL, StackDefaults
+
+
+def list_services(view: View | Transaction, stack: str) -> list[Service]:
+    """Return a stack's services, sorted by name."""
+    services = view.services.by(label=f"{NAMESPACE_LABEL}={stack}")
+    return sorted((s for s in services if not s.is_removed), key=lambda s: s.spec.Name)
+
+
+def list_revisions(view: View | Transaction, stack: str) -> list[StackRevision]:
+    """Return a stack's revisions, oldest first."""
+    return sorted(view.stack_revisions.by(stack=stack), key=lambda revision: revision.number)
+
+
+def find_latest(view: View | Transaction, stack: str) -> StackRevision | None:
+    """Return a stack's newest revision, whatever its result."""
+    return next(reversed(list_revisions(view, stack)), None)
+
+
+def get_defaults(view: View | Transaction, stack: str) -> StackDefaults:
+    """Return a stack's defaults; for a stack that does not exist, those that it would get."""
+    if latest := find_latest(view, stack):
+        return latest.defaults
+    is_new = view.schema >= FIELDS[StackRevision]["defaults"] and not list_services(view, stack)
+    return StackDefaults.V0_4 if is_new else StackDefaults.V0_3
+
+
+def has_new_defaults(view: View | Transaction, spec: ServiceSpec) -> bool:
+    """Return whether a service belongs to a stack with the defaults of 0.4.0."""
+    stack = spec.Labels.get(NAMESPACE_LABEL)
+    return stack is not None and get_defaults(view, stack) is StackDefaults.V0_4
+
+
+def delete_history_if_empty(tx: Transaction, stack: str) -> None:
+    """Delete the revisions of a stack that has no services."""
+    revisions = list_revisions(tx, stack)
+    if revisions and not list_services(tx, stack):
+        for revision in revisions:
+            tx.stack_revisions.remove(revision.id)
+
+
+def list_referring_revisions(view: View | Transaction, content_ids: Collection[str]) -> list[str]:
+    """Describe the revisions that need any of these secrets or configs for a rollback."""
+    return [
+        f"(revision {revision.number} of stack {revision.stack})"
+        for revision in view.stack_revisions
+        if any(content_id in content_ids for content_id in _iter_needed_ids(revision))
+    ]
+
+
+def _iter_needed_ids(revision: StackRevision) -> Iterator[str]:
+    """Yield the stack's own secrets and configs; during a deploy also the external ones."""
+    for content in (*revision.snapshot.contents, *revision.baseline.contents):
+        yield content.id
+    for saved in revision.baseline.services.values():
+        yield from secret_and_config_ids(saved.spec.TaskTemplate)
