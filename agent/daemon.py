@@ -18,6 +18,8 @@ from starlette.types import ASGIApp
 
 from agent import swarm_wiring
 from agent.access.audit import NodeAudit
+from agent.access.audit_states import describe_object
+from agent.access.targets import find_owner
 from agent.core.swarm_status import ManagerPhase
 from agent.startup.config import DaemonConfig, apply_reload
 from agent.startup.notify import notify, notify_reloading
@@ -44,6 +46,7 @@ from skep.api.http.server_tls import ServerTls
 from skep.api.plugins.authorization.gate import PluginGate
 from skep.api.plugins.names import EXEC_ROOT_VARIABLE
 from skep.api.types.access import AccessScope
+from skep.dashboard.hosted.app import HostedDashboard
 from skep.process.logs import configure_logging
 from skep.process.malloc import limit_malloc_arenas
 from skep.process.tasks import cancel
@@ -200,7 +203,6 @@ def _add_dashboard(app: Api, swarm: swarm_wiring.SwarmWiring) -> ASGIApp:
     """Put the dashboard in front of the API, if it is on."""
     if not swarm.config.has_dashboard:
         return app
-    from skep.dashboard.hosted.app import HostedDashboard  # noqa: PLC0415 - off by default
 
     def is_manager() -> bool:
         status = swarm.membership.status  # it has no role until the node has read its certificate
@@ -215,16 +217,12 @@ def _add_dashboard(app: Api, swarm: swarm_wiring.SwarmWiring) -> ASGIApp:
 
 
 def _find_owner(engine: Engine, request: AccessRequest) -> OwnedObject:
-    from agent.access.targets import find_owner  # noqa: PLC0415 - off in most clusters
-
     return find_owner(engine, request)
 
 
 def _describe_object(
     engine: Engine, kind: str, owned: OwnedObject, scope: AccessScope | None
 ) -> ObjectState | None:
-    from agent.access.audit_states import describe_object  # noqa: PLC0415 - off in most clusters
-
     return describe_object(engine, kind, owned, scope)
 
 
@@ -244,7 +242,7 @@ async def _reload(
     """Apply the reloadable settings; if the new configuration is invalid, keep the current one."""
     notify_reloading()
     try:
-        new_config = await asyncio.to_thread(read_config)  # a trust policy takes long to import
+        new_config = await asyncio.to_thread(read_config)
     except SkepError as error:
         log.error("daemon.reload_failed", error=error.message)  # noqa: TRY400 - the message says it all
     else:

@@ -44,6 +44,7 @@ from agent.health.stopped_processes import check_stopped_processes
 from agent.overlay.bridge_subnets import BridgeSubnets
 from agent.overlay.mtu import MtuFollower
 from agent.overlay.sync import OverlaySync
+from agent.plugins import controller as plugin_controller
 from agent.ports.manager_api import LocalManagerClient
 from agent.ports.manager_process import ManagerLauncher
 from agent.ports.node_file import NodeFile
@@ -75,11 +76,7 @@ from skep.api.types.nodes import NodeDescription
 from skep.pki.channels import Credentials, open_session_channel, open_upload_channel
 from skep.pki.manager_channel import open_local_session_channel
 from skep.process.clock import Clock
-from skep.process.lazy_imports import lazy_imports
 from skep.transport.any_stub import AnyChannel
-
-with lazy_imports():
-    from agent.plugins import controller as plugin_controller
 
 log = structlog.get_logger(__name__)
 

@@ -5,12 +5,13 @@ from __future__ import annotations
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from msgspec import Struct
 from starlette.requests import Request
 
+from agent import node_wiring
 from agent.access.replica import AccessReplica
+from agent.adapters import ca_client
 from agent.adapters.interfaces import (
     find_connected_source,
     find_source_address,
@@ -28,6 +29,13 @@ from agent.core.description import build_node_description
 from agent.core.node_state import SavedNodeState
 from agent.core.swarm_status import get_manager_unavailable_error, is_control_available
 from agent.ports.ca import SourceAddress
+from agent.routes import audit as audit_routes
+from agent.routes import cluster_volumes
+from agent.routes import compatibility as compatibility_routes
+from agent.routes import health as health_routes
+from agent.routes import networks as network_routes
+from agent.routes import openapi as openapi_routes
+from agent.routes import swarm as swarm_routes
 from agent.routes.manager_proxy import ManagerProxy, ManagerProxyEnv
 from agent.routes.metrics import NodeMetricsApp
 from agent.routes.task_proxy import TaskProxy
@@ -35,7 +43,9 @@ from agent.startup.config import DaemonConfig
 from agent.swarm.env import SwarmEnv, SwarmMembership
 from agent.swarm.info import SwarmView
 from agent.swarm.networks import NodeNetworksEnv
+from agent.swarm.node import SwarmNode
 from agent.swarm.role_change import wait_for_role_change
+from engine.images import distribution
 from engine.ports.cluster import NoCluster
 from engine.settings import LiveSettings
 from engine.system.info import info
@@ -43,30 +53,14 @@ from engine.wiring import Engine
 from skep.api.access.control import AccessControl
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.audit.recorder import DIRECTORY_NAME
+from skep.api.http import auth_routes
 from skep.api.http.app import Api, LazyRoutes
 from skep.api.http.listeners import Listener, ListenerAccess, listen
 from skep.api.http.server import ApiServer
 from skep.api.types.host_networks import HostNetworks
 from skep.api.types.nodes import NodeDescription
 from skep.process.clock import SystemClock
-from skep.process.lazy_imports import lazy_imports, load
 from skep.registry.credentials import parse_credentials
-
-if TYPE_CHECKING:  # only a member of a swarm loads it
-    from agent.swarm.node import SwarmNode
-
-with lazy_imports():
-    from agent import node_wiring
-    from agent.adapters import ca_client
-    from agent.routes import audit as audit_routes
-    from agent.routes import cluster_volumes
-    from agent.routes import compatibility as compatibility_routes
-    from agent.routes import health as health_routes
-    from agent.routes import networks as network_routes
-    from agent.routes import openapi as openapi_routes
-    from agent.routes import swarm as swarm_routes
-    from engine.images import distribution
-    from skep.api.http import auth_routes
 
 LAZY_ROUTES: LazyRoutes = {
     audit_routes: ("/skep/audit",),
@@ -173,7 +167,6 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
         return await read_host_networks([s.subnet for bridge in bridges for s in bridge.subnets])
 
     async def ask_source_address(address: str, token: str) -> SourceAddress:
-        await load(ca_client)
         return await ca_client.ask_source_address(address, token)
 
     async def describe_node() -> NodeDescription:
@@ -187,7 +180,6 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
         )
 
     async def new_node(state: SavedNodeState) -> SwarmNode:
-        await load(node_wiring)
         node = node_wiring.new_node(
             state,
             file=file,
@@ -205,14 +197,12 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
         return node
 
     async def find_digest(image: str, auth: str) -> str:
-        await load(distribution)
         inspection = await distribution.inspect_distribution(
             engine.containers.images, image, parse_credentials(auth)
         )
         return inspection.descriptor.digest
 
     async def remove_tasks(node_id: str) -> None:
-        await load(node_wiring)
         await node_wiring.remove_tasks(engine, node_id)
         await swarm.access.set_enabled(is_enabled=False)
 

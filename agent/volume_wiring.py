@@ -9,15 +9,12 @@ from pathlib import Path
 import structlog
 
 from agent.tasks.cluster_volumes import LazyNodeVolumes
+from agent.volumes import containers, node_volumes, plugins
 from engine.containers.record import ContainerRecord
 from engine.wiring import Engine
 from skep.api.errors import SkepError
 from skep.api.types.cluster_volumes import NODE_CAPABILITY
 from skep.process.clock import Clock
-from skep.process.lazy_imports import lazy_imports, load
-
-with lazy_imports():
-    from agent.volumes import containers, node_volumes, plugins
 
 log = structlog.get_logger(__name__)
 
@@ -55,7 +52,6 @@ async def unmount_volumes(engine: Engine) -> None:
 
 
 async def _load_plugins(engine: Engine) -> plugins.CsiNodePlugins:
-    await load(plugins)
     list_names = partial(_list_plugins, engine)
     return plugins.CsiNodePlugins(engine.plugins, list_names, _locate_records(engine))
 

@@ -19,6 +19,8 @@ from engine.adapters.overlay.overlays import KernelOverlayNamespaces
 from engine.adapters.overlay.sandbox_nft import SandboxNft
 from engine.adapters.overlay.tracked_flows import KernelFlows
 from engine.events.bus import EventBus
+from engine.gateway import gateway
+from engine.gateway.haproxy import proxy
 from engine.networks.built_in import add_builtin_drivers
 from engine.networks.env import NetworksEnv
 from engine.networks.sandbox import HOST_NETNS
@@ -27,21 +29,16 @@ from engine.overlay.driver import OverlayDriver
 from engine.overlay.env import OverlayEnv
 from engine.overlay.gateway import detach_gateway
 from engine.overlay.state import OverlayState
+from engine.paths import prober
 from engine.plugins.catalog import PluginCatalog
+from engine.plugins.networks import driver as remote_driver
 from engine.ports.gateway import NodeGateway
 from engine.ports.records import Records
+from engine.rootless import host_ports
 from engine.settings import LiveSettings
 from engine.standby.standby import Standby
 from skep.process.clock import SystemClock
-from skep.process.lazy_imports import InstallationChanged, lazy_imports, load
 from skep.process.tasks import cancel
-
-with lazy_imports():
-    from engine.gateway import gateway
-    from engine.gateway.haproxy import proxy
-    from engine.paths import prober
-    from engine.plugins.networks import driver as remote_driver
-    from engine.rootless import host_ports
 
 log = structlog.get_logger(__name__)
 
@@ -95,7 +92,6 @@ def create_standby(networks: NetworksEnv) -> Standby:
 async def _create_remote_driver(
     resources: AsyncExitStack, networks: NetworksEnv, plugins: PluginCatalog, records: Records
 ) -> remote_driver.RemoteDriver:
-    await load(remote_driver)
     driver = remote_driver.RemoteDriver(networks, plugins, records, SystemClock())
     resources.push_async_callback(driver.close)
     return driver
@@ -127,7 +123,7 @@ def create_overlay_env(
         state=OverlayState(),
         health=health,
     )
-    env.state.load_gateway = lambda: asyncio.to_thread(_create_gateway, env)
+    env.state.create_gateway = lambda: _create_gateway(env)
     resources.push_async_callback(detach_gateway, env)
     resources.push_async_callback(cancel, asyncio.create_task(_probe_paths(env), name="paths"))
     add_builtin_drivers(networks, env.flows)
@@ -136,20 +132,14 @@ def create_overlay_env(
 
 
 async def _probe_paths(env: OverlayEnv) -> None:
-    """Load the prober once the node has a peer, and run it."""
+    """Run the prober once the node has a peer."""
     while not env.state.has_peers:
         env.state.changed.clear()
         await env.state.changed.wait()
-    try:
-        await load(prober)
-    except InstallationChanged as error:
-        log.error("paths.need_restart", reason=str(error))  # noqa: TRY400 - it is no bug
-        return
     await prober.run_prober(env, SystemClock())
 
 
 def _create_gateway(env: OverlayEnv) -> NodeGateway:
-    """Return the HTTP gateway. Call this in a thread, since it imports the gateway's modules."""
     clock, settings = SystemClock(), env.networks.settings.current
     haproxy = proxy.HaProxy(settings.exec_root / _GATEWAY_DIRECTORY, clock, settings.monitor_cgroup)
     return gateway.Gateway(env, haproxy, clock)

@@ -26,7 +26,7 @@ from engine.adapters.runtime.rootfs import RootfsFiles
 from engine.adapters.runtime.runc import Runc
 from engine.adapters.runtime.stats_files import KernelStatsFiles
 from engine.adapters.volume_disk import LocalVolumeDisk
-from engine.builder.buildkit.lazy_server import LazyBuildServer
+from engine.builder.buildkit.server import BuildKitServer
 from engine.builder.cache.restore import load_caches
 from engine.builder.cache.restore import restore_cache as restore_builds
 from engine.builder.env import BuildEnv
@@ -39,6 +39,7 @@ from engine.containers.live import LiveContainers
 from engine.containers.restore import restore as restore_containers
 from engine.containers.restore import shutdown as shut_down_containers
 from engine.containers.store import ContainerStore
+from engine.docker_files import setup as docker_files
 from engine.events.bus import EventBus
 from engine.images.env import ImagesEnv
 from engine.images.release import release_unused_layers
@@ -51,12 +52,28 @@ from engine.networks.env import NetworksEnv
 from engine.networks.shut_down import shut_down as shut_down_networks
 from engine.overlay.env import OverlayEnv
 from engine.overlay.gateway import adopt_gateway
+from engine.plugins import wiring as plugins_wiring
 from engine.plugins.catalog import PluginCatalog
 from engine.ports.cluster import ClusterProvider, NoCluster
 from engine.ports.host import HostInfo
 from engine.ports.records import Records
-from engine.routes import containers, containers_io, system
+from engine.rootless import processes
+from engine.routes import (
+    build,
+    buildkit,
+    containers,
+    containers_files,
+    containers_io,
+    containers_stats,
+    images,
+    networks,
+    registry,
+    system,
+    volumes,
+)
 from engine.routes import exec as execs
+from engine.routes import plugins as plugin_routes
+from engine.security import apparmor, selinux
 from engine.settings import LiveSettings, container_root_ids
 from engine.system.env import SystemEnv
 from engine.trust.enforcer import TrustEnforcer
@@ -71,27 +88,9 @@ from skep.api.data_root import JSON_LOGS_DIRECTORY, JSON_LOGS_MARKER
 from skep.api.http.app import Api, LazyRoutes
 from skep.process import linux
 from skep.process.clock import Clock, SystemClock
-from skep.process.lazy_imports import lazy_imports
 from skep.process.version import installed_version
+from skep.registry.client import HttpRegistry
 from skep.registry.core.manifest import OciPlatform
-from skep.registry.lazy import LazyRegistry
-
-with lazy_imports():
-    from engine.docker_files import setup as docker_files
-    from engine.plugins import wiring as plugins_wiring
-    from engine.rootless import processes
-    from engine.routes import (
-        build,
-        buildkit,
-        containers_files,
-        containers_stats,
-        images,
-        networks,
-        registry,
-        volumes,
-    )
-    from engine.routes import plugins as plugin_routes
-    from engine.security import apparmor, selinux
 
 log = structlog.get_logger(__name__)
 
@@ -123,7 +122,7 @@ class Engine:
     overlay: OverlayEnv
     keeper: HostKeeper
     build: BuildEnv
-    build_server: LazyBuildServer
+    build_server: BuildKitServer
     system: SystemEnv
     records: Records
     resources: AsyncExitStack
@@ -238,7 +237,7 @@ async def _create_engine(
         if containers_env.apparmor
         else None,
     )
-    server = LazyBuildServer(build_env)
+    server = BuildKitServer(build_env)
     keeper = HostKeeper(overlay, ruleset, clock)
     return Engine(
         containers_env, overlay, keeper, build_env, server, system, records, resources, plugins
@@ -257,7 +256,7 @@ def _create_images_env(
     current = settings.current
     snapshotter = StepSnapshotter(current.data_root, current.id_maps)
     resources.callback(snapshotter.close)
-    registry = LazyRegistry(settings)
+    registry = HttpRegistry(settings)
     resources.push_async_callback(registry.close)
     transfers = Transfers(settings)
     resources.push_async_callback(transfers.close)

@@ -22,7 +22,6 @@ import uvloop
 from manager.overload.stop import exit_without_finalization, stop_on_signal
 from manager.startup.options import InitConfig, parse_init_config, parse_options
 from skep.api.errors import SkepError
-from skep.process.enum_lookup import remove_enum_lookup_hook
 from skep.process.error_groups import unwrap_group
 from skep.process.gc_tuning import freeze_imports
 from skep.process.logs import configure_logging
@@ -45,7 +44,6 @@ def main() -> int:
     faulthandler.enable()  # a crash in C code would otherwise leave no trace
     os.umask(0o077)
     sys.setswitchinterval(_SWITCH_INTERVAL_S)
-    remove_enum_lookup_hook()
     # Otherwise Pydantic reads the entry points of every installed package.
     os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")
     # These imports are slow, and --help does not need them.

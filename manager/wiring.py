@@ -7,33 +7,52 @@ import random
 import time
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING
 
-from manager.access.oidc.lazy_id_token_verifier import LazyIdTokenVerifier
+from manager.access import audit_routes
+from manager.access import routes as access_routes
+from manager.access.logins import routes as logins
+from manager.access.oidc import routes as providers
+from manager.access.oidc.id_token_verifier import create_verifier
 from manager.access.source import ManagerAccess
+from manager.autoscale import routes as autoscalers
 from manager.ca.external_issuer import CfsslIssuer
 from manager.ca.issuer import LocalIssuer
 from manager.ca.issuer_interface import Issuer
 from manager.dispatcher.host_probe import is_host_up
+from manager.gateway import routes as gateway
+from manager.gateway import traefik_routes
 from manager.gateway.acme_session import connect_acme
+from manager.identity import routes as identity
 from manager.leader.services import CurrentLeaderServices, LeaderEnv
 from manager.lifecycle.components import ManagerComponents
 from manager.lifecycle.process import ReadyNotice, run_process
+from manager.logs import routes as logs
 from manager.logs.leader_logs import LeaderLogs
+from manager.monitoring import routes as health
+from manager.monitoring.events import routes as events
 from manager.monitoring.events.env import EventsEnv
+from manager.monitoring.overview import routes as overview
 from manager.monitoring.prometheus import PrometheusMetrics
+from manager.monitoring.stats import routes as stats
+from manager.monitoring.summaries import routes as summaries
 from manager.networks import routes as networks
 from manager.nodes import routes as nodes
+from manager.orchestrator.claims import routes as claims
 from manager.overload.heartbeat_repeater import HeartbeatRepeater
 from manager.overload.monitor import LoadMonitor
 from manager.raft.consensus import Consensus
 from manager.raft.storage.keys import Keys
 from manager.raft.transport.grpc_transport import GrpcRaftTransport
 from manager.relay.cut_off import CutOffExplainer
+from manager.rollouts import routes as rollouts
 from manager.rollouts.http_metrics_provider import HttpMetricsProvider
 from manager.routing.env import ClusterEnv
 from manager.routing.manager_env import ManagerEnv
 from manager.rpc_wiring import create_grpc_services
+from manager.runs import routes as runs
+from manager.secrets import routes as secrets_and_configs
+from manager.secrets import version_routes
+from manager.server import openapi
 from manager.server.app import ManagerHttpApi
 from manager.server.instrumented import InstrumentedProposer, InstrumentedStorage
 from manager.server.manager_client import ManagerClient
@@ -43,6 +62,8 @@ from manager.server.raft_status import RaftStatusView
 from manager.server.tls_identity import TlsState
 from manager.server.unlock_key_client import announce_unlock_key
 from manager.services import routes as services
+from manager.services import volume_routes
+from manager.stacks import routes as stacks
 from manager.startup.autolock import AutolockWatcher
 from manager.startup.bootstrap import BootstrapResult, bootstrap
 from manager.startup.options import InitConfig, ManagerOptions
@@ -53,52 +74,27 @@ from manager.swarm import cluster_routes
 from manager.swarm import routes as swarm
 from manager.swarm.backup_file import AesGcmBackupCodec
 from manager.tasks import routes as tasks
-from manager.trust.lazy_image_verifier import LazyImageVerifier
+from manager.trust import routes as trust
+from manager.trust.image_verifier import RegistryImageVerifier
 from manager.tunnel.forwarder import TunnelForwarder
 from manager.tunnel.rpc import order_dial
 from manager.tunnel.tunnels import Tunnels
+from manager.unlock.auto_unlock import AutoUnlock, UnlockKeyCipher
+from manager.unlock.command import CommandCipher
+from manager.unlock.transit import TransitCipher
+from manager.volumes import routes as volumes
 from skep.api.access.control import AccessControl
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.addresses import local_address
 from skep.api.audit.recorder import DIRECTORY_NAME
+from skep.api.http import auth_routes
 from skep.api.http.app import LazyRoutes
 from skep.pki.channels import Credentials
 from skep.process.bursts import BurstCoalescer
 from skep.process.clock import Clock, SystemClock
-from skep.process.lazy_imports import lazy_imports
 from skep.process.malloc import limit_malloc_arenas
 from skep.registry import config_file
 from skep.transport.channel import Channel
-
-if TYPE_CHECKING:
-    from manager.unlock.auto_unlock import AutoUnlock, UnlockKeyCipher
-
-with lazy_imports():
-    from manager.access import audit_routes
-    from manager.access import routes as access_routes
-    from manager.access.logins import routes as logins
-    from manager.access.oidc import routes as providers
-    from manager.autoscale import routes as autoscalers
-    from manager.gateway import routes as gateway
-    from manager.gateway import traefik_routes
-    from manager.identity import routes as identity
-    from manager.logs import routes as logs
-    from manager.monitoring import routes as health
-    from manager.monitoring.events import routes as events
-    from manager.monitoring.overview import routes as overview
-    from manager.monitoring.stats import routes as stats
-    from manager.monitoring.summaries import routes as summaries
-    from manager.orchestrator.claims import routes as claims
-    from manager.rollouts import routes as rollouts
-    from manager.runs import routes as runs
-    from manager.secrets import routes as secrets_and_configs
-    from manager.secrets import version_routes
-    from manager.server import openapi
-    from manager.services import volume_routes
-    from manager.stacks import routes as stacks
-    from manager.trust import routes as trust
-    from manager.volumes import routes as volumes
-    from skep.api.http import auth_routes
 
 # These routes are ready at once, so an upgrade that has replaced the files can still use them.
 ROUTES = (cluster_routes, networks, nodes, services, swarm, tasks)
@@ -177,16 +173,10 @@ def _create_auto_unlock(
     settings = options.auto_unlock
     if settings is None:
         return None
-    from manager.unlock.auto_unlock import AutoUnlock  # noqa: PLC0415 - off for most clusters
-
     cipher: UnlockKeyCipher
     if settings.vault is not None:
-        from manager.unlock.transit import TransitCipher  # noqa: PLC0415 - it imports aiohttp
-
         cipher = TransitCipher(settings.vault)
     else:
-        from manager.unlock.command import CommandCipher  # noqa: PLC0415
-
         assert settings.command is not None
         cipher = CommandCipher(settings.command)
     return AutoUnlock(state.directory, state.keys, cipher, clock)
@@ -263,7 +253,7 @@ def _wire(
         auto_unlock,
         partial(announce_unlock_key, status, node_id, open_channel),
     )
-    image_verifier = LazyImageVerifier(
+    image_verifier = RegistryImageVerifier(
         options.registry_config or options.socket.with_name(config_file.FILE_NAME),
         options.socket.with_name("sigstore"),
         clock,
@@ -287,7 +277,7 @@ def _wire(
             open_channel,
         ),
         autolock=autolock,
-        id_tokens=LazyIdTokenVerifier(clock),
+        id_tokens=create_verifier(clock),
         open_image_verifier=image_verifier.open,
         health=leader.create_getter(lambda term: term.sessions.health),
         rollout_monitor=leader.create_getter(lambda term: term.monitor),
@@ -340,7 +330,7 @@ def _create_leader_env(
     store: ReplicatedStore,
     status: RaftStatusView,
     issuer: Issuer,
-    image_verifier: LazyImageVerifier,
+    image_verifier: RegistryImageVerifier,
     clock: Clock,
     load: LoadMonitor,
     tunnels: Tunnels,

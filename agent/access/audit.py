@@ -3,22 +3,25 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
 
-from skep.api.audit.recorder import DAEMON, DIRECTORY_NAME, MANAGER, AuditEnv, AuditRecorder
+from agent.access.audit_shipper import AuditShipper
+from engine.ports.log_delivery import LogDelivery
+from engine.settings import Settings
+from skep.api.access.authorize import FindOwner
+from skep.api.access.identity import AccessSource
+from skep.api.audit.recorder import (
+    DAEMON,
+    DIRECTORY_NAME,
+    MANAGER,
+    AuditEnv,
+    AuditRecorder,
+    DescribeObject,
+)
+from skep.api.http.query import Arguments
+from skep.api.types.audit import AuditPage
 from skep.api.types.containers import LogConfig
+from skep.process.clock import Clock
 from skep.process.tasks import cancel
-
-if TYPE_CHECKING:
-    from agent.access.audit_shipper import AuditShipper
-    from engine.ports.log_delivery import LogDelivery
-    from engine.settings import Settings
-    from skep.api.access.authorize import FindOwner
-    from skep.api.access.identity import AccessSource
-    from skep.api.audit.recorder import DescribeObject
-    from skep.api.http.query import Arguments
-    from skep.api.types.audit import AuditPage
-    from skep.process.clock import Clock
 
 
 class NodeAudit:
@@ -48,8 +51,6 @@ class NodeAudit:
     def start_shipping(self, delivery: LogDelivery, clock: Clock) -> None:
         """Send the records in the background, if the settings name a log driver."""
         if self._log_config.Type:
-            from agent.access.audit_shipper import AuditShipper  # noqa: PLC0415 - off by default
-
             self._shipper = AuditShipper(self._directory, self._log_config, delivery, clock)
             self._tasks.append(asyncio.create_task(self._shipper.run()))
 

@@ -7,7 +7,7 @@ cannot read gives nobody any right.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
 import msgspec
 import structlog
@@ -23,9 +23,7 @@ from skep.api.access.documents import (
     AccessUpdate,
 )
 from skep.api.errors import SkepError
-
-if TYPE_CHECKING:
-    from skep.api.types.access import AccessPolicy, Credential, User
+from skep.api.types.access import AccessPolicy, Credential, User
 
 log = structlog.get_logger(__name__)
 
@@ -62,16 +60,12 @@ class AccessReplica:
 
     def find_credential(self, credential_id: str) -> tuple[Credential, User] | None:
         """Return a credential and its user, or None."""
-        from skep.api.types.access import Credential, User  # noqa: PLC0415 - off in most clusters
-
         credential = self._decode(CREDENTIAL_PREFIX + credential_id, Credential)
         user = None if credential is None else self._decode(USER_PREFIX + credential.UserID, User)
         return None if credential is None or user is None else (credential, user)
 
     def find_user(self, name: str) -> User | None:
         """Return the user with a name, or None."""
-        from skep.api.types.access import User  # noqa: PLC0415 - off in most clusters
-
         users = (self._decode(key, User) for key in self._documents if key.startswith(USER_PREFIX))
         return next((user for user in users if user is not None and user.Name == name), None)
 
@@ -102,8 +96,6 @@ class AccessReplica:
             await self._save()
 
     def _set_documents(self, changed: dict[str, bytes]) -> None:
-        from skep.api.types.access import AccessPolicy  # noqa: PLC0415 - off in most clusters
-
         for key, document in changed.items():
             if document:
                 self._documents[key] = document

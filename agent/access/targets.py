@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from engine.containers.exec_instance import get_instance
+from engine.images.access.views import restrict_images
 from engine.wiring import Engine
 from skep.api.access.request import AccessRequest, OwnedObject
 from skep.api.access.unrestricted import UNRESTRICTED
@@ -52,8 +53,6 @@ def _find_for_redactor(engine: Engine, request: AccessRequest) -> OwnedObject:
 
 def _find_revealing_stack(engine: Engine, request: AccessRequest) -> OwnedObject:
     """Return a stack in which the user may reveal an image, which several scopes can have."""
-    from engine.images.access.views import restrict_images  # noqa: PLC0415 - off in most clusters
-
     images, rights = engine.containers.images, request.rights
     assert rights is not UNRESTRICTED
     # A name can mean another image in each scope.

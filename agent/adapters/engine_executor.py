@@ -19,6 +19,7 @@ from agent.core.task_files import TaskFileMount
 from agent.core.task_to_container import TaskContainer
 from agent.health.pulls import PullWatch
 from agent.ports.executor import ExitStatus, RunningContainer
+from engine.access.tasks import create_admission
 from engine.containers.api_socket import remount_limited_socket
 from engine.containers.create import Admission, create
 from engine.containers.env import ContainersEnv
@@ -33,6 +34,7 @@ from engine.images.env import ImagesEnv
 from engine.images.pull import pull
 from engine.images.refresh import refresh_tag
 from engine.overlay.state import OverlayState
+from engine.rootless import task_ports
 from engine.volumes.add_labels import add_labels
 from engine.volumes.inspect import has_volume
 from engine.volumes.unmount import has_plugin_mounts
@@ -44,13 +46,9 @@ from skep.api.types.assignments import Confinement
 from skep.api.types.cluster_networks import PortConfig, PublishMode
 from skep.api.types.containers import ContainerCreateRequest, HostConfig
 from skep.process.clock import SystemClock
-from skep.process.lazy_imports import lazy_imports
 from skep.process.tasks import wait_first
 from skep.registry.activity import RegistryActivity
 from skep.registry.credentials import parse_credentials
-
-with lazy_imports():
-    from engine.rootless import task_ports
 
 log = structlog.get_logger(__name__)
 
@@ -307,8 +305,6 @@ class EngineExecutor:
     def _get_admission(self, owner: str, confinement: Confinement) -> Admission | Unrestricted:
         if self._env.scopes.get_policy() is None and not confinement:
             return UNRESTRICTED
-        from engine.access.tasks import create_admission  # noqa: PLC0415 - off in most clusters
-
         return create_admission(self._env, owner, confinement)
 
     async def _pull_or_refresh(self, images: ImagesEnv, reference: str, auth: str) -> None:

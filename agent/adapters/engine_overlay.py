@@ -12,6 +12,7 @@ import structlog
 
 from agent.core.addresses import Interface
 from agent.overlay.mtu import diagnose_mtu
+from engine.networks import swarm_scope
 from engine.networks.record import SWARM, NetworkRecord
 from engine.networks.sandbox import INGRESS_SANDBOX
 from engine.overlay.connections import CountingState, count_connections, stop_counting_host
@@ -31,10 +32,6 @@ from skep.api.types.cluster_networks import ClusterNetwork
 from skep.api.types.connections import ConnectionCounts
 from skep.api.types.gateway import GatewayReport, HostCertificate
 from skep.api.types.overlay import NetworkUpdate, OverlayKey, OverlayUpdate
-from skep.process.lazy_imports import lazy_imports
-
-with lazy_imports():
-    from engine.networks import swarm_scope
 
 log = structlog.get_logger(__name__)
 

@@ -21,12 +21,7 @@ from agent.core.requirements import (
 from agent.startup.python_features import find_missing_python_features
 from skep.api.errors import Unsupported
 from skep.client.command import Command
-from skep.process.lazy_imports import lazy_imports
 from skep.process.version import DISTRIBUTION
-
-with lazy_imports():  # they need parts of Python that this command checks first
-    from agent.startup import programs
-    from engine.gateway.haproxy import process as haproxy
 
 _PACKAGE_MANAGERS = ("apt-get", "dnf", "zypper", "apk", "pacman")
 _SKEP_PACKAGES = ("skep", "protos", "engine", "manager", "agent")
@@ -38,6 +33,9 @@ def run(parsed: argparse.Namespace) -> int:
     if missing_in_python := find_missing_python_features():  # the other checks need them
         sys.stdout.writelines(f"{_format_missing(missing)}\n" for missing in missing_in_python)
         return 1
+    # This module needs the parts of Python that were just checked.
+    from agent.startup import programs  # noqa: PLC0415
+
     missing_programs = find_missing(PROGRAMS, programs.detect_programs())
     missing_features = find_missing(KERNEL_FEATURES, _detect_kernel_features())
     conflicts = find_shadowed_packages(Path(__file__).parents[2]) + find_legacy_distribution()
@@ -90,6 +88,8 @@ def find_legacy_distribution() -> list[str]:
 
 def _check_haproxy() -> str:
     """Return the reason why HAProxy cannot be used; "" if it can."""
+    from engine.gateway.haproxy import process as haproxy  # noqa: PLC0415 - as in `run`
+
     try:
         haproxy.find_binary()
     except Unsupported as error:

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
-if TYPE_CHECKING:  # avoid importing gRPC, which is large, in a daemon outside a swarm
-    from skep.pki.channels import Credentials
-    from skep.pki.tokens import JoinToken
+from skep.pki.channels import Credentials
+from skep.pki.tokens import JoinToken
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from skep.api.types.nodes import NodeRole, TLSInfo
-
-if TYPE_CHECKING:  # avoid importing gRPC, which is large, in a daemon outside a swarm
-    from skep.pki.channels import Credentials
-
+from skep.pki.channels import Credentials
 
 # Returns the managers' current addresses, in order of preference.
 ManagerAddresses = Callable[[], Sequence[str]]

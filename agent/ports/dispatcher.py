@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from msgspec import Struct
 
@@ -22,9 +22,7 @@ from skep.api.types.nodes import NodeAvailability, NodeDescription, NodeRole
 from skep.api.types.overlay import AttachmentAddresses, OverlayUpdate, PropagationStatus
 from skep.api.types.tasks import TaskStatus
 from skep.api.types.usage import UsageReport
-
-if TYPE_CHECKING:  # avoid importing gRPC, which is large, in a daemon outside a swarm
-    from skep.pki.channels import Credentials
+from skep.pki.channels import Credentials
 
 
 class SessionRequest(Struct, frozen=True, kw_only=True):

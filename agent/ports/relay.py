@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from contextlib import AbstractAsyncContextManager
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from msgspec import Struct
 
-if TYPE_CHECKING:  # avoid importing gRPC, which is large, in a daemon outside a swarm
-    from skep.pki.channels import Credentials
+from skep.pki.channels import Credentials
 
 
 class RelayRoute(Struct, frozen=True, kw_only=True):

@@ -13,6 +13,7 @@ from starlette.types import Receive, Scope, Send
 
 from agent.core.swarm_status import is_control_available
 from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
+from agent.routes.prometheus import NodeCollector
 from agent.swarm.env import SwarmMembership
 from engine.system.env import ObjectCounts
 from skep.api.access.control import AccessControl
@@ -80,8 +81,6 @@ class NodeMetricsApp(Struct, frozen=True):
 
     async def _render_metrics(self) -> bytes:
         # Imported at the first scrape: a daemon without metrics never loads prometheus_client.
-        from agent.routes.prometheus import NodeCollector  # noqa: PLC0415
-
         node = self.membership.node
         certificate_expiry_s = 0 if node is None else node.certificate_expiry_s
         health = None if node is None else node.health.build_report()

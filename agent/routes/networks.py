@@ -22,6 +22,8 @@ from agent.swarm.networks import (
     prune_node_networks,
     remove_node_network,
 )
+from engine.access.networks import NetworkGuard
+from engine.access.stores import restrict_networks
 from engine.containers.in_use import networks_in_use
 from engine.overlay.doctor import diagnose
 from engine.routes.envs import Containers, get_compatibility_level
@@ -57,9 +59,6 @@ async def _from_app(request: Request) -> NodeNetworksEnv:
     await env.wait_for_status()
     if (rights := get_rights(request.scope)) is UNRESTRICTED:
         return env
-    from engine.access.networks import NetworkGuard  # noqa: PLC0415 - off in most clusters
-    from engine.access.stores import restrict_networks  # noqa: PLC0415 - as above
-
     guard = NetworkGuard(request.app.state.containers_env, rights)
     engine = restrict_networks(env.engine, rights, get_operation(request.scope).action)
     principal = get_principal(request.scope)

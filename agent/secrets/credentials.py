@@ -1,7 +1,4 @@
-"""The credentials that a node gets for each task alone: leased secrets and the identity token.
-
-The code for Vault is slow to import, so a thread imports it for the first lease.
-"""
+"""The credentials that a node gets for each task alone: leased secrets and the identity token."""
 
 from __future__ import annotations
 
@@ -9,8 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
-from importlib import import_module
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import structlog
 
@@ -21,6 +17,10 @@ from agent.ports.random_source import RandomSource
 from agent.secrets.env import IDENTITY_SUFFIX, LEASES_SUFFIX, CredentialsEnv
 from agent.secrets.identity.issuer import TokenIssuer
 from agent.secrets.identity.token_file import TokenFile
+from agent.secrets.leases import delivery
+from agent.secrets.leases.leave import revoke_all
+from agent.secrets.leases.task_leases import TaskLeases
+from agent.secrets.leases.vault_pool import VaultPool
 from agent.secrets.notices import TaskNotices
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import Internal, SkepError
@@ -28,10 +28,6 @@ from skep.api.labels.identity_token import AUDIENCE, parse_token_settings
 from skep.api.types.assignments import AssignedSecret, AssignedTask
 from skep.api.types.tasks import TaskState, TaskStatus
 from skep.process.clock import Clock
-
-if TYPE_CHECKING:
-    from agent.secrets.leases.task_leases import TaskLeases
-    from agent.secrets.leases.vault_pool import VaultPool
 
 log = structlog.get_logger(__name__)
 
@@ -72,7 +68,6 @@ class TaskCredentials:
         for entry in await self._env.files.list_entries():
             task_id = entry.rpartition(".")[0]
             if entry.endswith(LEASES_SUFFIX):
-                await self._import_leases()
                 leases = self._open_leases(task_id, await self._env.files.read(entry))
                 if task_id not in active_task_ids:
                     leases.release()
@@ -108,9 +103,6 @@ class TaskCredentials:
         leased = [secret for secret in secrets.values() if secret.LeaseLabels]
         if len(secrets) < len(set(ids)) or not (leased or self._find_leases(task.ID)):
             return secrets
-        await self._import_leases()
-        from agent.secrets.leases import delivery  # noqa: PLC0415 - see the module's docstring
-
         leases = self._find_leases(task.ID) or self._open_leases(task.ID, None)
         return secrets | await delivery.resolve(leases, leased, build_template_context(task, node))
 
@@ -125,8 +117,6 @@ class TaskCredentials:
         """Replace the credentials that have aged since a task was prepared. Errors: SkepError."""
         await self.prepare_token(task)
         if (leases := self._find_leases(task.ID)) is not None:
-            from agent.secrets.leases import delivery  # noqa: PLC0415 - see the module's docstring
-
             await delivery.replace_before_start(leases, write_files)
 
     def follow(
@@ -143,8 +133,6 @@ class TaskCredentials:
             if state >= TaskState.READY and (token_file := self._open_token_file(task)):
                 self._start_loop(task.ID, "token", token_file.run)
         if state is TaskState.RUNNING and (leases := self._find_leases(task.ID)):
-            from agent.secrets.leases import delivery  # noqa: PLC0415 - see the module's docstring
-
             self._start_loop(task.ID, "leases", lambda: delivery.follow(leases, task, switch_files))
 
     def release(self, task_id: str) -> None:
@@ -170,14 +158,7 @@ class TaskCredentials:
         holder = self._holders.get(task_id)
         return None if holder is None else holder.leases
 
-    async def _import_leases(self) -> None:
-        if self._pool is None:
-            await asyncio.to_thread(import_module, "agent.secrets.leases.delivery")
-
     def _open_leases(self, task_id: str, stored: bytes | None) -> TaskLeases:
-        from agent.secrets.leases.task_leases import TaskLeases  # noqa: PLC0415 - as above
-        from agent.secrets.leases.vault_pool import VaultPool  # noqa: PLC0415 - as above
-
         self._pool = self._pool or VaultPool()
         holder = self._open_holder(task_id)
         holder.leases = TaskLeases(self._env, self._pool, task_id, holder.notices, stored)
@@ -210,8 +191,6 @@ async def remove_credentials(files: CredentialFiles) -> None:
     """Revoke and delete all credentials, for a node that has left its swarm. Errors: Internal."""
     entries = await files.list_entries()
     if with_leases := [entry for entry in entries if entry.endswith(LEASES_SUFFIX)]:
-        from agent.secrets.leases.leave import revoke_all  # noqa: PLC0415 - as above
-
         await revoke_all(files, with_leases)
     for entry in entries:
         await files.remove(entry)

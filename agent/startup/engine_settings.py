@@ -24,7 +24,9 @@ from skep.api.labels.host_access import Privilege
 from skep.api.plugins.names import is_plugin_name
 from skep.api.types.containers import LogConfig
 from skep.api.types.trust import TrustPolicy
+from skep.client.policy_file import read_policy_file
 from skep.registry.core.settings import parse_insecure_registries, parse_mirrors
+from skep.signatures.validate import validate_installed_policy
 
 _INTERFACE_NAME = re.compile(r"[A-Za-z0-9_.-]{1,15}")
 _NFTABLES_TABLE_NAME = re.compile(r"[A-Za-z][A-Za-z0-9_-]{0,31}")
@@ -121,10 +123,6 @@ def _parse_shm_size(value: str | int) -> int:
 
 
 def _read_trust_policy(path: str) -> TrustPolicy:
-    """Read a policy file, with modules that a daemon without one does not import."""
-    from skep.client.policy_file import read_policy_file  # noqa: PLC0415
-    from skep.signatures.validate import validate_installed_policy  # noqa: PLC0415
-
     if not Path(path).is_absolute():
         raise InvalidConfiguration(f"trust-policy: not an absolute path: {path}")
     try:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Never
+from typing import Never
 
 import structlog
 
@@ -18,13 +18,11 @@ from agent.core.node_state import SavedNodeState
 from agent.core.swarm_status import ManagerPhase
 from agent.swarm.bootstrap import ResumeSwarm
 from agent.swarm.env import SwarmEnv
+from agent.swarm.node import SwarmNode
 from agent.swarm.unlock_key import fetch_unlock_key
 from skep.api.errors import SkepError
 from skep.api.types.node_health import NodeProblem
 from skep.process.tasks import wait_first
-
-if TYPE_CHECKING:  # only a member of a swarm loads it
-    from agent.swarm.node import SwarmNode
 
 log = structlog.get_logger(__name__)
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
-from typing import TYPE_CHECKING
 
 import structlog
 
@@ -12,10 +11,8 @@ from agent.core.addresses import split_host_port
 from agent.ports.relay import RelayRoute, Relays
 from skep.api.errors import SkepError, Unavailable, Unsupported
 from skep.api.types.node_health import NodeProblem
+from skep.pki.channels import Credentials
 from skep.process.clock import Clock
-
-if TYPE_CHECKING:
-    from skep.pki.channels import Credentials
 
 log = structlog.get_logger(__name__)
 

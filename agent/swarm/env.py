@@ -7,7 +7,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING
 
 from agent.core.addresses import HostInterfaces
 from agent.core.node_state import SavedNodeState
@@ -16,15 +15,13 @@ from agent.ports.ca import SourceAddress
 from agent.ports.manager_api import LocalManagerClient
 from agent.ports.manager_process import ManagerArguments
 from agent.ports.node_file import NodeFile
+from agent.swarm.node import SwarmNode
 from skep.api.types.host_networks import HostNetworks
 from skep.api.types.node_health import NodeProblem
 from skep.api.types.nodes import NodeDescription
 from skep.process.clock import Clock
 from skep.process.notifier import Notifier
 from skep.process.tasks import wait_first
-
-if TYPE_CHECKING:  # only a member of a swarm loads it
-    from agent.swarm.node import SwarmNode
 
 
 class SwarmMembership:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -15,15 +14,13 @@ from agent.ports.manager_process import ManagerArguments
 from agent.swarm.bootstrap import CreateSwarm, ResumeSwarm
 from agent.swarm.env import SwarmEnv
 from agent.swarm.leave import discard_node
+from agent.swarm.node import SwarmNode
 from skep.api.errors import SkepError, Unavailable
 from skep.api.swarm_errors import AlreadyInSwarm, NotManager
 from skep.api.types.host_networks import HostNetworks
 from skep.api.types.nodes import NodeDescription
 from skep.api.types.swarm import SwarmInitRequest
 from skep.process.tasks import wait_first
-
-if TYPE_CHECKING:  # `new_node` loads it, while the manager starts
-    from agent.swarm.node import SwarmNode
 
 # How much longer than the manager's start its first session may take.
 _SLOWDOWN_FACTOR = 3

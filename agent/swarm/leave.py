@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
 
 import msgspec
 import structlog
@@ -11,11 +10,9 @@ import structlog
 from agent.core.swarm_status import ManagerPhase
 from agent.ports.manager_api import ManagerRequest, fetch
 from agent.swarm.env import SwarmEnv
+from agent.swarm.node import SwarmNode
 from skep.api.errors import Internal, SkepError
 from skep.api.swarm_errors import CannotLeaveWhileLocked, CutOffManagerLeaves, NotInSwarm
-
-if TYPE_CHECKING:  # only a member of a swarm loads it
-    from agent.swarm.node import SwarmNode
 
 log = structlog.get_logger(__name__)
 

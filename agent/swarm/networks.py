@@ -9,7 +9,7 @@ import asyncio
 import dataclasses
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 from urllib.parse import quote
 
 import msgspec
@@ -18,8 +18,10 @@ from msgspec.structs import replace
 from agent.core.addresses import Interface
 from agent.core.swarm_status import SwarmStatus, get_manager_unavailable_error, is_control_available
 from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
+from engine.access.networks import NetworkGuard
 from engine.core.networks.network_filters import matches
 from engine.core.networks.network_options import DRIVERS, find_unknown_options, parse_options
+from engine.networks import swarm_scope
 from engine.networks.create import NetworkExists, create, names_plugin
 from engine.networks.env import NetworksEnv
 from engine.networks.inspect import inspect
@@ -45,13 +47,6 @@ from skep.api.types.networks import (
     NetworkPruneResponse,
 )
 from skep.api.versions import CURRENT, format_version
-from skep.process.lazy_imports import lazy_imports
-
-if TYPE_CHECKING:
-    from engine.access.networks import NetworkGuard
-
-with lazy_imports():
-    from engine.networks import swarm_scope
 
 T = TypeVar("T")
 

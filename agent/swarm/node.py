@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, assert_never
+from typing import Any, assert_never
 
 import msgspec
 import structlog
@@ -47,13 +47,11 @@ from skep.api.errors import SkepError, Unavailable
 from skep.api.types.host_networks import HostNetworks
 from skep.api.types.node_health import NodeProblem
 from skep.api.types.nodes import NodeDescription, NodeRole
+from skep.pki.channels import Credentials
 from skep.process.backoff import Backoff
 from skep.process.clock import Clock
 from skep.process.error_groups import first_error
 from skep.process.notifier import Notifier
-
-if TYPE_CHECKING:  # avoid importing gRPC, which is large, in a daemon outside a swarm
-    from skep.pki.channels import Credentials
 
 log = structlog.get_logger(__name__)
 

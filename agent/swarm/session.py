@@ -16,7 +16,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Seque
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Any, Never
+from typing import Any, Never
 
 import structlog
 from msgspec.structs import replace
@@ -40,12 +40,10 @@ from agent.swarm.reachability import Unreachable, find_reachable
 from agent.swarm.standby import StandbyConnection
 from skep.api.errors import Forbidden, NotFound, Overloaded, SkepError, Unauthenticated, Unavailable
 from skep.api.swarm_errors import NoLeader
+from skep.pki.channels import Credentials
 from skep.process.backoff import Backoff
 from skep.process.clock import Clock
 from skep.process.tasks import wait_first
-
-if TYPE_CHECKING:  # avoid importing gRPC, which is large, in a daemon outside a swarm
-    from skep.pki.channels import Credentials
 
 log = structlog.get_logger(__name__)
 

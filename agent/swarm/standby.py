@@ -7,12 +7,9 @@ has made its handshake beforehand, at a follower that had time for it.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from agent.ports.dispatcher import DispatcherClient
-
-if TYPE_CHECKING:
-    from skep.pki.channels import Credentials
+from skep.pki.channels import Credentials
 
 
 class StandbyConnection:

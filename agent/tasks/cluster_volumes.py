@@ -4,15 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING
 
 from agent.core.task_to_container import TaskContainer
 from agent.ports.dispatcher import DispatcherClient
+from agent.volumes.node_volumes import NodeVolumes
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.nodes import NodeCSIInfo
-
-if TYPE_CHECKING:
-    from agent.volumes.node_volumes import NodeVolumes
 
 
 class LazyNodeVolumes:

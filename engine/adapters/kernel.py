@@ -17,12 +17,9 @@ from engine.core.runtime.capabilities import ALL
 from engine.core.runtime.cdi import CdiSpec
 from engine.core.runtime.kernel_features import Device, KernelFeatures
 from engine.core.runtime.oci_limits import parse_cpuset
+from engine.rootless import features as rootless_features
 from skep.api.errors import InvalidArgument
 from skep.process import linux
-from skep.process.lazy_imports import lazy_imports
-
-with lazy_imports():
-    from engine.rootless import features as rootless_features
 
 _CGROUP = Path("/sys/fs/cgroup")
 _BINFMT_MISC = Path("/proc/sys/fs/binfmt_misc")

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
 
+from engine.builder.access.limits import BuildAccess
 from engine.builder.cache.directories import CacheDirectories
 from engine.builder.cache.partitions import CachePartitions
 from engine.builder.cache.store import LayerCache
@@ -30,9 +30,6 @@ from engine.ports.pinned_paths import PinnedPaths
 from engine.settings import LiveSettings
 from skep.api.access.unrestricted import Unrestricted
 from skep.process.clock import Clock
-
-if TYPE_CHECKING:
-    from engine.builder.access.limits import BuildAccess
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -5,12 +5,9 @@ from __future__ import annotations
 from engine.containers.env import ContainersEnv
 from engine.core.runtime.oci_spec import cgroups_path
 from engine.core.runtime.slices import SliceNotActive, choose_cgroup_driver, is_slice, slice_path
+from engine.rootless.core import limits as rootless_limits
 from engine.settings import RuntimeBinary
 from skep.api.types.containers import HostConfig
-from skep.process.lazy_imports import lazy_imports
-
-with lazy_imports():
-    from engine.rootless.core import limits as rootless_limits
 
 
 def check_rootless_limits(env: ContainersEnv, host_config: HostConfig) -> None:

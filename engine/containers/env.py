@@ -24,13 +24,13 @@ from engine.ports.processes import ProcessLister
 from engine.ports.rootfs import Rootfs
 from engine.ports.runtime import Monitor, OciRuntime
 from engine.ports.stats import StatsFiles
+from engine.security.apparmor import AppArmor
 from engine.settings import LiveSettings
 from engine.trust.enforcer import TrustEnforcer
 from engine.volumes.env import VolumesEnv
 from skep.process.clock import Clock
 
 if TYPE_CHECKING:
-    from engine.security.apparmor import AppArmor
     from engine.security.selinux import SELinux
 
 

@@ -18,6 +18,7 @@ import msgspec
 import structlog
 from msgspec import Struct
 
+from engine.containers import log_plugins
 from engine.containers.env import ContainersEnv
 from engine.containers.log_source import build_log_source
 from engine.containers.record import ContainerRecord
@@ -30,11 +31,7 @@ from engine.ports.logs import FilePosition, LogCursor
 from skep.api.errors import SkepError, Unavailable
 from skep.api.types.containers import LogConfig
 from skep.process.backoff import Backoff
-from skep.process.lazy_imports import lazy_imports, load
 from skep.process.tasks import run_to_completion
-
-with lazy_imports():
-    from engine.containers import log_plugins
 
 log = structlog.get_logger(__name__)
 
@@ -61,7 +58,6 @@ class _Checkpoint(Struct, frozen=True, array_like=True):
 async def check_log_driver(env: ContainersEnv, driver: str) -> None:
     """Require a built-in log driver or a plugin. Errors: InvalidArgument, PluginUnavailable."""
     if is_plugin_driver(driver):
-        await load(log_plugins)
         await log_plugins.check_plugin(env, driver)
 
 

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from engine.containers import log_plugins
 from engine.containers.env import ContainersEnv
 from engine.containers.log_source import render_tag_or_id
 from engine.containers.record import ContainerRecord
@@ -19,11 +20,7 @@ from engine.core.logs.log_renderer import LogQuery, LogRenderer
 from engine.ports.logs import LogCursor
 from skep.api.errors import InvalidArgument, Unsupported
 from skep.process.durations import SECOND_NS
-from skep.process.lazy_imports import lazy_imports
 from skep.process.notifier import ValueNotifier
-
-with lazy_imports():
-    from engine.containers import log_plugins
 
 
 class LogsUnreadable(Unsupported):

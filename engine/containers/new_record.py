@@ -34,16 +34,13 @@ from engine.core.runtime.docker_socket import is_limited_socket
 from engine.core.runtime.environment import check_cwd
 from engine.core.runtime.mount_points import plan_mounts, volumes_from_names
 from engine.core.runtime.mount_record import MountRecord
+from engine.docker_files.core import redirect
 from engine.images.record import ImageRecord
 from engine.images.select_platform import describe_manifest
 from engine.networks.publish import may_publish
 from skep.api.errors import InvalidArgument, NoSuchContainer, NoSuchImage
 from skep.api.ids import new_id, short_id
 from skep.api.types.containers import ContainerConfig, ContainerCreateRequest, HostConfig, LogConfig
-from skep.process.lazy_imports import lazy_imports
-
-with lazy_imports():
-    from engine.docker_files.core import redirect
 
 # Maps containerd's shim names to runtime names.
 _RUNTIME_BY_SHIM = {"io.containerd.runc.v2": "runc"}

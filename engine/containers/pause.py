@@ -8,10 +8,7 @@ from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.teardown import get_runtime
 from engine.core.containers.container_state import LifecycleEvent, apply_event
-from skep.process.lazy_imports import lazy_imports
-
-with lazy_imports():
-    from engine.rootless.core import limits as rootless_limits
+from engine.rootless.core import limits as rootless_limits
 
 
 async def pause(env: ContainersEnv, ref: str) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
+from engine.containers import confinement
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.containers.user_namespace import find_joined_user_namespace, get_id_maps
@@ -74,8 +75,6 @@ async def open_network(env: ContainersEnv, record: ContainerRecord) -> Sandbox |
 async def _confine(
     env: ContainersEnv, record: ContainerRecord, endpoints: Mapping[str, EndpointSettings]
 ) -> Mapping[str, EndpointSettings]:
-    from engine.containers import confinement  # noqa: PLC0415 - off in most clusters
-
     return await confinement.resolve_networks(env, record, endpoints)
 
 

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
-if TYPE_CHECKING:
-    from skep.api.access.scopes import ScopeIndex
-    from skep.api.types.access import AccessPolicy
+from skep.api.access.scopes import ScopeIndex
+from skep.api.types.access import AccessPolicy
 
 
 class PolicySource(Protocol):
@@ -45,8 +44,6 @@ class NodeScopes:
         if policy is None:
             return None
         if self._cached is None or self._cached[0] is not policy:
-            from skep.api.access.scopes import ScopeIndex  # noqa: PLC0415 - off in most clusters
-
             self._cached = policy, ScopeIndex(policy.Scopes)
         return self._cached[1]
 

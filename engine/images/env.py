@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
 from engine.events.bus import EventBus
+from engine.images.access.limits import ImageAccess
 from engine.images.store import ImageStore
 from engine.images.transfers import Transfers
 from engine.ports.storage import BlobStore, Snapshotter
@@ -18,9 +18,6 @@ from skep.api.references import Reference
 from skep.process.clock import Clock
 from skep.registry.core.manifest import OciPlatform
 from skep.registry.port import Registry
-
-if TYPE_CHECKING:
-    from engine.images.access.limits import ImageAccess
 
 
 class ContainerImageRef(Struct, frozen=True):

@@ -19,6 +19,7 @@ from engine.core.images.pull_plan import (
     choose_manifest,
     plan_layers,
 )
+from engine.images import pull_attestations
 from engine.images.add_platform import combine_platforms, merge_index
 from engine.images.create_index import store_document, store_image_entry
 from engine.images.env import ImagesEnv
@@ -36,7 +37,6 @@ from skep.api.ids import short_id
 from skep.api.references import Reference, is_digest, parse_normalized
 from skep.api.types.registry import AuthConfig
 from skep.process.error_groups import unwrap_group
-from skep.process.lazy_imports import lazy_imports
 from skep.registry.core.digest import algorithm_of, digest_of
 from skep.registry.core.manifest import (
     OCI_INDEX,
@@ -48,9 +48,6 @@ from skep.registry.core.manifest import (
 )
 from skep.registry.credentials import has_credentials
 from skep.registry.port import FetchedManifest
-
-with lazy_imports():
-    from engine.images import pull_attestations
 
 
 class PlatformMismatch(NotFound):

@@ -1,39 +1,34 @@
-"""Import and start the node's HTTP gateway lazily, when a service first needs it."""
+"""Start the node's HTTP gateway when a service first needs it."""
 
 from __future__ import annotations
-
-import structlog
 
 from engine.networks.sandbox import GATEWAY_SANDBOX
 from engine.overlay.env import OverlayEnv
 from skep.api.types.gateway import gateway_id
 from skep.api.types.overlay import OverlayUpdate
-from skep.process.lazy_imports import InstallationChanged
-
-log = structlog.get_logger(__name__)
 
 
 async def adopt_gateway(env: OverlayEnv) -> None:
     """At daemon startup, resume supervising a gateway that is still running."""
     state = env.state
-    if env.store.sandbox(GATEWAY_SANDBOX) is not None and state.load_gateway is not None:
-        state.gateway = await state.load_gateway()
+    if env.store.sandbox(GATEWAY_SANDBOX) is not None and state.create_gateway is not None:
+        state.gateway = state.create_gateway()
         await state.gateway.adopt()
 
 
 async def prepare_routes(env: OverlayEnv, update: OverlayUpdate, node_id: str) -> None:
-    """Load the gateway if the update needs it, and let the gateway prepare for the update.
+    """Create the gateway if the update needs it, and let the gateway prepare for the update.
 
     Call this before `apply_update`.
     """
     state = env.state
     state.node_id = node_id
-    if state.gateway is None and state.load_gateway is not None and _needs_gateway(update, node_id):
-        try:
-            state.gateway = await state.load_gateway()
-        except InstallationChanged as error:  # the rest of this and later updates must be applied
-            state.load_gateway = None
-            log.error("gateway.needs_restart", reason=str(error))  # noqa: TRY400 - it is no bug
+    if (
+        state.gateway is None
+        and state.create_gateway is not None
+        and _needs_gateway(update, node_id)
+    ):
+        state.gateway = state.create_gateway()
     if state.gateway is not None:
         await state.gateway.prepare(update)
 

@@ -122,7 +122,7 @@ class OverlayState:
         self.sandbox_mesh: MeshTable | None = None
         # The HTTP gateway is loaded with the node's first route.
         self.gateway: NodeGateway | None = None
-        self.load_gateway: Callable[[], Awaitable[NodeGateway]] | None = None
+        self.create_gateway: Callable[[], NodeGateway] | None = None
         self.tunnel_filter: TunnelFilter | None = None
         # The age, in `age_flows` calls, of targets that left their service (retired) or the
         # network (deleted). See `flows.py`.

@@ -6,21 +6,15 @@ import asyncio
 import builtins
 from collections.abc import Callable, Collection
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import structlog
 
+from engine.plugins import legacy, supervise
+from engine.plugins.env import PluginsEnv
 from engine.ports.plugins import Plugin
 from skep.api.errors import SkepError
-from skep.process.lazy_imports import lazy_imports, load
+from skep.api.plugins import discovery
 from skep.process.tasks import run_to_completion
-
-with lazy_imports():
-    from engine.plugins import legacy, supervise
-    from skep.api.plugins import discovery
-
-if TYPE_CHECKING:
-    from engine.plugins.env import PluginsEnv
 
 log = structlog.get_logger(__name__)
 
@@ -117,13 +111,11 @@ class PluginCatalog:
         return self._directories or discovery.PluginDirectories(exec_root=self._exec_root)
 
     async def _load_legacy(self) -> legacy.LegacyPlugins:
-        await load(legacy)
         self._legacy = self._legacy or legacy.LegacyPlugins(self._get_directories())
         return self._legacy
 
     async def _restore_env(self) -> PluginsEnv:
         assert self._create_env is not None
-        await load(supervise)
         env = await asyncio.to_thread(self._create_env)
         await supervise.restore(env)
         self._env = env

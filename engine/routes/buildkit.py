@@ -7,7 +7,7 @@ from functools import partial
 from starlette.requests import Request
 from starlette.responses import Response
 
-from engine.builder.buildkit.lazy_server import BuildPeer
+from engine.builder.buildkit.server import BuildPeer
 from engine.routes.buildx import track_buildkit_connection
 from engine.routes.envs import BuildKit, get_user, restrict_build_env
 from skep.api.errors import InvalidArgument

@@ -3,8 +3,6 @@
 The wiring keeps the node's environments in `app.state`, where no route may read them.
 """
 
-# ruff: noqa: PLC0415 - access control is off in most clusters
-
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
@@ -12,9 +10,14 @@ from typing import Annotated, Any, Final
 
 from starlette.requests import Request
 
-from engine.builder.buildkit.lazy_server import LazyBuildServer
+from engine.access.containers import ContainerGuard
+from engine.access.stores import restrict_containers, restrict_volumes
+from engine.access.system import restrict_system
+from engine.builder.access.views import restrict_builds
+from engine.builder.buildkit.server import BuildKitServer
 from engine.builder.env import BuildEnv
 from engine.containers.env import ContainersEnv
+from engine.images.access.views import restrict_images
 from engine.images.env import ImagesEnv
 from engine.system.env import SystemEnv
 from engine.trust.enforcer import TrustEnforcer
@@ -50,8 +53,6 @@ async def _get_images(request: Request) -> ImagesEnv:
     env: ImagesEnv = request.app.state.images_env
     if (rights := get_rights(request.scope)) is UNRESTRICTED:
         return env
-    from engine.images.access.views import restrict_images
-
     operation = get_operation(request.scope)
     return restrict_images(env, rights, operation.action, operation.resource)
 
@@ -61,9 +62,6 @@ async def _get_containers(request: Request) -> ContainersEnv:
     env: ContainersEnv = request.app.state.containers_env
     if (rights := get_rights(request.scope)) is UNRESTRICTED:
         return env
-    from engine.access.containers import ContainerGuard
-    from engine.access.stores import restrict_containers
-
     operation = get_operation(request.scope)
     if (
         operation.path.startswith("/containers/{")
@@ -77,8 +75,6 @@ async def _get_volumes(request: Request) -> VolumesEnv:
     env: VolumesEnv = request.app.state.volumes_env
     if (rights := get_rights(request.scope)) is UNRESTRICTED:
         return env
-    from engine.access.stores import restrict_volumes
-
     return restrict_volumes(env, rights, get_operation(request.scope).action)
 
 
@@ -86,8 +82,6 @@ async def _get_system(request: Request) -> SystemEnv:
     env: SystemEnv = request.app.state.system_env
     if (rights := get_rights(request.scope)) is UNRESTRICTED:
         return env
-    from engine.access.system import restrict_system
-
     return restrict_system(env, request.app.state.build_env, rights)
 
 
@@ -118,8 +112,6 @@ def restrict_build_env(env: BuildEnv, checked: AccessRequest | None) -> BuildEnv
     """Return the builder that a request or a gRPC call may use. Errors: PermissionDenied."""
     if checked is None or checked.rights is UNRESTRICTED:
         return env
-    from engine.builder.access.views import restrict_builds
-
     return restrict_builds(env, checked.rights, checked.operation.action)
 
 
@@ -136,4 +128,4 @@ Images = Annotated[ImagesEnv, Depends(_get_images)]
 Volumes = Annotated[VolumesEnv, Depends(_get_volumes)]
 System = Annotated[SystemEnv, Depends(_get_system)]
 Trust = Annotated[TrustEnforcer, Depends(_get_trust)]
-BuildKit = Annotated[LazyBuildServer, Depends(_from_app_state("build_server"))]
+BuildKit = Annotated[BuildKitServer, Depends(_from_app_state("build_server"))]

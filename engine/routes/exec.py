@@ -19,6 +19,7 @@ from engine.routes.containers_io import parse_terminal_size
 from engine.routes.envs import Containers
 from engine.routes.guards import get_guard
 from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.audit.core.details import describe_exec
 from skep.api.errors import NoSuchExec
 from skep.api.http.bodies import EmptyResponse, JsonResponse, body
 from skep.api.http.hijack import Duplex, UpgradeResponse
@@ -55,8 +56,6 @@ async def start_exec(http: Request, exec_id: str, request: StartBody, env: Conta
         guard.check_exec_start(exec_id)
     known = get_annotations(http.scope)
     if known is not None:
-        from skep.api.audit.core.details import describe_exec  # noqa: PLC0415 - off in most clusters
-
         known.details |= describe_exec(get_instance(env, exec_id).request)
         annotate(http.scope, detach=request.Detach)
     session = await exec_start(env, exec_id, request)

@@ -1,29 +1,24 @@
 """Give routes the checks of a restricted user's request, beyond those of its stores."""
 
-# ruff: noqa: PLC0415 - access control is off in most clusters
-
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING
 
 from starlette.requests import Request
 
+from engine.access.containers import ContainerGuard
+from engine.access.system import present_event
+from engine.access.volumes import VolumeGuard
 from engine.events.bus import EventCheck
+from engine.images.access.views import check_removable
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.http.principals import get_rights
-
-if TYPE_CHECKING:
-    from engine.access.containers import ContainerGuard
-    from engine.access.volumes import VolumeGuard
 
 
 def get_guard(request: Request) -> ContainerGuard | Unrestricted:
     """Return the checks of containers and execs."""
     if (rights := get_rights(request.scope)) is UNRESTRICTED:
         return UNRESTRICTED
-    from engine.access.containers import ContainerGuard
-
     return ContainerGuard(request.app.state.containers_env, rights)
 
 
@@ -31,8 +26,6 @@ def get_volume_guard(request: Request) -> VolumeGuard | Unrestricted:
     """Return the checks of volumes."""
     if (rights := get_rights(request.scope)) is UNRESTRICTED:
         return UNRESTRICTED
-    from engine.access.volumes import VolumeGuard
-
     return VolumeGuard(request.app.state.volumes_env, rights)
 
 
@@ -40,14 +33,10 @@ def get_event_check(request: Request) -> EventCheck | Unrestricted:
     """Return the check of the events that the user may see."""
     if (rights := get_rights(request.scope)) is UNRESTRICTED:
         return UNRESTRICTED
-    from engine.access.system import present_event
-
     return partial(present_event, rights)
 
 
 def check_image_removal(request: Request, name: str) -> None:
     """Name the entitlement that removing a shared image needs; the user's store lacks the image."""
     if (rights := get_rights(request.scope)) is not UNRESTRICTED:
-        from engine.images.access.views import check_removable
-
         check_removable(request.app.state.images_env, rights, name)

@@ -11,6 +11,7 @@ from starlette.responses import Response
 
 from engine.builder.dockerfile.changes import apply_changes
 from engine.core.images.platform import normalize_platform, parse_platform
+from engine.images import attestations, import_url
 from engine.images.env import ImagesEnv
 from engine.images.history import list_history
 from engine.images.import_ import ImportSpec, import_image
@@ -47,13 +48,8 @@ from skep.api.progress import error_line
 from skep.api.references import parse_normalized
 from skep.api.types.registry import AuthConfig
 from skep.api.versions import effective_version, get_api_version
-from skep.process.lazy_imports import lazy_imports
-from skep.process.lazy_imports import load as load_module
 from skep.registry.core.manifest import OciPlatform
 from skep.registry.credentials import parse_credentials
-
-with lazy_imports():
-    from engine.images import attestations, import_url
 
 router = Router()
 
@@ -104,7 +100,6 @@ async def create_image(request: Request, env: Images, trust: Trust, query: Query
         return StreamResponse(await stream_import(env, request.stream(), spec))
 
     async def download(feed: ProgressFeed) -> None:
-        await load_module(import_url)
         feed.report_message((await import_url.import_url(env, source, spec, feed)).id)
 
     return StreamResponse(await while_connected(request, stream_progress(env.clock, download)))

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import msgspec
 from msgspec.structs import replace
 from starlette.requests import Request
 from starlette.responses import Response
 
+from engine.ports.cluster_volumes import ClusterVolumes
 from engine.routes.envs import Volumes, get_compatibility_level
 from engine.routes.guards import get_volume_guard
 from engine.volumes.create import create
@@ -26,9 +27,6 @@ from skep.api.labels.check import LabelScope
 from skep.api.labels.log import check_and_log_labels
 from skep.api.types.volumes import VolumeCreateRequest
 from skep.api.versions import get_api_version
-
-if TYPE_CHECKING:
-    from engine.ports.cluster_volumes import ClusterVolumes
 
 router = Router()
 

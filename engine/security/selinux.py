@@ -9,10 +9,11 @@ import re
 import secrets
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from msgspec.structs import replace
 
+from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import etc_paths
 from engine.containers.record import ContainerRecord
 from engine.core.containers.create_checks import joined_container
@@ -31,9 +32,6 @@ from engine.security.file_labels import read_label, relabel_tree, set_label
 from skep.api.access.fields.mounts import is_bind_volume
 from skep.api.errors import Internal, InvalidArgument
 from skep.process.tasks import finish_in_thread
-
-if TYPE_CHECKING:
-    from engine.containers.env import ContainersEnv
 
 _CONTEXT_FILE = Path("/sys/fs/selinux/context")
 

@@ -18,14 +18,11 @@ import structlog
 from engine.adapters.network.dns_server import DnsServers
 from engine.core.networks.dns import DnsDirectory, Forward
 from engine.core.networks.dns_cache import AnswerCache
+from engine.gateway.haproxy import dead_connections
 from engine.standby.snapshot import ResolverSnapshot, read_snapshot
 from skep.process.clock import SystemClock
-from skep.process.lazy_imports import lazy_imports, load
 from skep.process.logs import configure_logging
 from skep.process.tasks import cancel
-
-with lazy_imports():
-    from engine.gateway.haproxy import dead_connections
 
 log = structlog.get_logger(__name__)
 
@@ -77,7 +74,6 @@ async def _start_resolver(
 
 async def _watch_gateway(directory: Path, namespace: Path) -> None:
     try:
-        await load(dead_connections)
         await dead_connections.watch_without_daemon(directory, namespace, SystemClock())
     except Exception:  # names must still resolve; the next daemon logs this output
         log.exception("standby.gateway_not_watched")

@@ -5,14 +5,11 @@ from __future__ import annotations
 import os
 import sys
 
-from skep.process.unused_libraries import block_unused_libraries
-
 
 def main(arguments: list[str]) -> None:
     """Arguments: the libraries' path, the snapshot's descriptor, and `[UDP:TCP:]NAMESPACE`..."""
     library_path, snapshot, *namespaces = arguments
     sys.path += library_path.split(os.pathsep)
-    block_unused_libraries()  # queries are waiting
     from engine.standby import server  # noqa: PLC0415  (it needs the path)
 
     server.run(int(snapshot), namespaces)

@@ -27,7 +27,6 @@ from skep.api.types.system import (
     SystemInfo,
 )
 from skep.api.versions import DOCKER_RELEASE, Version
-from skep.process.lazy_imports import InstallationChanged
 from skep.process.times import to_api_time
 from skep.registry.core.endpoints import is_cidr
 
@@ -98,10 +97,7 @@ def adapt_for_buildx(system_info: SystemInfo) -> SystemInfo:
 
 
 async def _describe_plugins(env: SystemEnv) -> PluginsInfo:
-    try:
-        names = await env.list_plugins() if env.list_plugins else {}
-    except InstallationChanged:  # `skep upgrade --check` needs the rest of the answer just then
-        names = {}
+    names = await env.list_plugins() if env.list_plugins else {}
     return PluginsInfo(
         Volume=_PLUGINS.Volume + names.get("volumedriver", []),
         Network=_PLUGINS.Network + names.get("networkdriver", []),

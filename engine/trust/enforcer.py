@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import importlib
 from collections.abc import Sequence
 from contextlib import suppress
 from itertools import product
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 import structlog
@@ -16,6 +15,7 @@ from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord
 from engine.ports.records import RecordChange, Records
 from engine.settings import LiveSettings
+from engine.trust.checker import ImageChecker
 from skep.api.errors import Internal, SkepError
 from skep.api.references import Reference
 from skep.api.types.registry import AuthConfig
@@ -23,9 +23,6 @@ from skep.api.types.trust import TrustPolicy
 from skep.process.clock import Clock
 from skep.process.tasks import cancel
 from skep.registry.port import Registry
-
-if TYPE_CHECKING:  # a node without a policy does not import the verifier
-    from engine.trust.checker import ImageChecker
 
 log = structlog.get_logger(__name__)
 
@@ -39,12 +36,10 @@ class TrustEnforcer:
         self, settings: LiveSettings, clock: Clock, registry: Registry, records: Records
     ) -> None:
         self._settings = settings
-        self._clock = clock
-        self._registry = registry
         self._records = records
         self._swarm_document = b""
         self._stored_document: bytes | None = b""
-        self._checker: asyncio.Task[ImageChecker] | None = None
+        self._checker = ImageChecker(settings, clock, registry)
         self._standby: asyncio.Task[None] | None = None
 
     @property
@@ -58,17 +53,16 @@ class TrustEnforcer:
         self._swarm_document = self._stored_document = documents.get(_SWARM_KEY, b"")
 
     def preload(self) -> None:
-        """Start loading the code that the current policies need, so that no container waits for it.
+        """Start the keyless verifier if the policies need it, so that no container waits for it.
 
         Call this after a policy has changed.
         """
-        if self.is_enabled:
-            self._load_checker()
         is_keyless = False
         with suppress(Internal):  # each check reports an unreadable policy
             is_keyless = any(policy.has_keyless_signer for policy in self._list_policies())
         if is_keyless and self._standby is None:
-            self._standby = asyncio.create_task(self._keep_verifier_ready(), name="trust.standby")
+            keep_ready = self._checker.verifier.keep_ready()
+            self._standby = asyncio.create_task(keep_ready, name="trust.standby")
         elif not is_keyless and self._standby is not None:
             self._standby.cancel()
             self._standby = None
@@ -105,8 +99,7 @@ class TrustEnforcer:
         """
         warnings = []
         for policy in self._list_policies():
-            checker = await asyncio.shield(self._load_checker())
-            warnings += await checker.check(images, policy, ref, image, auth)
+            warnings += await self._checker.check(images, policy, ref, image, auth)
         return warnings
 
     async def check_plugin(
@@ -118,8 +111,7 @@ class TrustEnforcer:
         """
         warnings = []
         for policy in self._list_policies():
-            checker = await asyncio.shield(self._load_checker())
-            warnings += await checker.check_plugin(policy, reference, digest, auth)
+            warnings += await self._checker.check_plugin(policy, reference, digest, auth)
         return warnings
 
     async def verify_pulled(
@@ -131,30 +123,13 @@ class TrustEnforcer:
         """
         lines = []
         for policy, image in product(self._list_policies(), pulled):
-            checker = await asyncio.shield(self._load_checker())
-            lines += await checker.describe(images, policy, ref, image, auth)
+            lines += await self._checker.describe(images, policy, ref, image, auth)
         return lines
-
-    async def _keep_verifier_ready(self) -> None:
-        checker = await asyncio.shield(self._load_checker())
-        await checker.verifier.keep_ready()
 
     def _list_policies(self) -> list[TrustPolicy]:
         own = self._settings.current.trust_policy
         swarm = _decode_policy(self._swarm_document) if self._swarm_document else None
         return [policy for policy in (own, swarm) if policy is not None]
-
-    def _load_checker(self) -> asyncio.Task[ImageChecker]:
-        """Start the import of the checker, unless it is in progress or has succeeded."""
-
-        async def load() -> ImageChecker:
-            module = await asyncio.to_thread(importlib.import_module, "engine.trust.checker")
-            checker: ImageChecker = module.ImageChecker(self._settings, self._clock, self._registry)
-            return checker
-
-        if self._checker is None or (self._checker.done() and self._checker.exception()):
-            self._checker = asyncio.create_task(load(), name="trust.import")
-        return self._checker
 
 
 def _decode_policy(document: bytes) -> TrustPolicy:

@@ -14,15 +14,12 @@ from engine.core.volume import (
     is_plugin,
     is_same_driver,
 )
+from engine.plugins.volumes import discovery
 from engine.volumes.driver import find_in_any_driver, get_driver
 from engine.volumes.env import VolumesEnv
 from engine.volumes.record import VolumeRecord, format_created
 from skep.api.errors import Conflict, InvalidArgument, NotFound
 from skep.api.ids import new_id
-from skep.process.lazy_imports import lazy_imports
-
-with lazy_imports():
-    from engine.plugins.volumes import discovery
 
 
 class VolumeNameTaken(Conflict):

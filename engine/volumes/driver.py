@@ -4,21 +4,16 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from msgspec.structs import replace
 
 from engine.core.volume import PLUGIN_CAPABILITY, NoSuchVolumeDriver
+from engine.plugins.volumes import discovery, driver
 from engine.volumes.env import VolumesEnv
 from engine.volumes.record import VolumeRecord
 from skep.api.errors import Conflict
-from skep.process.lazy_imports import lazy_imports, load
-
-with lazy_imports():
-    from engine.plugins.volumes import discovery, driver
-
-if TYPE_CHECKING:
-    from skep.api.types.volumes import Volume
+from skep.api.types.volumes import Volume
 
 
 class VolumeDirectoryNotEmpty(Conflict):
@@ -129,6 +124,5 @@ async def find_in_any_driver(env: VolumesEnv, name: str) -> VolumeRecord | None:
     if env.store.find_any(name) is not None or env.plugins is None:
         return env.store.find(name)
     if plugins := await env.plugins.list(PLUGIN_CAPABILITY):
-        await load(discovery)
         return await discovery.discover(env, plugins, name)
     return None

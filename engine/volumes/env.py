@@ -5,16 +5,13 @@ from __future__ import annotations
 import asyncio
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from engine.events.bus import EventBus
 from engine.ports.pinned_paths import PinnedPaths
+from engine.ports.plugins import Plugins
 from engine.ports.volume_disk import VolumeDisk
 from engine.volumes.store import VolumeStore
 from skep.process.clock import Clock
-
-if TYPE_CHECKING:
-    from engine.ports.plugins import Plugins
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,14 +6,11 @@ from msgspec.structs import replace
 
 from engine.core.volume import PLUGIN_CAPABILITY, is_plugin, is_same_driver
 from engine.core.volume_filters import LIST_KEYS, matches_name
+from engine.plugins.volumes import discovery
 from engine.volumes.env import VolumesEnv
 from engine.volumes.inspect import to_api
 from skep.api.filters import Filters, passes_label_filters
 from skep.api.types.volumes import VolumeListResponse
-from skep.process.lazy_imports import lazy_imports
-
-with lazy_imports():
-    from engine.plugins.volumes import discovery
 
 
 async def list_volumes(env: VolumesEnv, filters: Filters) -> VolumeListResponse:

@@ -5,14 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from engine.core.volume import ANONYMOUS_LABEL
+from engine.plugins.volumes import driver
 from engine.volumes.driver import get_driver
 from engine.volumes.env import VolumesEnv
 from engine.volumes.record import VolumeRecord
 from skep.api.errors import Conflict
-from skep.process.lazy_imports import lazy_imports
-
-with lazy_imports():
-    from engine.plugins.volumes import driver
 
 
 class VolumeInUse(Conflict):

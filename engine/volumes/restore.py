@@ -6,14 +6,11 @@ from collections.abc import Collection
 
 import structlog
 
+from engine.plugins.volumes import driver
 from engine.volumes.env import VolumesEnv
 from engine.volumes.record import VolumeRecord, format_created
 from skep.api.errors import SkepError
-from skep.process.lazy_imports import lazy_imports
 from skep.process.tasks import cancel
-
-with lazy_imports():
-    from engine.plugins.volumes import driver
 
 log = structlog.get_logger(__name__)
 

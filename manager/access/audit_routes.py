@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from fastapi import APIRouter, Request
 
+from manager.access import audit
 from manager.routing.arguments import Query
 from manager.routing.envs import Cluster, Events, LocalApi
 from skep.api.audit.recorder import SEARCH_PARAMETERS, AuditRecorder
+from skep.api.audit.search import parse_query
 from skep.api.http.bodies import JsonResponse, while_connected
 from skep.api.http.openapi import describe
 from skep.api.http.principals import get_rights
@@ -22,9 +24,6 @@ async def get_cluster_audit(
     request: Request, arguments: Query, cluster: Cluster, events: Events, call_locally: LocalApi
 ) -> JsonResponse:
     """Search the audit logs of all managers and nodes. Warnings name those that did not respond."""
-    from manager.access import audit  # noqa: PLC0415
-    from skep.api.audit.search import parse_query  # noqa: PLC0415 - off in most clusters
-
     query = audit.restrict_query(parse_query(arguments), get_rights(request.scope))
     env = audit.AuditSearchEnv(
         node_id=cluster.node_id,

@@ -9,6 +9,15 @@ from typing import Annotated
 
 from fastapi import APIRouter, Request
 
+from manager.access.policy import (
+    add_grant,
+    apply_policy,
+    inspect_policy,
+    list_grants,
+    list_scopes,
+    remove_grant,
+    remove_policy,
+)
 from manager.routing.arguments import Query, body
 from manager.routing.envs import FORCE_QUERY, Cluster
 from skep.api.http.bodies import JsonResponse
@@ -18,8 +27,6 @@ from skep.api.http.principals import annotate, get_rights
 from skep.api.types.access import AccessPolicy, Grant
 from skep.api.types.access_status import AccessChange, ScopeStatus
 
-# ruff: noqa: PLC0415 - see above
-
 router = APIRouter()
 
 _APPLY_QUERY = {**FORCE_QUERY, "dry-run": (bool, "Only return the changes and warnings.")}
@@ -28,8 +35,6 @@ _APPLY_QUERY = {**FORCE_QUERY, "dry-run": (bool, "Only return the changes and wa
 @router.get("/cluster/access", openapi_extra=describe(AccessPolicy))
 async def get_policy(env: Cluster) -> JsonResponse:
     """Show the access policy: 404 if there is none."""
-    from manager.access.policy import inspect_policy
-
     return JsonResponse(inspect_policy(env))
 
 
@@ -41,8 +46,6 @@ async def post_policy(
     policy: Annotated[AccessPolicy, body(AccessPolicy)],
 ) -> JsonResponse:
     """Replace the access policy, and wait until the nodes enforce it."""
-    from manager.access.policy import apply_policy
-
     is_dry_run = query.strict_boolean("dry-run")
     annotate(request.scope, name="policy", dry_run=is_dry_run)
     change = await apply_policy(env, policy, is_dry_run=is_dry_run)
@@ -53,8 +56,6 @@ async def post_policy(
 @router.delete("/cluster/access", openapi_extra=describe(AccessChange, query=FORCE_QUERY))
 async def delete_policy(env: Cluster, request: Request) -> JsonResponse:
     """Remove the access policy, so that everybody who reaches the API is an administrator."""
-    from manager.access.policy import remove_policy
-
     annotate(request.scope, name="policy")
     return JsonResponse(await remove_policy(env))
 
@@ -62,16 +63,12 @@ async def delete_policy(env: Cluster, request: Request) -> JsonResponse:
 @router.get("/cluster/access/scopes", openapi_extra=describe(list[ScopeStatus]))
 async def get_scopes(env: Cluster) -> JsonResponse:
     """List the sender's scopes, with their limits and the use of their quotas."""
-    from manager.access.policy import list_scopes
-
     return JsonResponse(list_scopes(env))
 
 
 @router.get("/cluster/access/grants", openapi_extra=describe(list[Grant]))
 async def get_grants(env: Cluster, request: Request) -> JsonResponse:
     """List the grants in the scopes that the sender manages."""
-    from manager.access.policy import list_grants
-
     return JsonResponse(list_grants(env, get_rights(request.scope)))
 
 
@@ -80,8 +77,6 @@ async def post_grant(
     env: Cluster, request: Request, grant: Annotated[Grant, body(Grant)]
 ) -> JsonResponse:
     """Add a grant, or replace its entitlements. The sender must have all that it gives."""
-    from manager.access.policy import add_grant
-
     _annotate_grant(request, grant)
     return JsonResponse(await add_grant(env, grant, get_rights(request.scope)))
 
@@ -93,8 +88,6 @@ async def post_grant_removal(
     env: Cluster, request: Request, grant: Annotated[Grant, body(Grant)]
 ) -> JsonResponse:
     """Remove a grant, whatever its entitlements."""
-    from manager.access.policy import remove_grant
-
     _annotate_grant(request, grant)
     return JsonResponse(await remove_grant(env, grant, get_rights(request.scope)))
 

@@ -7,19 +7,17 @@ Source:  CFSSL API, /api/v1/cfssl/sign: certificate_request, subject, hosts, pro
 from __future__ import annotations
 
 import asyncio
-import importlib
 import ssl
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from types import ModuleType
 from typing import TypeVar
 
 import msgspec
 from cryptography import x509
 from msgspec import Struct, field
 
+from manager.outbound import http_client
 from manager.state.objects.cluster import RootCA
 from skep.api.errors import Unavailable
-from skep.api.outbound.core.senders import OutboundResponse
 from skep.api.outbound.timeouts import SHORT_CALL_TIMEOUT_S
 from skep.api.outbound.tls import create_client_context
 from skep.api.types.swarm import ExternalCA
@@ -114,13 +112,10 @@ class CfsslIssuer:
         return await _try_in_order(cas, sign)
 
     async def _post(self, url: str, payload: Mapping[str, object]) -> bytes:
-        http = await asyncio.to_thread(_import_http_client)
         try:
             context = await asyncio.to_thread(_create_ssl_context, self._credentials())
-            response: OutboundResponse = await http.request(
-                "POST", url, payload, self._timeout_s, context
-            )
-        except http.HttpRequestFailed as failure:
+            response = await http_client.request("POST", url, payload, self._timeout_s, context)
+        except http_client.HttpRequestFailed as failure:
             raise _SigningFailed(str(failure)) from failure
         return _parse_certificate(response.status, response.body)
 
@@ -131,11 +126,6 @@ def _create_ssl_context(credentials: Credentials | None) -> ssl.SSLContext:
     context = create_client_context(credentials.roots, keeps_system_cas=True)
     load_credentials(context, credentials)
     return context
-
-
-def _import_http_client() -> ModuleType:
-    """Import the HTTP client here: the import is slow, and few clusters need it."""
-    return importlib.import_module("manager.outbound.http_client")
 
 
 async def _try_in_order(

@@ -1,4 +1,9 @@
-"""ACME client (RFC 8555) built on Certbot's `acme` library. Imported on first use."""
+"""ACME client (RFC 8555) built on Certbot's `acme` library.
+
+The library is large, so the methods import it. They all run in threads.
+"""
+
+# ruff: noqa: PLC0415
 
 from __future__ import annotations
 
@@ -8,14 +13,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-import requests
-from acme import challenges, client, crypto_util, errors, messages
 from cryptography import x509
-from josepy.json_util import field
-from josepy.jwa import ES256
-from josepy.jwk import JWKEC
 
 from manager.gateway.core.acme_settings import CA, AcmeSettings
 from manager.gateway.core.orders import AcmeError, OrderProgress, OrderStatus, RenewalInfo
@@ -25,21 +25,23 @@ from skep.api.outbound.timeouts import ACME_TIMEOUT_S
 from skep.api.outbound.tls import create_client_context
 from skep.process.durations import SECOND_NS
 
+if TYPE_CHECKING:
+    import requests
+    from acme import client, messages
+
 _ERROR_PREFIXES = ("urn:ietf:params:acme:error:", "urn:acme:error:")
 # After these errors the same request may succeed, so the order is kept.
 _TRANSIENT_ERRORS = frozenset({"badNonce", "serverInternal", "rateLimited"})
-
-
-class _RenewalOrder(messages.NewOrder):
-    """An order that names the certificate that it replaces (RFC 9773, section 5)."""
-
-    replaces: str = field("replaces")
 
 
 class AcmeClient:
     """Implements `AcmeServer`. Registers the account on the first request that needs it."""
 
     def __init__(self, settings: AcmeSettings, account_key: bytes) -> None:
+        from acme import client
+        from josepy.jwa import ES256
+        from josepy.jwk import JWKEC
+
         self._settings = settings
         self._network = client.ClientNetwork(
             JWKEC.load(account_key), alg=ES256, user_agent="skep", timeout=ACME_TIMEOUT_S
@@ -54,6 +56,8 @@ class AcmeClient:
 
     def place_order(self, host: str, replaced_pem: bytes = b"") -> str:
         """Create an order for a certificate; return the order's URL."""
+        from acme import messages
+
         identifiers = [messages.Identifier(typ=messages.IDENTIFIER_FQDN, value=host)]
         with self._translate_errors():
             directory = self._get_client().directory
@@ -61,7 +65,7 @@ class AcmeClient:
             replaces := _compute_certificate_id(replaced_pem)
         ):
             try:
-                return self._create_order(_RenewalOrder(identifiers=identifiers, replaces=replaces))
+                return self._create_order(_build_renewal_order(identifiers, replaces))
             except AcmeError as error:
                 # An earlier order may have named this certificate, or another account owns it.
                 if not error.is_refusal:
@@ -70,6 +74,8 @@ class AcmeClient:
 
     def read_order(self, url: str) -> OrderProgress:
         """Return an order's progress. An invalid order raises AcmeError with the CA's reason."""
+        from acme import messages
+
         with self._translate_errors():
             order = messages.Order.from_json(self._post(url).json())
             if order.status == messages.STATUS_VALID:
@@ -82,11 +88,15 @@ class AcmeClient:
 
     def answer_challenge(self, url: str) -> None:
         """Notify the ACME server that an HTTP-01 challenge is ready for validation."""
+        from acme import challenges
+
         with self._translate_errors():
             self._post(url, challenges.HTTP01Response())
 
     def finalize(self, url: str, host: str, key: bytes) -> None:
         """Finalize a ready order by submitting a CSR for `key`, a private key in PEM."""
+        from acme import crypto_util, messages
+
         with self._translate_errors():
             csr = x509.load_pem_x509_csr(crypto_util.make_csr(key, [host]))
             self._post(url, messages.CertificateRequest(csr=csr))
@@ -113,6 +123,8 @@ class AcmeClient:
             return self._post(self._get_client().directory["newOrder"], order).headers["Location"]
 
     def _read_challenge(self, order: messages.Order) -> OrderProgress:
+        from acme import challenges, messages
+
         [url] = order.authorizations
         authorization = messages.Authorization.from_json(self._post(url).json())
         http_challenges = [
@@ -132,6 +144,8 @@ class AcmeClient:
         return OrderProgress(OrderStatus.WAITING, retry_after_s=self._parse_retry_after_s())
 
     def _get_client(self) -> client.ClientV2:
+        from acme import client
+
         if self._client is None:
             directory = client.ClientV2.get_directory(self._settings.directory, self._network)
             self._client = client.ClientV2(directory, self._network)
@@ -145,6 +159,8 @@ class AcmeClient:
 
     def _register(self, acme: client.ClientV2) -> None:
         """Register the account, or update its contact if the key is already registered."""
+        from acme import errors, messages
+
         registration = messages.NewRegistration.from_data(
             email=self._settings.email or None, terms_of_service_agreed=True
         )
@@ -186,6 +202,8 @@ class AcmeClient:
             raise self._to_acme_error(error) from error
 
     def _to_acme_error(self, error: Exception) -> AcmeError:
+        import requests
+
         directory = self._settings.directory
         if isinstance(error, requests.exceptions.SSLError):
             return AcmeError(
@@ -212,6 +230,19 @@ class AcmeClient:
         return f"{self._settings.directory} gave no ACME response: {describe_foreign(response)}"
 
 
+def _build_renewal_order(
+    identifiers: list[messages.Identifier], replaced_id: str
+) -> messages.NewOrder:
+    """Return an order that names the certificate that it replaces (RFC 9773, section 5)."""
+    from acme import messages
+    from josepy.json_util import field
+
+    class RenewalOrder(messages.NewOrder):
+        replaces: str = field("replaces")
+
+    return RenewalOrder(identifiers=identifiers, replaces=replaced_id)
+
+
 def _to_outbound(response: requests.Response) -> OutboundResponse:
     return OutboundResponse(response.status_code, response.headers, response.content)
 
@@ -221,6 +252,8 @@ def _parse_problem(body: bytes) -> messages.Error | None:
 
     The library takes any JSON object for an error, and ignores the body of a 409.
     """
+    from acme import messages
+
     try:
         document = json.loads(body)
         if document["type"].startswith(_ERROR_PREFIXES):

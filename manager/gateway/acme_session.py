@@ -15,10 +15,12 @@ from typing import TypeVar
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
+from manager.gateway.acme_client import AcmeClient
 from manager.gateway.acme_server import AcmeServer, ConnectAcme
 from manager.gateway.core.acme_settings import AcmeSettings
 from manager.gateway.core.orders import AcmeError
 from manager.state.objects.certificate import ACCOUNT_ID, AcmeAccount
+from skep.process.libraries import import_library
 
 T = TypeVar("T")
 
@@ -27,8 +29,6 @@ _CALL_TIMEOUT_S = 120.0
 
 def connect_acme(settings: AcmeSettings, account_key: bytes) -> AcmeServer:
     """Return a client for the configured ACME server."""
-    from manager.gateway.acme_client import AcmeClient  # noqa: PLC0415 - slow to import
-
     return AcmeClient(settings, account_key)
 
 
@@ -66,6 +66,7 @@ class AcmeSession:
             cache_key = settings, account_key
             server, self._cached_servers = self._cached_servers.get(cache_key), {}
             if server is None:
+                await import_library("acme.client")
                 server = await _run_in_thread(partial(self._connect, settings, account_key))
             result = await _run_in_thread(partial(request, server))
             self._cached_servers = {cache_key: server}

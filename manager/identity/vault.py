@@ -47,7 +47,7 @@ async def check_key(store: ReplicatedStore, key: SigningKey) -> str:
     token = await issue_token(store, _REQUEST, key)
     try:
         settings = load_settings(view)
-        async with await create_client(settings) as client:
+        async with create_client(settings) as client:
             for role in _list_roles(view, settings):
                 try:
                     await client.login_jwt(settings.auth_path, role, token)

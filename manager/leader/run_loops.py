@@ -11,7 +11,6 @@ import structlog
 from skep.api.errors import Unavailable
 from skep.process.backoff import Backoff
 from skep.process.clock import Clock
-from skep.process.lazy_imports import InstallationChanged
 
 log = structlog.get_logger(__name__)
 
@@ -82,9 +81,6 @@ async def _supervise(name: str, loop: Loop, clock: Clock, start_turn: int) -> No
             await loop()
         except Unavailable as error:
             log.info("loop.interrupted", loop=name, reason=error.message)
-        except InstallationChanged as error:
-            log.error("loop.needs_restart", loop=name, reason=str(error))  # noqa: TRY400 - it is no bug
-            return
         except Exception:
             log.exception("loop.failed", loop=name)
         failures = 1 if clock.now_s() - started_s > _STABLE_AFTER_S else failures + 1

@@ -1,19 +1,20 @@
 """Create the control loops for services: orchestrator, allocator, scheduler, reaper, rollouts."""
 
 from __future__ import annotations
-
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
+from collections.abc import Mapping
 from functools import partial
-from secrets import token_bytes
-
+from manager.access.logins import loop as credential_loop
 from manager.allocator.loop import AllocateLoop
 from manager.health.core.cut_off import CutOffTracker
 from manager.health.core.reports import HealthReports
 from manager.health.loop import track_cut_off_nodes
 from manager.leader.run_loops import Loop
-from manager.loops.on_demand import run_on_demand, wait_for_object
+from manager.loops.on_demand import run_on_demand
+from manager.loops.on_demand import wait_for_object
 from manager.orchestrator.cron_jobs import CronJobLoop
-from manager.orchestrator.drain.loop import DrainLoop, is_draining
+from manager.orchestrator.drain.loop import DrainLoop
+from manager.orchestrator.drain.loop import is_draining
 from manager.orchestrator.enforce_constraints import ConstraintEnforcerLoop
 from manager.orchestrator.orchestrate import OrchestrateLoop
 from manager.orchestrator.orphans import OrphanLoop
@@ -26,31 +27,26 @@ from manager.rollouts.analysis.record_results import RolloutResultLoop
 from manager.rollouts.loop import RolloutLoop
 from manager.rollouts.metrics_provider import MetricsProvider
 from manager.rollouts.notifications.loop import NotificationLoop
+from manager.rollouts.series import loop as series_loop
 from manager.scheduler.loop import ScheduleLoop
+from manager.secrets.generate import loop as renewal_loop
 from manager.secrets.generate.core.settings import is_generated
 from manager.secrets.retention_loop import RetentionLoop
-from manager.state.core.tables import (
-    CONFIGS,
-    CREDENTIALS,
-    NODES,
-    ROLLOUTS,
-    SECRETS,
-    SERVICES,
-    STACK_REVISIONS,
-    Table,
-)
+from manager.stacks import loop as stack_loop
+from manager.state.core.tables import CONFIGS
+from manager.state.core.tables import CREDENTIALS
+from manager.state.core.tables import NODES
+from manager.state.core.tables import ROLLOUTS
+from manager.state.core.tables import SECRETS
+from manager.state.core.tables import SERVICES
+from manager.state.core.tables import STACK_REVISIONS
+from manager.state.core.tables import Table
 from manager.state.queries.secret_names import is_older_version
 from manager.state.queries.secret_versions import T
 from manager.state.replicated_store import ReplicatedStore
 from manager.tunnel.tunnels import OpenStream
+from secrets import token_bytes
 from skep.process.clock import Clock
-from skep.process.lazy_imports import lazy_imports, load
-
-with lazy_imports():
-    from manager.access.logins import loop as credential_loop
-    from manager.rollouts.series import loop as series_loop
-    from manager.secrets.generate import loop as renewal_loop
-    from manager.stacks import loop as stack_loop
 
 
 def create_service_loops(
@@ -134,24 +130,20 @@ async def record_rollout_series(
     """Wait for an active rollout, and record the traffic of rollouts from then on."""
     inherited = {(rollout.id, rollout.canary) for rollout in store.view().rollouts}
     await wait_for_object(store, ROLLOUTS, lambda rollout: not rollout.is_finished)
-    await load(series_loop)
     await series_loop.SeriesLoop(store, clock, now_ns, monitor, inherited).run()
 
 
 async def _run_stacks(
     store: ReplicatedStore, clock: Clock, now_ns: Callable[[], int], open_stream: OpenStream
 ) -> None:
-    await load(stack_loop)
     await stack_loop.StackLoop(store, clock, now_ns, open_stream).run()
 
 
 async def _run_renewals(store: ReplicatedStore, clock: Clock) -> None:
-    await load(renewal_loop)
     await renewal_loop.RenewalLoop(store, clock, token_bytes).run()
 
 
 async def _expire_credentials(store: ReplicatedStore, clock: Clock) -> None:
-    await load(credential_loop)
     await credential_loop.remove_expired_credentials(store, clock)
 
 

@@ -38,7 +38,9 @@ from manager.rollouts.analysis.core.reports import GatewayReports
 from manager.rollouts.core.results import CheckResultCache
 from manager.rollouts.metrics_provider import MetricsProvider
 from manager.runs.loop import OneOffLoop
+from manager.secrets.drivers import loop as driver_loop
 from manager.secrets.drivers.core.admission import is_plugin_secret
+from manager.secrets.vault import loop as sync_loop
 from manager.secrets.vault.core.groups import is_current_synced
 from manager.secrets.vault.reader import VaultReader
 from manager.state.core.tables import SECRETS, VOLUMES
@@ -47,14 +49,9 @@ from manager.trust.standby import run_verifier_standby
 from manager.tunnel.broker import NodeBroker
 from manager.tunnel.tunnels import OpenStream
 from manager.upgrades.raise_schema import SchemaLoop
+from manager.volumes import loop as volume_loop
+from manager.volumes import plugin as csi_plugin
 from skep.process.clock import Clock
-from skep.process.lazy_imports import lazy_imports, load
-
-with lazy_imports():
-    from manager.secrets.drivers import loop as driver_loop
-    from manager.secrets.vault import loop as sync_loop
-    from manager.volumes import loop as volume_loop
-    from manager.volumes import plugin as csi_plugin
 
 T = TypeVar("T")
 
@@ -192,7 +189,6 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
 
 async def _run_secret_drivers(store: ReplicatedStore, clock: Clock, dispatch: DispatchLoop) -> None:
     async def run() -> None:
-        await load(driver_loop)
         await driver_loop.DriverLoop(store, clock, dispatch).run()
 
     await run_on_demand(store, SECRETS, lambda secret: is_plugin_secret(secret.spec), run)
@@ -200,8 +196,6 @@ async def _run_secret_drivers(store: ReplicatedStore, clock: Clock, dispatch: Di
 
 async def _run_volumes(store: ReplicatedStore, clock: Clock) -> None:
     async def run() -> None:
-        await load(volume_loop)
-        await load(csi_plugin)
         await volume_loop.VolumeLoop(store, clock, csi_plugin.connect_controller).run()
 
     await run_on_demand(store, VOLUMES, lambda _: True, run)
@@ -209,7 +203,6 @@ async def _run_volumes(store: ReplicatedStore, clock: Clock) -> None:
 
 async def _sync_secrets(store: ReplicatedStore, clock: Clock, vault: VaultReader) -> None:
     async def run() -> None:
-        await load(sync_loop)
         await sync_loop.SyncLoop(store, clock, vault).run()
 
     try:

@@ -7,7 +7,6 @@ from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING
 
 from starlette.types import ASGIApp
 
@@ -23,6 +22,8 @@ from manager.server.manager_client import ManagerClient
 from manager.server.membership_client import MembershipClient
 from manager.server.raft_status import RaftStatusView
 from manager.server.tls_identity import TlsState
+from manager.standalone import removal as standalone_removal
+from manager.standalone import run as standalone_run
 from manager.startup.autolock import AutolockWatcher
 from manager.startup.bootstrap import BootstrapResult
 from manager.startup.gc_tuning import collect_after_terms
@@ -34,20 +35,13 @@ from manager.state.core.tables import CLUSTERS
 from manager.state.core.watch import WatchFilter
 from manager.state.raft_config import watch_raft_config
 from manager.state.replicated_store import ReplicatedStore
-from manager.trust.lazy_image_verifier import LazyImageVerifier
+from manager.trust.image_verifier import RegistryImageVerifier
+from manager.unlock.auto_unlock import AutoUnlock
 from skep.api.errors import Conflict, SkepError, Unavailable
 from skep.api.http.enforcer import PolicyEnforcer
 from skep.process.clock import Clock
-from skep.process.lazy_imports import lazy_imports
 from skep.process.tasks import finish_in_thread, wait_first
 from skep.transport.channel import Channel
-
-with lazy_imports():
-    from manager.standalone import removal as standalone_removal
-    from manager.standalone import run as standalone_run
-
-if TYPE_CHECKING:
-    from manager.unlock.auto_unlock import AutoUnlock
 
 _TRANSFER_TIMEOUT_S = 1.5
 # How long a removed manager keeps running. This gives the node's daemon time to stop it after a
@@ -86,7 +80,7 @@ class ManagerComponents:
     autolock: AutolockWatcher
     auto_unlock: AutoUnlock | None
     client: ManagerClient
-    image_verifier: LazyImageVerifier
+    image_verifier: RegistryImageVerifier
     membership_client: MembershipClient
     open_channel: Callable[[str], Channel]
     app: ASGIApp

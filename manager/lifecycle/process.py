@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
-from typing import TYPE_CHECKING
 
 from msgspec import Struct
 from starlette.types import ASGIApp
@@ -17,24 +16,20 @@ from manager.server.listeners import (
     listen_on_socket,
     serve_http,
 )
+from manager.standalone import api as standalone_api
+from manager.standalone import bootstrap as standalone_bootstrap
+from manager.standalone import unlock as standalone_unlock
 from manager.startup.autolock import Unlocker
 from manager.startup.gc_tuning import tuned_gc
 from manager.startup.options import InitConfig, ManagerOptions
 from manager.startup.state_directory import StateDirectory
+from manager.unlock.auto_unlock import AutoUnlock
 from skep.api.access.control import AccessControl
 from skep.api.http.listeners import ListenerAccess, listen
 from skep.api.http.server_tls import GetAuthority
+from skep.dashboard.hosted.app import HostedDashboard
 from skep.process.clock import Clock
-from skep.process.lazy_imports import lazy_imports
 from skep.process.tasks import wait_first
-
-with lazy_imports():
-    from manager.standalone import api as standalone_api
-    from manager.standalone import bootstrap as standalone_bootstrap
-    from manager.standalone import unlock as standalone_unlock
-
-if TYPE_CHECKING:
-    from manager.unlock.auto_unlock import AutoUnlock
 
 
 class ReadyNotice(Struct, frozen=True):
@@ -140,8 +135,6 @@ def _create_network_app(
     app = standalone_api.DockerApiApp(api, is_locked, access)
     if not options.has_dashboard:
         return app
-    from skep.dashboard.hosted.app import HostedDashboard  # noqa: PLC0415 - off by default
-
     return HostedDashboard(app, has_policy=lambda: get_authority() is not None, is_locked=is_locked)
 
 

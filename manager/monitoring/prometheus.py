@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from functools import cache
 
+from prometheus_client.exposition import generate_latest
 from prometheus_client.metrics import Counter, Histogram
 from prometheus_client.metrics_core import GaugeMetricFamily
 from prometheus_client.platform_collector import PlatformCollector
@@ -69,8 +70,6 @@ class PrometheusMetrics:
 
     def render(self, extra_gauges: Iterable[Gauge] = ()) -> bytes:
         """Return all metrics, plus `extra_gauges`, in the Prometheus text format."""
-        from prometheus_client.exposition import generate_latest  # noqa: PLC0415 - it takes 1.4 MB
-
         extra_registry = CollectorRegistry()
         extra_registry.register(_GaugeCollector(lambda: extra_gauges))
         return generate_latest(self._registry) + generate_latest(extra_registry)

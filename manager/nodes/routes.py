@@ -11,6 +11,7 @@ from manager.nodes.inspect import inspect_node
 from manager.nodes.list import list_nodes
 from manager.nodes.remove import remove_node
 from manager.nodes.update import update_node
+from manager.orchestrator.drain import plan
 from manager.orchestrator.drain.operations import drain_node, inspect_drain
 from manager.routing.arguments import Query, body
 from manager.routing.envs import Cluster
@@ -20,10 +21,6 @@ from skep.api.http.lists import PageResponse, describe_list, parse_page
 from skep.api.http.openapi import describe
 from skep.api.types.drain_plans import DrainPlan
 from skep.api.types.nodes import ROLE_CHANGE_HEADER, DrainRequest, DrainStatus, Node, NodeSpec
-from skep.process.lazy_imports import lazy_imports
-
-with lazy_imports():
-    from manager.orchestrator.drain import plan
 
 router = APIRouter()
 

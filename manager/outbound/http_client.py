@@ -1,4 +1,4 @@
-"""HTTP client for external servers. Import this module lazily: aiohttp is slow to import."""
+"""HTTP client for external servers."""
 
 from __future__ import annotations
 
@@ -7,15 +7,22 @@ import json
 import ssl
 from collections.abc import Mapping
 from functools import lru_cache
-
-import aiohttp
+from typing import TYPE_CHECKING
 
 from manager.outbound.credentials import NO_CREDENTIALS, HttpCredentials
 from skep.api.exact_url import exact_url
 from skep.api.outbound.core.senders import OutboundResponse
-from skep.api.outbound.session import NETWORK_ERRORS, OutboundSession, ProxyUse, describe_failure
+from skep.api.outbound.session import (
+    OutboundSession,
+    ProxyUse,
+    describe_failure,
+    list_network_errors,
+)
 from skep.api.outbound.tls import create_client_context
 from skep.process.streams import read_within_limit
+
+if TYPE_CHECKING:
+    import aiohttp
 
 _MAX_RESPONSE_BYTES = 1 << 20
 
@@ -57,7 +64,7 @@ async def request(
             ) as response,
         ):
             return await session.describe(response, await _read_body(response))
-    except NETWORK_ERRORS as error:
+    except list_network_errors() as error:
         raise HttpRequestFailed(describe_failure(error)) from None
 
 

@@ -5,16 +5,15 @@ A URL may contain a password or a secret path, so error messages include only it
 
 from __future__ import annotations
 
-import asyncio
 import math
 import re
 from collections.abc import Mapping
-from importlib import import_module
 from urllib.parse import urlencode
 
 import msgspec
 from msgspec import Raw, Struct, field
 
+from manager.outbound import http_client
 from manager.outbound.credentials import NO_CREDENTIALS, HttpCredentials
 from skep.api.errors import InvalidArgument, Unavailable
 from skep.api.outbound.core.senders import OutboundResponse, describe_foreign, is_foreign
@@ -167,11 +166,9 @@ async def _request(
     body: Mapping[str, object] | None = None,
     form: Mapping[str, str] | None = None,
 ) -> OutboundResponse:
-    http = await asyncio.to_thread(import_module, "manager.outbound.http_client")
     try:
-        response: OutboundResponse = await http.request(
+        return await http_client.request(
             method, url, body, CALL_TIMEOUT_S, form=form, credentials=credentials
         )
-    except http.HttpRequestFailed as error:
+    except http_client.HttpRequestFailed as error:
         raise Unavailable(f"{_safe_host(url)}: {error}") from error
-    return response

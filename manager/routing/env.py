@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from manager.access.confirmations import NodeConfirmations
 from manager.access.oidc.interface import IdTokenVerifier
@@ -19,10 +18,8 @@ from manager.rollouts.analysis.core.monitor import RolloutMonitor
 from manager.secrets.vault.interface import FieldSource
 from manager.state.interface import Store
 from manager.trust.interface import ImageVerifier
+from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import Unrestricted
-
-if TYPE_CHECKING:
-    from skep.api.access.rights import Rights
 
 
 @dataclass(frozen=True, slots=True)

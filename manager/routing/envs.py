@@ -9,6 +9,10 @@ from typing import Annotated, Any
 
 from fastapi import Depends, Request
 
+from manager.access.audited_store import AuditedStore
+from manager.access.checked_store import CheckedStore
+from manager.access.core.lockout import run_without_lockout
+from manager.access.store import restrict_env
 from manager.monitoring.events.env import EventsEnv
 from manager.raft.leader_interface import ApiRequest, ApiResponse
 from manager.routing.env import ClusterEnv
@@ -39,8 +43,6 @@ def _create_dependency(name: str) -> Callable[[Request], Awaitable[Any]]:
 async def _get_cluster_env(request: Request) -> ClusterEnv:
     env: ClusterEnv = request.app.state.cluster_env
     if (annotations := get_annotations(request.scope)) is not None:
-        from manager.access.audited_store import AuditedStore  # noqa: PLC0415 - mostly off
-
         # Beneath a restricted user's store, so that it sees only the changes that are admitted.
         env = replace(env, store=AuditedStore(env.store, annotations))
     checked = get_access_request(request.scope)
@@ -64,9 +66,6 @@ def _guard_against_lockout(env: ClusterEnv, request: Request, checked: AccessReq
         or Arguments(parse_pairs(checked.query)).strict_boolean("force")
     ):
         return env
-    from manager.access.checked_store import CheckedStore  # noqa: PLC0415 - off in most clusters
-    from manager.access.core.lockout import run_without_lockout  # noqa: PLC0415 - as above
-
     if principal.kind is PrincipalKind.UNVERIFIED:  # no grant can name an older daemon's client
         identity = UserIdentity(f"unverified {principal.name}")
     else:
@@ -80,8 +79,6 @@ def restrict(env: ClusterEnv, request: Request) -> ClusterEnv:
     """Return the environment that limits a request to its user's rights."""
     if (rights := get_rights(request.scope)) is UNRESTRICTED:
         return env
-    from manager.access.store import restrict_env  # noqa: PLC0415 - off in most clusters
-
     return restrict_env(env, rights, get_operation(request.scope))
 
 

@@ -40,14 +40,11 @@ from manager.state.objects.volume import Volume
 from manager.state.queries.mounts import list_cluster_mounts
 from manager.state.queries.scopes import get_access_policy
 from manager.state.replicated_store import ReplicatedStore
+from manager.volumes.core import placement as volume_placement
 from skep.api.types.tasks import TaskState, TaskStatus
 from skep.process.clock import Clock
-from skep.process.lazy_imports import lazy_imports
 from skep.process.time_slice import TimeSlice
 from skep.process.times import to_api_time
-
-with lazy_imports():
-    from manager.volumes.core import placement as volume_placement
 
 log = structlog.get_logger(__name__)
 

@@ -12,6 +12,7 @@ from manager.routing.env import ClusterEnv
 from manager.secrets.sources import find_source
 from manager.state.objects.owners import get_owner
 from manager.state.objects.secret import Secret
+from skep.api.access.ownership import choose_owner
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.objects import Driver
@@ -52,8 +53,6 @@ def _predict_owner(env: ClusterEnv, spec: SecretSpec, current: Secret | None) ->
     if current is not None:
         env.rights.require("update", "secret", get_owner(current), spec.Name)
         return get_owner(current)
-    from skep.api.access.ownership import choose_owner  # noqa: PLC0415 - off in most clusters
-
     return choose_owner(env.rights, "secret", spec.Name, spec.Labels.get(NAMESPACE_LABEL, ""))
 
 

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from msgspec.structs import astuple, replace
 
+from manager.access.admission.core import references
 from manager.access.core.sockets import check_socket_grant
 from manager.allocator.core.ingress_labels import health_ports
 from manager.gateway.core.admission import check_hosts
@@ -66,8 +67,6 @@ def resolve_networks(tx: View | Transaction, spec: ServiceSpec) -> ServiceSpec:
 def check_content_rights(env: ClusterEnv, spec: ServiceSpec) -> None:
     """Refuse secrets and configs that the user may not use, before an error describes them."""
     if env.rights is not UNRESTRICTED:
-        from manager.access.admission.core import references  # noqa: PLC0415 - off in most clusters
-
         references.check_new_contents(env.store.view(), env.rights, spec)
 
 

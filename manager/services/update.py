@@ -7,6 +7,7 @@ from enum import StrEnum
 
 from msgspec.structs import replace
 
+from manager.access.admission.trials import try_hidden_update
 from manager.allocator.core.port_addresses import list_address_warnings, list_ingress_warnings
 from manager.allocator.core.vips import is_on_ingress
 from manager.autoscale.core.count import is_count_change, keep_count, resolve_count, without_count
@@ -137,8 +138,6 @@ def _restore_hidden_values(
     """Undo the redaction of an inspected spec, which `docker service scale` sends back."""
     if env.rights is UNRESTRICTED:
         return spec
-    from manager.access.admission.trials import try_hidden_update  # noqa: PLC0415 - mostly off
-
     service = resolve_service(env.store.view().services, ref)
     if env.rights.allows("reveal", "service", get_owner(service)):
         return spec

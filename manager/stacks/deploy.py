@@ -11,6 +11,8 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from manager.access.admission import trials
+from manager.access.core.redaction import hide_service_names
 from manager.rollouts.analysis.core.monitor import RolloutMonitor
 from manager.routing.env import ClusterEnv
 from manager.secrets.complete_spec import complete_spec, move_options_to_labels
@@ -94,8 +96,6 @@ async def plan_stack(env: ClusterEnv, request: StackDeployRequest) -> StackPlan:
         plan = replace(plan, Errors=[error.message, *plan.Errors])
     if env.rights is UNRESTRICTED:
         return plan
-    from manager.access.core.redaction import hide_service_names  # noqa: PLC0415 - mostly off
-
     view = env.store.view()
     return replace(plan, Errors=[hide_service_names(e, view, env.rights) for e in plan.Errors])
 
@@ -107,8 +107,6 @@ async def _prepare_request(env: ClusterEnv, request: StackDeployRequest) -> Stac
     check_notes(request.Message, request.Commit, request.CheckoutCommit)
     check_deadline(request.Deadline)
     if env.rights is not UNRESTRICTED:
-        from manager.access.admission import trials  # noqa: PLC0415 - off in most clusters
-
         trials.try_stack_contents(env.store.view(), env.rights, stack)
         await _try_without_requests(env, request)
     if not any(secret.Driver for secret in stack.Secrets):

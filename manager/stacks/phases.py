@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 
 from msgspec.structs import replace
 
+from manager.access.admission.core import references
 from manager.orchestrator.claims.core.binding import store_claim
 from manager.orchestrator.core.defaults import restart_policy
 from manager.orchestrator.core.dependencies import Condition, meets_condition
@@ -179,8 +180,6 @@ def _add_writes(
 
 def _list_used(tx: Transaction, services: Iterable[Service]) -> set[_ObjectKey]:
     """Return these services, with their networks, secrets and configs."""
-    from manager.access.admission.core import references  # noqa: PLC0415 - loads the whole policy
-
     keys = set()
     for spec in (service.spec for service in services):
         keys.add(("service", spec.Name))

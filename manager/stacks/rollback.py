@@ -6,6 +6,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
+from manager.access.core.redaction import hide_service_names
 from manager.orchestrator.core.immediate import make_immediate
 from manager.routing.env import ClusterEnv
 from manager.stacks.apply import apply_snapshot
@@ -54,8 +55,6 @@ async def plan_rollback(
         _, plan = await env.store.dry_run(partial(trial, images=images))
     if env.rights is UNRESTRICTED:
         return plan
-    from manager.access.core.redaction import hide_service_names  # noqa: PLC0415 - mostly off
-
     hide = partial(hide_service_names, state=env.store.view(), rights=env.rights)
     return replace(plan, Warnings=[*map(hide, plan.Warnings)], Errors=[*map(hide, plan.Errors)])
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
+from manager.monitoring.summaries.index_cache import TaskIndexCache
 from manager.routing.env import ClusterEnv
 from manager.services.render import compute_service_status
 from manager.stacks.core.machine import advance
@@ -26,9 +26,6 @@ from skep.api.types.stacks import (
     StackStatus,
 )
 from skep.process.times import to_api_time
-
-if TYPE_CHECKING:
-    from manager.monitoring.summaries.index_cache import TaskIndexCache
 
 _TaskCounts = Mapping[str, tuple[int, int]]
 """The running and desired tasks by service id, where the caller knows them."""

@@ -7,6 +7,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
+from manager.access.admission import changes
 from manager.gateway.core.ca_labels import check_ca_labels
 from manager.networks.remove import delete_network
 from manager.secrets.core.versions import remove_version, retire_version
@@ -163,8 +164,6 @@ def _without_deploy_state(revision: StackRevision) -> StackRevision:
 def _admit(tx: Transaction, revision: StackRevision, *, is_undo: bool = True) -> None:
     """Judge the writes of a savepoint, since objects may have changed hands since the request."""
     if revision.entitlements is not None:
-        from manager.access.admission import changes  # noqa: PLC0415 - off in most clusters
-
         changes.admit_deploy_step(tx, revision, is_undo=is_undo)
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import nullcontext, suppress
-from typing import TYPE_CHECKING
 
 import structlog
 
@@ -16,6 +15,7 @@ from manager.state.core.errors import LaggedBehind
 from manager.state.core.tables import CLUSTERS
 from manager.state.core.watch import WatchFilter
 from manager.state.replicated_store import ReplicatedStore
+from manager.unlock.auto_unlock import AutoUnlock
 from skep.api.access.control import AccessControl
 from skep.api.errors import Overloaded
 from skep.api.swarm_errors import NoLeader
@@ -24,9 +24,6 @@ from skep.pki.tokens import parse_unlock_key
 from skep.process.clock import Clock
 from skep.process.notifier import Notifier
 from skep.process.tasks import finish_in_thread, wait_first
-
-if TYPE_CHECKING:
-    from manager.unlock.auto_unlock import AutoUnlock
 
 log = structlog.get_logger(__name__)
 

@@ -9,14 +9,12 @@ from __future__ import annotations
 import gc
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from manager.leader.run_loops import LeadershipTerms
+from manager.state.replicated_store import ReplicatedStore
+from skep.process.clock import Clock
 from skep.process.tasks import wait_first
-
-if TYPE_CHECKING:
-    from manager.leader.run_loops import LeadershipTerms
-    from manager.state.replicated_store import ReplicatedStore
-    from skep.process.clock import Clock
 
 # Net allocations between collections of the youngest generation. Few objects are in reference
 # cycles, and Python's default of 700 costs a tenth of the manager's CPU time under load.

@@ -9,6 +9,7 @@ from typing import Final
 
 from msgspec import Struct
 
+from manager.access.admission import trials
 from manager.raft.outcomes import NotDone
 from manager.routing.env import ClusterEnv
 from manager.state.core.transaction import Transaction
@@ -29,6 +30,7 @@ from skep.api.errors import InvalidArgument, SkepError
 from skep.api.references import Reference
 from skep.api.types.services import ServiceSpec
 from skep.api.types.trust import TrustMode, TrustPolicy
+from skep.registry.access import check_registry
 from skep.signatures.core.rules import RuleMatch, UntrustedImage
 
 TIMEOUT_S: Final = 20.0
@@ -110,8 +112,6 @@ class ImageAdmission(Struct, frozen=True):
 async def admit_image(env: ClusterEnv, change: ImageChange) -> ImageAdmission:
     """Check the image of one service. Errors: UntrustedImage, PermissionDenied."""
     if env.rights is not UNRESTRICTED and _has_new_image(change) and get_policy(env.store.view()):
-        from manager.access.admission import trials  # noqa: PLC0415 - off in most clusters
-
         await trials.try_service(env, change.spec, change.auth, change.service)
     (admission,) = await check_changes(env, [change])
     if admission.is_refused:
@@ -186,8 +186,6 @@ async def check_images(
 async def check_user_registry(env: ClusterEnv, image: Reference) -> None:
     """Refuse a registry that the user may not make the leader ask. Errors: PermissionDenied."""
     if (rights := env.rights) is not UNRESTRICTED:
-        from skep.registry.access import check_registry  # noqa: PLC0415 - off in most clusters
-
         names = rights.scopes.by_name if rights.cluster.rights else rights.by_scope
         await check_registry(image.domain, rights, [rights.scopes.by_name[name] for name in names])
 

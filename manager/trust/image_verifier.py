@@ -1,10 +1,11 @@
-"""Verify images with the registry client. A manager without a trust policy does not import this."""
+"""Verify images with the registry client."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Self
 
 from manager.trust.interface import SignedImage
 from skep.api.references import Reference
@@ -31,9 +32,10 @@ class RegistryImageVerifier:
         """Implement `ImageVerifier.mirrors`."""
         return self.current.registry_mirrors
 
-    async def reload_settings(self) -> None:
-        """Read the registries' settings again. Errors: InvalidArgument."""
+    async def open(self) -> Self:
+        """Read the registries' settings again, and return the verifier. Errors: InvalidArgument."""
         self.current = await asyncio.to_thread(read_registry_config, self._config_file)
+        return self
 
     async def verify(self, image: Reference, auth: str, signers: Sequence[Signer]) -> SignedImage:
         """Implement `ImageVerifier.verify`."""

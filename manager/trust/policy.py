@@ -25,6 +25,7 @@ from skep.api.errors import NotFound
 from skep.api.references import parse_normalized
 from skep.api.types.trust import ImageVerdict, TrustMode, TrustPolicy, TrustPolicyResponse
 from skep.signatures.core.rules import find_rule, normalize_repository
+from skep.signatures.validate import validate_installed_policy
 
 _MAX_WARNINGS: Final = 50
 
@@ -115,8 +116,6 @@ async def explain_verdict(env: ClusterEnv, image: str, auth: str) -> ImageVerdic
 
 def _validate(policy: TrustPolicy) -> TrustPolicy:
     """Validate a policy, with modules that a manager without a policy does not import."""
-    from skep.signatures.validate import validate_installed_policy  # noqa: PLC0415
-
     return validate_installed_policy(policy)
 
 

@@ -10,15 +10,12 @@ import msgspec
 from manager.inventory.reports import store_report
 from manager.rpc.auth import caller
 from manager.state.replicated_store import ReplicatedStore
+from manager.volumes import node_feed
 from protos.skep.v1.dispatcher_pb2 import ApiValue, VolumesReportResponse, VolumesWatchRequest
 from skep.api.errors import InvalidArgument
 from skep.api.types.cluster_volumes import VolumeReport
 from skep.api.types.node_volumes import InventoryReport
-from skep.process.lazy_imports import lazy_imports
 from skep.transport.server import ServerCall
-
-with lazy_imports():
-    from manager.volumes import node_feed
 
 
 class VolumesService:

@@ -1,4 +1,4 @@
-"""Build URLs that aiohttp sends verbatim. Import this module only where aiohttp is used."""
+"""Build URLs that aiohttp sends verbatim."""
 
 from __future__ import annotations
 

@@ -6,9 +6,8 @@ import re
 from collections.abc import Awaitable, Callable, Set
 from http import HTTPStatus
 from pathlib import Path
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
-import aiohttp
 import msgspec
 
 from skep.api.errors import InvalidArgument
@@ -39,6 +38,9 @@ from skep.registry.session import iter_body, read_body_prefix, read_limited, tra
 from skep.registry.settings import LiveRegistrySettings
 from skep.registry.upload import Uploader
 
+if TYPE_CHECKING:
+    import aiohttp
+
 Result = TypeVar("Result")
 
 _MAX_TAG_LIST_BYTES = 8 << 20
@@ -53,7 +55,7 @@ class _TagList(msgspec.Struct):
 
 
 class HttpRegistry:
-    """Implements `Registry`. It must be created while the event loop is running."""
+    """Implements `Registry`."""
 
     def __init__(self, settings: LiveRegistrySettings) -> None:
         self._settings = settings

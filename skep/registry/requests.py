@@ -6,9 +6,8 @@ from collections.abc import AsyncIterator, Callable, Mapping, Set
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from http import HTTPStatus
+from typing import TYPE_CHECKING
 from urllib.parse import urljoin, urlsplit
-
-import aiohttp
 
 from skep.api.errors import Forbidden, NotFound, SkepError
 from skep.api.outbound.core.senders import OutboundResponse, describe_foreign, is_foreign
@@ -38,6 +37,9 @@ from skep.registry.port import DelegatedAuth
 from skep.registry.retry import with_retry_after
 from skep.registry.session import RegistrySession, read_body_prefix, translate_errors
 from skep.registry.settings import LiveRegistrySettings
+
+if TYPE_CHECKING:
+    import aiohttp
 
 _MAX_ERROR_BODY_BYTES = 64 << 10
 _MAX_REDIRECTS = 5

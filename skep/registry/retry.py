@@ -5,14 +5,16 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
-import aiohttp
 import structlog
 
 from skep.api.errors import SkepError
 from skep.registry.core.errors import RegistryBusy
 from skep.registry.core.retry import parse_retry_after, retry_delay_s
+
+if TYPE_CHECKING:
+    import aiohttp
 
 log = structlog.get_logger(__name__)
 

@@ -8,21 +8,24 @@ import socket
 import ssl
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import contextmanager
+from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
-
-import aiohttp
 
 from skep.api.exact_url import exact_url
 from skep.api.outbound.certs_directory import CERTS_DIRECTORIES, CertsDirectory
 from skep.api.outbound.route import get_proxies
-from skep.api.outbound.session import NETWORK_ERRORS, OutboundSession, ProxyUse
+from skep.api.outbound.session import OutboundSession, ProxyUse, list_network_errors
 from skep.api.outbound.timeouts import READ_TIMEOUT_S
 from skep.api.url_credentials import redact_credentials
+from skep.process.libraries import import_library
 from skep.process.streams import read_within_limit
 from skep.process.ttl_cache import TtlCache
 from skep.registry.activity import record_chunks, record_wait
 from skep.registry.core.endpoints import RegistryEndpoint
 from skep.registry.core.errors import RegistryRefused, RegistryUnreachable
+
+if TYPE_CHECKING:
+    import aiohttp
 
 _LOOKUP_TIMEOUT_S = 10
 _ADDRESSES_TTL_S = 60
@@ -30,7 +33,7 @@ _NEGATIVE_TTL_S = 5
 
 
 class RegistrySession:
-    """Sends individual HTTP requests. It must be created while the event loop is running."""
+    """Sends individual HTTP requests."""
 
     def __init__(self) -> None:
         self._session = OutboundSession(ProxyUse.ALWAYS, is_transfer=True)
@@ -56,6 +59,7 @@ class RegistrySession:
         mapping as `content` is sent form-encoded.
         Errors:  RegistryUnreachable.
         """
+        await import_library("aiohttp")  # `translate_errors` needs it
         with translate_errors(url):
             has_no_tls = url.startswith("http:") and not get_proxies().applies_to(url)
         skip_verify = has_no_tls or (not endpoint.verify and endpoint.is_same_host(url))
@@ -99,11 +103,13 @@ def translate_errors(url: str) -> Iterator[None]:
     """Convert network errors to RegistryUnreachable, with Docker's messages."""
     try:
         yield
-    except NETWORK_ERRORS as error:
+    except list_network_errors() as error:
         raise RegistryUnreachable(url, _describe_error(error)) from error
 
 
 def _describe_error(error: Exception) -> str:
+    import aiohttp  # noqa: PLC0415 - a large library
+
     match error:
         case aiohttp.ClientConnectorCertificateError():
             return f"tls: failed to verify certificate: x509: {error.certificate_error}"
@@ -120,6 +126,8 @@ def _describe_error(error: Exception) -> str:
 
 
 def _describe_connect_error(error: aiohttp.ClientConnectorError) -> str:
+    import aiohttp  # noqa: PLC0415 - a large library
+
     os_error = error.os_error
     if isinstance(error, aiohttp.ClientConnectorDNSError):
         return f"dial tcp: lookup {error.host}: no such host"

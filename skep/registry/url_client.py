@@ -7,9 +7,9 @@ import ssl
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from http import HTTPStatus
+from typing import TYPE_CHECKING
 from urllib.parse import urljoin
 
-import aiohttp
 from yarl import URL
 
 from skep.api.errors import InvalidArgument, NotFound, SkepError, Unavailable
@@ -19,6 +19,10 @@ from skep.api.outbound.route import get_proxies
 from skep.api.outbound.session import OutboundSession, ProxyUse
 from skep.api.outbound.tls import create_client_context
 from skep.api.url_credentials import redact_credentials
+from skep.process.libraries import import_library
+
+if TYPE_CHECKING:
+    import aiohttp
 
 _REDIRECT_STATUSES = frozenset({301, 302, 303, 307, 308})
 _MAX_REDIRECTS = 10
@@ -35,6 +39,7 @@ class UrlClient:
         self, url: str, headers: Mapping[str, str], authorization: str = ""
     ) -> AsyncIterator[aiohttp.ClientResponse]:
         """Yield the response after all redirects, with its body as the server encoded it."""
+        await import_library("aiohttp")  # `translate_errors` needs it
         session = OutboundSession(ProxyUse.ALWAYS, is_transfer=True)
         async with session, await self._get(session, url, headers, authorization) as response:
             yield response

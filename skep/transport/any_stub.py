@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, TypeAlias
 
+from skep.transport.channel import Channel
 from skep.transport.methods import find_methods
 
 if TYPE_CHECKING:
     import grpc.aio
 
-    from skep.transport.channel import Channel
 
 AnyChannel: TypeAlias = "grpc.aio.Channel | Channel"
 

@@ -1,6 +1,6 @@
 """A client for Vault and OpenBao, shared by managers and nodes.
 
-    client.py    the HTTP calls; import it lazily, because aiohttp is slow to import
+    client.py    the HTTP calls
     errors.py    failures, by what the caller can do about them
     core/        pure code: responses and settings
 

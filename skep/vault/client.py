@@ -5,20 +5,27 @@ from __future__ import annotations
 import base64
 import ssl
 from collections.abc import Mapping
-from typing import Final, Self
+from typing import TYPE_CHECKING, Final, Self
 from urllib.parse import quote, urlencode, urlsplit
 
-import aiohttp
 import msgspec
 
 from skep.api.exact_url import exact_url
 from skep.api.outbound.certs_directory import CERTS_DIRECTORIES, CertsDirectory, UnusableCertificate
-from skep.api.outbound.session import NETWORK_ERRORS, OutboundSession, ProxyUse, describe_failure
+from skep.api.outbound.session import (
+    OutboundSession,
+    ProxyUse,
+    describe_failure,
+    list_network_errors,
+)
 from skep.api.outbound.timeouts import CALL_TIMEOUT_S
 from skep.api.outbound.tls import NoCaCertificate
 from skep.process.streams import read_within_limit
 from skep.vault.core.responses import VaultResponse, VaultToken, decode_response
 from skep.vault.errors import VaultRefused, VaultUnavailable, VaultUnreachable
+
+if TYPE_CHECKING:
+    import aiohttp
 
 _MAX_RESPONSE_BYTES: Final = 2 << 20
 _MAX_CONNECTIONS: Final = 16
@@ -132,7 +139,7 @@ class VaultClient:
                 timeout_s=self._timeout_s,
             ) as response:
                 status, content = response.status, await _read_body(path, response)
-        except NETWORK_ERRORS as error:
+        except list_network_errors() as error:
             reason = describe_failure(error)
             raise VaultUnreachable(f"cannot reach Vault at {host}: {reason}") from None
         return decode_response(path, status, content)

@@ -20,7 +20,6 @@ from urllib.parse import urlencode
 import pytest
 from msgspec.structs import replace
 
-from engine.builder.buildkit.lazy_server import TraceEncoder
 from engine.builder.classic import build as classic_build
 from engine.builder.classic.active_builds import ActiveBuilds
 from engine.builder.client import BuildClient, LocalFilesRequest, RegistryCredentials
@@ -33,6 +32,7 @@ from engine.builder.progress.journal import ProgressJournal
 from engine.builder.requests import BuildRequest, BuildResult, Export
 from engine.builder.sources.uploaded_contexts import UploadedClient
 from engine.routes import build
+from protos.buildkit.control_pb2 import StatusResponse
 from skep.api.access.control import ALLOW_ALL
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import InvalidArgument, NotFound
@@ -84,9 +84,6 @@ class FakeSessions:
         assert "s1" == session_id
         folders = dict.fromkeys(["context", "dockerfile"], self.root)
         return FakeBuildClient(folders=folders, secrets={"s": b"secret"})
-
-    async def get_trace_encoder(self) -> TraceEncoder:
-        return lambda events: [type(event).__name__.encode() for event in events]
 
 
 class FakeOperations:
@@ -315,7 +312,8 @@ async def test_version_2_streams_buildkit_traces(client: Client) -> None:
 
     *traces, last = lines(reply)
     assert {"moby.buildkit.trace"} == {line["id"] for line in traces}
-    assert "VertexLog" in b"".join(base64.b64decode(line["aux"]) for line in traces).decode()
+    responses = [StatusResponse.FromString(base64.b64decode(line["aux"])) for line in traces]
+    assert b"x" in b"".join(entry.msg for response in responses for entry in response.logs)
     assert {"id": "moby.image.id", "aux": {"ID": IMAGE}} == last
 
 

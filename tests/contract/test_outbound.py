@@ -44,8 +44,8 @@ from skep.api.references import parse_normalized
 from skep.api.types.providers import LoginProvider, Provider
 from skep.api.types.registry import AuthConfig
 from skep.process.clock import SystemClock
+from skep.registry.client import HttpRegistry
 from skep.registry.core.errors import RegistryBusy, RegistryUnreachable
-from skep.registry.lazy import LazyRegistry
 from skep.signatures.core.errors import VerificationUnavailable
 from skep.signatures.keyless.tuf_cache import fetch_trusted_root
 from skep.signatures.registry_repository import RegistryRepository
@@ -148,7 +148,7 @@ async def use_registry(server: Server, operation):
     server.add("/v2/", {})
     server.answers["/v2/x/manifests/latest"] = Answer(200, MANIFEST)
     insecure = (server.host,) if server.url.startswith("http:") else ()
-    client = LazyRegistry(LiveSettings(Settings(insecure_registries=insecure)))
+    client = HttpRegistry(LiveSettings(Settings(insecure_registries=insecure)))
     try:
         return await operation(client, parse_normalized(f"{server.host}/x:latest"))
     finally:

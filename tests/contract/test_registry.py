@@ -16,9 +16,9 @@ from engine.settings import LiveSettings, Settings
 from skep.api.errors import Forbidden, InvalidArgument, NotFound, SkepError, Unsupported
 from skep.api.references import Reference, parse_normalized
 from skep.api.types.registry import AuthConfig
+from skep.registry.client import HttpRegistry
 from skep.registry.core.errors import LoginFailed, RegistryRefused
 from skep.registry.core.manifest import Descriptor
-from skep.registry.lazy import LazyRegistry
 from skep.registry.port import Registry
 from tests.fakes.token_server import TokenRegistry, serve_tokens
 from tests.support.ports import free_port
@@ -35,7 +35,7 @@ def digest_of(content: bytes) -> str:
 @pytest_asyncio.fixture
 async def client() -> AsyncIterator[Registry]:
     """Yield a client that makes at most two attempts."""
-    registry = LazyRegistry(LiveSettings(Settings(max_download_attempts=2)))
+    registry = HttpRegistry(LiveSettings(Settings(max_download_attempts=2)))
     yield registry
     await registry.close()
 
@@ -322,7 +322,7 @@ async def test_mirror_404_is_reported_when_docker_hub_is_unreachable(
     for name in ("HTTPS_PROXY", "https_proxy"):
         monkeypatch.setenv(name, f"http://127.0.0.1:{free_port()}")  # nothing listens there
     server.allows_anonymous = True
-    client = LazyRegistry(LiveSettings(Settings(registry_mirrors=(f"http://{server.host}",))))
+    client = HttpRegistry(LiveSettings(Settings(registry_mirrors=(f"http://{server.host}",))))
 
     with pytest.raises(NotFound, match=r"manifest for busybox:nosuch not found.*proxyconnect"):
         await client.manifest(parse_normalized("busybox:nosuch"), None)

@@ -14,8 +14,8 @@ from aiohttp import ClientConnectorCertificateError, ClientSession, web
 from engine.settings import LiveSettings, Settings
 from skep.api.outbound.certs_directory import CertsDirectory, UnusableCertificate
 from skep.api.references import parse_normalized
+from skep.registry.client import HttpRegistry
 from skep.registry.core.errors import RegistryUnreachable
-from skep.registry.lazy import LazyRegistry
 from tests.support.certificates import create_context, make_certificates
 
 MANIFEST = b'{"schemaVersion":2}'
@@ -74,7 +74,7 @@ async def test_client_certificate_is_presented_once_installed(
     host: str, keys: Path, certs_d: Path
 ) -> None:
     """A new certificate is used without a restart."""
-    client = LazyRegistry(LiveSettings(Settings()))
+    client = HttpRegistry(LiveSettings(Settings()))
     name = parse_normalized(f"{host}/x:latest")
     with pytest.raises(RegistryUnreachable):
         await client.manifest(name, None)

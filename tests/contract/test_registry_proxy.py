@@ -17,7 +17,7 @@ from engine.settings import LiveSettings, Settings
 from skep.api.errors import SkepError
 from skep.api.references import parse_normalized
 from skep.api.types.registry import AuthConfig
-from skep.registry.lazy import LazyRegistry
+from skep.registry.client import HttpRegistry
 from tests.fakes.token_server import TokenRegistry, serve_tokens
 from tests.support.certificates import make_certificates
 
@@ -46,7 +46,7 @@ async def proxy() -> AsyncIterator[TokenRegistry]:
 
 async def fetch_manifest(host: str, auth: AuthConfig | None = None) -> bytes:
     """Fetch the manifest of the image x from an insecure registry, with a new client."""
-    client = LazyRegistry(LiveSettings(Settings(insecure_registries=(host,))))
+    client = HttpRegistry(LiveSettings(Settings(insecure_registries=(host,))))
     try:
         return (await client.manifest(parse_normalized(f"{host}/x:latest"), auth)).document
     finally:
@@ -160,7 +160,7 @@ async def test_a_proxy_that_refuses_is_named_without_its_password(
 ) -> None:
     """The fake proxy does not support CONNECT."""
     environment.setenv("HTTPS_PROXY", f"http://me:secret@{proxy.host}")
-    client = LazyRegistry(LiveSettings(Settings()))
+    client = HttpRegistry(LiveSettings(Settings()))
 
     with pytest.raises(SkepError, match="the proxy answered 404") as caught:
         await client.manifest(parse_normalized("registry.invalid/x:latest"), None)

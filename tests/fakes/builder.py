@@ -13,7 +13,7 @@ from types import SimpleNamespace
 import pytest
 
 from engine.builder.buildkit import control_service, server, solver, worker
-from engine.builder.buildkit.lazy_server import LazyBuildServer
+from engine.builder.buildkit.server import BuildKitServer
 from engine.builder.cache.core.usage import CacheUsage, PruneRule
 from engine.builder.client import BuildClient, LocalFilesRequest, RegistryCredentials
 from engine.builder.dockerfile.errors import StepFailed
@@ -89,7 +89,7 @@ class FakeBuilder:
         self.was_cancelled = asyncio.Event()
         self.was_released = asyncio.Event()
 
-    def create_server(self, monkeypatch: pytest.MonkeyPatch) -> LazyBuildServer:
+    def create_server(self, monkeypatch: pytest.MonkeyPatch) -> BuildKitServer:
         """Return a BuildKit server that calls this fake instead of the builder's operations."""
         monkeypatch.setattr(solver, "run_build", self.build)
         monkeypatch.setattr(solver, "export", self.export)
@@ -107,7 +107,7 @@ class FakeBuilder:
             history_dir=self.root / "history",
             host_gateway="172.17.0.1",
         )
-        return LazyBuildServer(env)
+        return BuildKitServer(env)
 
     async def platforms(self, env: BuildEnv) -> list[OciPlatform]:
         """Return the native platform only."""

@@ -19,15 +19,12 @@ from manager.rollouts.core.results import CheckResultCache
 from manager.runs.loop import OneOffLoop
 from manager.secrets.vault.loop import SyncLoop
 from manager.state.replicated_store import ReplicatedStore
-from skep.process.lazy_imports import load_all
 from tests.fakes.metrics_provider import FakeMetricsProvider
 from tests.fakes.proposer import FakeProposer
 from tests.fakes.small_cluster import SmallCluster
 from tests.fakes.tunnels import FakeTunnels
 from tests.fakes.vault import FakeVault
 from tests.stateful.virtual_time import VirtualLoop
-
-load_all()  # a loop would import its module in a thread, which the simulated clock does not await
 
 _COMMIT_S = 0.002
 

@@ -16,18 +16,15 @@ import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from pathlib import Path
 
+from engine.adapters.images import gzip_stream
 from engine.adapters.images.archive_staging import DiskStagedArchive, stage_archive
 from engine.adapters.images.byte_queue import read_in_thread
 from engine.adapters.unpacking.source import decompress_stream
 from engine.adapters.unpacking.tar import TarError
 from skep.api.errors import Internal, InvalidArgument, NoSpaceLeft, NotFound
 from skep.api.references import DIGEST_HEX_LENGTHS, is_digest
-from skep.process.lazy_imports import lazy_imports
 from skep.process.tasks import cancel, finish_in_thread
 from skep.registry.core.digest import algorithm_of, hex_of
-
-with lazy_imports():
-    from engine.adapters.images import gzip_stream
 
 _CHUNK_BYTES = 1 << 20
 _HASH_POLL_INTERVAL_S = 0.05

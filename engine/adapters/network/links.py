@@ -11,7 +11,7 @@ from ipaddress import ip_interface
 from pathlib import Path
 from typing import TypeVar
 
-from engine.adapters.network import host_links, loopback, namespaces, netlink
+from engine.adapters.network import host_links, loopback, moved_links, namespaces, netlink
 from engine.adapters.network.bridges import HostBridges
 from engine.adapters.network.host_links import delete_link, link_exists, translate_errors
 from engine.adapters.network.link_parents import create_subinterface, ensure_parent
@@ -25,11 +25,7 @@ from engine.adapters.network.user_namespace import create_namespaces
 from engine.adapters.own_thread import run_in_new_thread
 from engine.ports.network import BridgeSpec, DefaultRoute, LinkSpec, Repairs, UserNamespace
 from skep.api.subnet_choice import is_default_route
-from skep.process.lazy_imports import lazy_imports
 from skep.process.tasks import finish_in_thread
-
-with lazy_imports():
-    from engine.adapters.network import moved_links
 
 T = TypeVar("T")
 

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from weakref import WeakValueDictionary
 
+from msgspec import Struct
+
+from engine.builder.access.responses import render_message
 from engine.builder.build import release_result
 from engine.builder.buildkit.bridge_service import BridgeService
 from engine.builder.buildkit.builds import BuildRegistry
@@ -18,18 +22,31 @@ from engine.builder.buildkit.history import BuildHistory
 from engine.builder.buildkit.history_content import HistoryContentService
 from engine.builder.buildkit.http2.call import Call, Headers
 from engine.builder.buildkit.http2.server import GrpcServer, Handler
-from engine.builder.buildkit.lazy_server import BuildPeer, TraceEncoder
-from engine.builder.buildkit.progress import encode_trace
 from engine.builder.buildkit.sessions import SessionManager
 from engine.builder.buildkit.solver import BuildKitSolver
 from engine.builder.buildkit.tunnel import SessionTunnel
 from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
+from skep.api.access.control import CallCheck
+from skep.api.access.redactor import Redactor
 from skep.api.access.request import AccessRequest
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.http.hijack import Duplex
 
 SESSION_METHOD = "/moby.buildkit.v1.Control/Session"
+
+
+class BuildPeer(Struct, frozen=True):
+    """The client of a connection.
+
+    user:      its name in grants; "" for local root, and without a policy.
+    check:     the access check of each call.
+    restrict:  returns the environment for a call that has passed the check.
+    """
+
+    user: str
+    check: CallCheck
+    restrict: Callable[[BuildEnv, AccessRequest | None], BuildEnv]
 
 
 @dataclass(eq=False)
@@ -80,10 +97,6 @@ class BuildKitServer:
         session = await state.sessions.get(session_id)
         return SessionClient(session=session, cache_dirs=env.cache_dirs)
 
-    async def get_trace_encoder(self) -> TraceEncoder:
-        """Implement `BuildSessions.get_trace_encoder`."""
-        return encode_trace
-
     async def serve_session(self, client: Duplex, headers: Headers, peer: BuildPeer) -> None:
         """Serve a client's session until it closes."""
         state = self._users.setdefault(peer.user, _UserState())
@@ -113,7 +126,4 @@ def _restrict_responses(call: Call, request: AccessRequest | None) -> None:
     if request is None or (rights := request.rights) is UNRESTRICTED:
         return
     if request.operation.action in ("list", "inspect", "watch", "delete"):
-        from engine.builder.access.responses import render_message  # noqa: PLC0415 - as above
-        from skep.api.access.redactor import Redactor  # noqa: PLC0415 - off in most clusters
-
         call.render = partial(render_message, clearance=Redactor(request, rights).clearance)

@@ -72,12 +72,13 @@ async def build_classic(
     check_exports(env, spec.exports)
     with env.active_builds.register(spec.build_id):
         async with _open_client(env, sessions, spec, chunks) as client:
-            trace_encoder = await sessions.get_trace_encoder() if spec.wants_trace else None
-            dockerfile = None if trace_encoder else await _read_dockerfile(client, spec.request)
+            dockerfile = None if spec.wants_trace else await _read_dockerfile(client, spec.request)
             spec = replace(spec, request=replace(spec.request, parsed=dockerfile))
             options = spec.request.options
             output = ClassicOutput(dockerfile, options.target, use_cache=options.no_cache is None)
-            encoder = create_encoder(writer, output, trace_encoder, is_quiet=spec.is_quiet)
+            encoder = create_encoder(
+                writer, output, wants_trace=spec.wants_trace, is_quiet=spec.is_quiet
+            )
             try:
                 async with _stream_progress(encoder) as journal:
                     response = await _build_and_export(env, spec, client, journal)

@@ -8,20 +8,16 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
-from engine.builder.buildkit.lazy_server import TraceEncoder
 from engine.builder.client import BuildClient, LocalFilesRequest, RegistryCredentials
 from engine.builder.env import BuildEnv
 from skep.registry.port import Registry
 
 
 class BuildSessions(Protocol):
-    """Gives `POST /build` access to BuildKit sessions and BuildKit's progress format."""
+    """Gives `POST /build` access to BuildKit sessions."""
 
     async def get_client(self, env: BuildEnv, user: str, session_id: str) -> BuildClient:
         """Return the client of a user's session, waiting briefly for it. Errors: NotFound."""
-
-    async def get_trace_encoder(self) -> TraceEncoder:
-        """Return an encoder of build progress in BuildKit's format."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,7 +6,7 @@ import base64
 from collections.abc import Mapping, Sequence
 from typing import Protocol
 
-from engine.builder.buildkit.lazy_server import TraceEncoder
+from engine.builder.buildkit.progress import encode_trace
 from engine.builder.classic.output import ClassicOutput
 from engine.builder.progress.events import ProgressEvent, VertexStatus
 from engine.builder.requests import STAGE_IDS
@@ -49,15 +49,15 @@ class ProgressEncoder(Protocol):
 def create_encoder(
     writer: ProgressWriter,
     output: ClassicOutput,
-    trace_encoder: TraceEncoder | None,
     *,
+    wants_trace: bool,
     is_quiet: bool,
 ) -> ProgressEncoder:
     """Return the encoder for the format that the client requested."""
     if is_quiet:
         return _QuietEncoder(writer, output)
-    if trace_encoder is not None:
-        return _TraceEncoder(writer, trace_encoder)
+    if wants_trace:
+        return _TraceEncoder(writer)
     return _ClassicEncoder(writer, output)
 
 
@@ -126,12 +126,11 @@ class _QuietEncoder:
 class _TraceEncoder:
     """Writes BuildKit's `StatusResponse` messages."""
 
-    def __init__(self, writer: ProgressWriter, trace_encoder: TraceEncoder) -> None:
+    def __init__(self, writer: ProgressWriter) -> None:
         self._writer = writer
-        self._trace_encoder = trace_encoder
 
     def feed(self, events: Sequence[ProgressEvent]) -> None:
-        for message in self._trace_encoder(events):
+        for message in encode_trace(events):
             self._writer.report_build_aux(base64.b64encode(message).decode(), _TRACE_AUX_ID)
 
     def fail(self) -> None:

@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
+from engine.builder.dockerfile.instructions import LineRange
 from skep.api.errors import InvalidArgument, NotFound
-
-if TYPE_CHECKING:  # an idle daemon loads these errors, but no instructions
-    from engine.builder.dockerfile.instructions import LineRange
 
 
 class DockerfileError(InvalidArgument):

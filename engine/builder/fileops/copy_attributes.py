@@ -5,13 +5,12 @@ from __future__ import annotations
 import os
 import stat
 
+from engine.builder.fileops.core.chmod import ChmodSpec
 from engine.builder.fileops.xattrs import CAPABILITY_XATTR, read_xattrs, set_xattr
 from engine.core.runtime.file_capabilities import capability_to_host
+from engine.core.runtime.id_maps import IdMaps
 
 TYPE_CHECKING = False  # importing typing would slow down the worker process
-if TYPE_CHECKING:
-    from engine.builder.fileops.core.chmod import ChmodSpec
-    from engine.core.runtime.id_maps import IdMaps
 
 
 class CopyAttributes:

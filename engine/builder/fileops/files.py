@@ -16,6 +16,7 @@ from engine.adapters.worker_launcher import (
     ProcessRunner,
     run_with_processes,
 )
+from engine.builder.dockerfile import wildcards
 from engine.builder.fileops import jobs, read_files
 from engine.builder.fileops.content_hash import HashBudgetExceeded
 from engine.builder.fileops.core.chown import LinkRequiresNumericOwner, resolve_owner
@@ -29,13 +30,9 @@ from engine.builder.fileops.hash_cache import (
 from engine.builder.fileops.layer_directory import CopyConflict
 from engine.builder.fileops.process import run_job
 from engine.builder.fileops.select_sources import MissingPath, read_small_file
+from engine.builder.plan import steps
 from engine.core.runtime.id_maps import IdMaps, UnmappedId
 from skep.api.errors import InvalidArgument
-from skep.process.lazy_imports import lazy_imports
-
-with lazy_imports():
-    from engine.builder.dockerfile import wildcards
-    from engine.builder.plan import steps
 
 Result = TypeVar("Result")
 

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import importlib
 import os
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from engine.builder.client import SMALL_FILE_BYTES
 from engine.builder.fileops.archives import open_archive
@@ -17,8 +15,10 @@ from engine.builder.fileops.file_tree import FileTree, NewLayer
 from engine.builder.fileops.files import FileOps
 from engine.builder.fileops.select_sources import read_small_file
 from engine.builder.fileops.xattrs import remove_xattrs
+from engine.builder.plan import steps
 from engine.builder.plan.git_url import GitUrl
 from engine.builder.sources.git import GitSource
+from engine.builder.sources.http_download import HttpDownloader
 from engine.builder.sources.provider import (
     CachedSource,
     DownloadProgress,
@@ -29,14 +29,7 @@ from engine.builder.sources.source_cache import SourceCache, SourceMetadata
 from skep.api.errors import InvalidArgument
 from skep.api.url_credentials import redact_credentials
 from skep.process.clock import Clock
-from skep.process.lazy_imports import lazy_imports
 from skep.process.tasks import finish_in_thread
-
-with lazy_imports():
-    from engine.builder.plan import steps
-
-if TYPE_CHECKING:
-    from engine.builder.sources.http_download import HttpDownloader
 
 _CONTEXT_KIND = "source.http"
 
@@ -47,7 +40,7 @@ class DiskSourceProvider:
     def __init__(self, root: Path, files: FileOps, clock: Clock) -> None:
         self._files = files
         self._cache = SourceCache(root, clock)
-        self._downloader: HttpDownloader | None = None
+        self._downloader = HttpDownloader(self._cache)
         self._git = GitSource(self._cache)
 
     async def write_inline_files(self, source: steps.InlineFiles) -> SourceLease:
@@ -60,17 +53,7 @@ class DiskSourceProvider:
         self, source: steps.RemoteFile, progress: DownloadProgress, authorization: str = ""
     ) -> SourceLease:
         """Provide a directory with the downloaded file."""
-        return await (await self._get_downloader()).acquire(source, progress, authorization)
-
-    async def _get_downloader(self) -> HttpDownloader:
-        """Return the HTTP downloader, imported on first use because few builds need it."""
-        if self._downloader is None:
-            module = await asyncio.to_thread(
-                importlib.import_module, "engine.builder.sources.http_download"
-            )
-            if self._downloader is None:
-                self._downloader = module.HttpDownloader(self._cache)
-        return self._downloader
+        return await self._downloader.acquire(source, progress, authorization)
 
     async def clone(self, url: GitUrl, credentials: GitCredentials) -> SourceLease:
         """Provide the checkout of a commit."""

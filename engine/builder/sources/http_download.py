@@ -10,10 +10,9 @@ from contextlib import suppress
 from email.utils import parsedate_to_datetime
 from http import HTTPStatus
 from pathlib import Path
+from typing import TYPE_CHECKING
 from urllib.parse import unquote, urlsplit
 from weakref import WeakValueDictionary
-
-import aiohttp
 
 from engine.builder.plan.git_url import compute_url_cache_key
 from engine.builder.plan.steps import RemoteFile
@@ -27,6 +26,9 @@ from skep.process.tasks import finish_in_thread
 from skep.registry.download import BlobFile
 from skep.registry.session import translate_errors
 from skep.registry.url_client import UrlClient, check_status
+
+if TYPE_CHECKING:
+    import aiohttp
 
 _SOURCE_KIND = "source.http"
 _MAX_BYTES = 100 << 30

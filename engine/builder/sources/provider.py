@@ -5,15 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from msgspec import Struct
 
 from engine.builder.fileops.file_tree import FileTree
 from engine.builder.plan.git_url import GitUrl
-
-if TYPE_CHECKING:  # only a build loads it
-    from engine.builder.plan.steps import InlineFiles, RemoteFile
+from engine.builder.plan.steps import InlineFiles, RemoteFile
 
 DownloadProgress = Callable[[int, int], None]
 """A callback for the bytes received so far and the total, 0 if unknown."""

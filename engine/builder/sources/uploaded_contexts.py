@@ -18,18 +18,15 @@ from engine.builder.client import (
     LocalFilesRequest,
     RegistryCredentials,
 )
+from engine.builder.dockerfile import path_patterns
 from engine.builder.fileops.xattrs import remove_xattrs
 from engine.builder.plan.options import CONTEXT
 from engine.ports.archiver import Archiver, ExtractRequest, StoppedRootfs
 from skep.api.errors import InvalidArgument, NotFound, Unsupported
 from skep.api.ids import new_id
-from skep.process.lazy_imports import lazy_imports
 from skep.process.tasks import finish_in_thread
 from skep.registry.core.auth import registry_domain
 from skep.registry.port import Registry
-
-with lazy_imports():
-    from engine.builder.dockerfile import path_patterns
 
 _CONTEXT_NAMES = frozenset({CONTEXT, "dockerfile"})
 _TRASH = ".trash"

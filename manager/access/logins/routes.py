@@ -3,15 +3,27 @@
 Each route imports its operation, since most clusters have no users.
 """
 
-# ruff: noqa: PLC0415 - see above
-
 from __future__ import annotations
 
 from contextlib import AbstractAsyncContextManager
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 from fastapi import APIRouter, Request
 
+from manager.access.logins.certificates import log_in_with_token
+from manager.access.logins.core.tokens import Caller
+from manager.access.logins.operations import (
+    create_token,
+    create_user,
+    list_tokens,
+    list_users,
+    log_out,
+    remove_user,
+    revoke,
+    revoke_user,
+    update_user,
+)
+from manager.access.logins.sessions import start_session_with_token
 from manager.routing.arguments import Query, body
 from manager.routing.envs import FORCE_QUERY, Cluster
 from skep.api.access.unrestricted import UNRESTRICTED
@@ -32,9 +44,6 @@ from skep.api.types.logins import (
     UserStatus,
 )
 
-if TYPE_CHECKING:
-    from manager.access.logins.core.tokens import Caller
-
 router = APIRouter()
 
 _CHANGE = describe(AccessChangeResponse, query=FORCE_QUERY)
@@ -52,8 +61,6 @@ async def post_login(
     env: Cluster, request: Request, login: Annotated[TokenLoginRequest, body(TokenLoginRequest)]
 ) -> JsonResponse:
     """Exchange a token and a signing request for a certificate."""
-    from manager.access.logins.certificates import log_in_with_token
-
     annotate(request.scope, method="token")
     async with limit_failed_logins(request):
         response = await log_in_with_token(env, login)
@@ -66,8 +73,6 @@ async def post_session_login(
     env: Cluster, request: Request, login: Annotated[SessionRequest, body(SessionRequest)]
 ) -> JsonResponse:
     """Exchange a token for a session, which is a short-lived token."""
-    from manager.access.logins.sessions import start_session_with_token
-
     annotate(request.scope, method="token")
     async with limit_failed_logins(request):
         response = await start_session_with_token(env, login)
@@ -78,16 +83,12 @@ async def post_session_login(
 @router.post("/cluster/access/logout", openapi_extra=describe(AccessChangeResponse))
 async def post_logout(env: Cluster, request: Request) -> JsonResponse:
     """Revoke the certificate or token of this request."""
-    from manager.access.logins.operations import log_out
-
     return JsonResponse(await log_out(env, _get_caller(request)))
 
 
 @router.get("/cluster/access/users", openapi_extra=describe(list[UserStatus]))
 async def get_users(env: Cluster) -> JsonResponse:
     """List the users."""
-    from manager.access.logins.operations import list_users
-
     return JsonResponse(list_users(env))
 
 
@@ -96,8 +97,6 @@ async def post_user(
     env: Cluster, request: Request, spec: Annotated[UserSpec, body(UserSpec)]
 ) -> EmptyResponse:
     """Create a user."""
-    from manager.access.logins.operations import create_user
-
     annotate(request.scope, name=spec.Name, groups=spec.Groups)
     await create_user(env, spec)
     return EmptyResponse(201)
@@ -108,8 +107,6 @@ async def post_user_update(
     env: Cluster, request: Request, name: str, change: Annotated[GroupChange, body(GroupChange)]
 ) -> JsonResponse:
     """Change the groups of a user."""
-    from manager.access.logins.operations import update_user
-
     annotate(request.scope, added=change.Add, removed=change.Remove)
     return JsonResponse(await update_user(env, name, change))
 
@@ -117,16 +114,12 @@ async def post_user_update(
 @router.post("/cluster/access/users/{name:path}/revoke", openapi_extra=_CHANGE)
 async def post_user_revoke(env: Cluster, name: str) -> JsonResponse:
     """Revoke all tokens and certificates of a user."""
-    from manager.access.logins.operations import revoke_user
-
     return JsonResponse(await revoke_user(env, name))
 
 
 @router.delete("/cluster/access/users/{name:path}", openapi_extra=_CHANGE)
 async def delete_user(env: Cluster, name: str) -> JsonResponse:
     """Remove a user, with the credentials and the grants to the user's name."""
-    from manager.access.logins.operations import remove_user
-
     return JsonResponse(await remove_user(env, name))
 
 
@@ -135,8 +128,6 @@ async def post_token(
     env: Cluster, request: Request, spec: Annotated[TokenSpec, body(TokenSpec)]
 ) -> JsonResponse:
     """Create a token. Only this response shows it."""
-    from manager.access.logins.operations import create_token
-
     caller = _get_caller(request)
     annotate(request.scope, name=spec.User or caller.name, one_time=spec.OneTime)
     response = await create_token(env, caller, spec)
@@ -149,22 +140,16 @@ async def post_token(
 )
 async def get_credentials(env: Cluster, request: Request, query: Query) -> JsonResponse:
     """List valid tokens and certificates: the sender's own, or all for an administrator."""
-    from manager.access.logins.operations import list_tokens
-
     return JsonResponse(list_tokens(env, _get_caller(request), query.text("user")))
 
 
 @router.delete("/cluster/access/credentials/{ref}", openapi_extra=_CHANGE)
 async def delete_credential(env: Cluster, request: Request, ref: str) -> JsonResponse:
     """Revoke a token or certificate, and all that were obtained with it."""
-    from manager.access.logins.operations import revoke
-
     return JsonResponse(await revoke(env, _get_caller(request), ref))
 
 
 def _get_caller(request: Request) -> Caller:
-    from manager.access.logins.core.tokens import Caller
-
     checked = get_access_request(request.scope)
     is_admin = get_rights(request.scope) is UNRESTRICTED
     if checked is None:

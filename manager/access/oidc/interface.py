@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
 
+from manager.access.oidc.core.tokens import IdToken
 from skep.api.types.providers import Provider
-
-if TYPE_CHECKING:
-    from manager.access.oidc.core.tokens import IdToken
 
 
 class IdTokenVerifier(Protocol):

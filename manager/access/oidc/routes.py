@@ -8,6 +8,11 @@ from typing import Annotated
 from fastapi import APIRouter, Request
 
 from manager.access.logins.routes import limit_failed_logins
+from manager.access.oidc.login import (
+    list_providers,
+    log_in_with_id_token,
+    start_session_with_id_token,
+)
 from manager.routing.arguments import body
 from manager.routing.envs import Cluster
 from skep.api.http.bodies import JsonResponse
@@ -27,8 +32,6 @@ router = APIRouter()
 @router.get("/cluster/access/login/providers", openapi_extra=describe(list[LoginProvider]))
 async def get_providers(env: Cluster) -> JsonResponse:
     """List the providers, with the settings that a client needs to get an ID token."""
-    from manager.access.oidc.login import list_providers  # noqa: PLC0415 - off in most clusters
-
     return JsonResponse(list_providers(env))
 
 
@@ -37,8 +40,6 @@ async def post_id_token_login(
     env: Cluster, request: Request, login: Annotated[IdTokenLoginRequest, body(IdTokenLoginRequest)]
 ) -> JsonResponse:
     """Exchange an ID token and a signing request for a certificate."""
-    from manager.access.oidc.login import log_in_with_id_token  # noqa: PLC0415 - as above
-
     annotate(request.scope, method="oidc", provider=login.Provider)
     async with limit_failed_logins(request):
         return JsonResponse(
@@ -53,8 +54,6 @@ async def post_id_token_session_login(
     login: Annotated[IdTokenSessionRequest, body(IdTokenSessionRequest)],
 ) -> JsonResponse:
     """Exchange an ID token for a session, which is a short-lived token."""
-    from manager.access.oidc.login import start_session_with_id_token  # noqa: PLC0415 - as above
-
     annotate(request.scope, method="oidc", provider=login.Provider)
     async with limit_failed_logins(request):
         response = await start_session_with_id_token(env, login, partial(annotate, request.scope))

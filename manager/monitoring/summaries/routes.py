@@ -7,6 +7,7 @@ from typing import Any, TypeVar
 
 from fastapi import APIRouter, Request
 
+from manager.monitoring.summaries import rights
 from manager.monitoring.summaries.cluster import summarize_cluster
 from manager.monitoring.summaries.core.query import DEFAULT_LIMIT, MAX_LIMIT, SummaryQuery
 from manager.monitoring.summaries.nodes import summarize_nodes
@@ -57,8 +58,6 @@ async def get_cluster_summary(env: Cluster, manager: Manager, cache: Indexes) ->
     if env.rights is UNRESTRICTED:
         secrets = env.store.view().secrets.scan()
     else:
-        from manager.monitoring.summaries import rights  # noqa: PLC0415 - off in most clusters
-
         secrets = rights.list_allowed_secrets(env)
     return JsonResponse(await summarize_cluster(env, cache, secrets, manager.clock.now_s()))
 
@@ -141,8 +140,6 @@ async def list_secret_summaries(request: Request, env: Cluster, query: Query) ->
 def _authorize(request: Request, env: ClusterEnv, operation_name: str, ref: str) -> None:
     checked = get_access_request(request.scope)
     if ref and checked is not None and checked.rights is not UNRESTRICTED:
-        from manager.monitoring.summaries import rights  # noqa: PLC0415 - off in most clusters
-
         rights.authorize_as(env, checked, operation_name, ref)
 
 

@@ -11,6 +11,7 @@ import structlog
 
 from manager.loops.controller import NEVER, run_controller
 from manager.rollouts.metrics_provider import MetricsProvider
+from manager.rollouts.notifications.sender import NotificationSender
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View
 from manager.state.core.tables import ROLLOUTS
@@ -66,8 +67,6 @@ class NotificationLoop:
         return rollout is not None and bool(rollout.notifications)
 
     async def _send(self, service_id: str) -> None:
-        from manager.rollouts.notifications.sender import NotificationSender  # noqa: PLC0415 - lazy import
-
         while self._has_queued_notifications(service_id):
             try:
                 await NotificationSender(self._store, self._clock, self._http, service_id).run()

@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 from msgspec.structs import replace
 
+from manager.access.admission import trials
 from manager.raft.outcomes import NotLeader
 from manager.routing.env import ClusterEnv
 from manager.secrets.core.versions import make_current
@@ -119,8 +120,6 @@ def apply_plan(
 async def _read(env: ClusterEnv, secret: Secret, group: SyncGroup) -> VaultReading:
     """Read a secret's path, unless the user could not store the value."""
     if env.rights is not UNRESTRICTED:
-        from manager.access.admission import trials  # noqa: PLC0415 - off in most clusters
-
         await trials.try_secret(env, secret.spec)
     vault = env.vault()
     if vault is None:

@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import Final, Protocol
 
 from msgspec import Struct
 
 from skep.api.access.principal import SERVICE_PREFIX, Principal, PrincipalKind
 from skep.api.errors import Unauthenticated
-from skep.api.types.access import CredentialKind
-
-if TYPE_CHECKING:
-    from skep.api.types.access import AccessPolicy, Credential, User
+from skep.api.types.access import AccessPolicy, Credential, CredentialKind, User
 
 UNIX_PREFIX: Final = "unix:"
 CERTIFICATE_PREFIX: Final = "cert:"

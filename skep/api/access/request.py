@@ -5,17 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import TYPE_CHECKING
 
 from msgspec import Struct, field
 
 from skep.api.access.operation import Operation
 from skep.api.access.principal import Principal
+from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import Unrestricted
 from skep.api.errors import PermissionDenied
-
-if TYPE_CHECKING:
-    from skep.api.access.rights import Rights
 
 
 class NotChecked(PermissionDenied):

@@ -5,19 +5,18 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
+from skep.api.access.authorize import FindOwner
+from skep.api.access.identity import AccessSource
 from skep.api.access.principal import Principal, PrincipalKind
 from skep.api.access.request import AccessRequest, AccessResult, ObjectState, OwnedObject
+from skep.api.audit.files import list_series
+from skep.api.audit.log import AuditLog
+from skep.api.audit.search import parse_query, search_files
+from skep.api.http.query import Arguments
 from skep.api.types.access import AccessScope
-from skep.api.types.audit import MAX_RECORDS
-
-if TYPE_CHECKING:
-    from skep.api.access.authorize import FindOwner
-    from skep.api.access.identity import AccessSource
-    from skep.api.audit.log import AuditLog
-    from skep.api.http.query import Arguments
-    from skep.api.types.audit import AuditPage
+from skep.api.types.audit import MAX_RECORDS, AuditPage
 
 DIRECTORY_NAME: Final = "audit"
 DAEMON: Final = "daemon"
@@ -86,9 +85,6 @@ class AuditRecorder:
 
     async def search(self, arguments: Arguments, *other_processes: str) -> AuditPage:
         """Search the files of this process, and of others on its node. Errors: InvalidArgument."""
-        from skep.api.audit.files import list_series  # noqa: PLC0415 - off in most clusters
-        from skep.api.audit.search import parse_query, search_files  # noqa: PLC0415
-
         processes = (self._env.process, *other_processes)
         series = [files for name in processes for files in list_series(self._env.directory, name)]
         page = await search_files(series, parse_query(arguments))
@@ -106,7 +102,5 @@ class AuditRecorder:
 
     def _open(self) -> AuditLog:
         if self._log is None:
-            from skep.api.audit.log import AuditLog  # noqa: PLC0415 - off in most clusters
-
             self._log = AuditLog(self._env)
         return self._log

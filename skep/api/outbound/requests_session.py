@@ -1,30 +1,57 @@
-"""Give a session of `requests` the common proxies and CAs, for the libraries of ACME and TUF."""
+"""Give a session of `requests` the common proxies and CAs, for the libraries of ACME and TUF.
+
+The library is large, so the functions import it. Call them in a thread.
+"""
 
 from __future__ import annotations
 
 import os
 import ssl
-from typing import Any
-
-import requests
-from requests.adapters import HTTPAdapter
+from typing import TYPE_CHECKING, Any
 
 from skep.api.errors import InvalidArgument
 from skep.api.outbound.blocking import describe_tunnel_refusal
 from skep.api.outbound.core.proxies import read_proxies, select_proxy
 
+if TYPE_CHECKING:
+    import requests
+
 
 def create_session(tls: ssl.SSLContext) -> requests.Session:
     """Return a session whose requests take the common way out."""
+    import requests  # noqa: PLC0415 - a large library
+
+    class OutboundAdapter(requests.adapters.HTTPAdapter):
+        """Replaces the library's choice of a proxy, and its TLS context."""
+
+        def send(self, request: requests.PreparedRequest, *args: Any, **kwargs: Any) -> Any:
+            try:
+                proxy = select_proxy(
+                    read_proxies(os.environ, reads_all_proxy=True), request.url or ""
+                )
+            except InvalidArgument as error:
+                raise requests.ConnectionError(error.message) from error
+            return super().send(
+                request, *args, **kwargs | {"proxies": {"all": proxy} if proxy else {}}
+            )
+
+        def build_connection_pool_key_attributes(self, *args: Any, **kwargs: Any) -> Any:
+            host_params, pool_kwargs = super().build_connection_pool_key_attributes(*args, **kwargs)
+            if host_params["scheme"] == "https":
+                return host_params, {**pool_kwargs, "ssl_context": tls}
+            return host_params, pool_kwargs
+
     session = requests.Session()
     session.headers["User-Agent"] = "skep"
     for scheme in ("http://", "https://"):
-        session.mount(scheme, _OutboundAdapter(tls))
+        session.mount(scheme, OutboundAdapter())
     return session
 
 
 def describe_root_cause(error: BaseException) -> str:
     """Describe a connection error by its innermost cause, and say if the proxy failed."""
+    import requests  # noqa: PLC0415 - a large library
+
     is_proxy_error = isinstance(error, requests.exceptions.ProxyError)
     while (cause := error.__cause__ or error.__context__) is not None:
         error = cause
@@ -32,24 +59,3 @@ def describe_root_cause(error: BaseException) -> str:
     reason = describe_tunnel_refusal(message or error)
     is_unnamed = is_proxy_error and not reason.startswith("the proxy")
     return f"cannot connect to the proxy: {reason}" if is_unnamed else reason
-
-
-class _OutboundAdapter(HTTPAdapter):
-    """Replaces the library's choice of a proxy, and its TLS context."""
-
-    def __init__(self, tls: ssl.SSLContext) -> None:
-        super().__init__()
-        self._tls = tls
-
-    def send(self, request: requests.PreparedRequest, *args: Any, **kwargs: Any) -> Any:
-        try:
-            proxy = select_proxy(read_proxies(os.environ, reads_all_proxy=True), request.url or "")
-        except InvalidArgument as error:
-            raise requests.ConnectionError(error.message) from error
-        return super().send(request, *args, **kwargs | {"proxies": {"all": proxy} if proxy else {}})
-
-    def build_connection_pool_key_attributes(self, *args: Any, **kwargs: Any) -> Any:
-        host_params, pool_kwargs = super().build_connection_pool_key_attributes(*args, **kwargs)
-        if host_params["scheme"] == "https":
-            return host_params, {**pool_kwargs, "ssl_context": self._tls}
-        return host_params, pool_kwargs

@@ -1,4 +1,4 @@
-"""The asynchronous HTTP client. Import this module lazily: aiohttp is slow to import."""
+"""The asynchronous HTTP client. It imports aiohttp at its first request."""
 
 from __future__ import annotations
 
@@ -7,26 +7,20 @@ import os
 import ssl
 from collections.abc import AsyncIterator, Mapping
 from enum import Enum, auto
-from typing import Final, Self
+from typing import TYPE_CHECKING, Final, Self
 
-import aiohttp
 from yarl import URL
 
 from skep.api.errors import InvalidArgument
 from skep.api.outbound.core.senders import OutboundResponse
 from skep.api.outbound.route import find_proxy, get_proxies, get_proxy
 from skep.api.outbound.timeouts import CONNECT_TIMEOUT_S, READ_TIMEOUT_S
+from skep.process.libraries import import_library, is_imported
 
-NETWORK_ERRORS: Final = (aiohttp.ClientError, OSError, ValueError)
-"""What a request or the reading of its body may raise. The text may contain credentials."""
+if TYPE_CHECKING:
+    import aiohttp
 
 _READ_BUFFER_BYTES: Final = 1 << 20
-_REASONS: Final = (
-    (TimeoutError, "no response in time"),
-    ((ssl.SSLError, aiohttp.ClientSSLError), "the TLS handshake failed"),
-    (aiohttp.ClientConnectorDNSError, "the name does not resolve"),
-    (aiohttp.ServerDisconnectedError, "it closed the connection"),
-)
 
 RequestBody = bytes | AsyncIterator[bytes] | Mapping[str, str] | None
 
@@ -40,12 +34,12 @@ class ProxyUse(Enum):
     NEVER = auto()
 
 
-class UnusableProxy(aiohttp.ClientError):
+class UnusableProxy(OSError):
     """The configured proxy is not an HTTP proxy."""
 
 
 class OutboundSession:
-    """A pool of connections. It must be created while the event loop is running.
+    """A pool of connections.
 
     It follows no redirect, keeps no cookie, and ignores `.netrc`.
     is_transfer:     bodies are large, and are passed on as the server encoded them.
@@ -64,18 +58,11 @@ class OutboundSession:
         socket_path: str = "",
     ) -> None:
         self._proxy_use = proxy_use
-        self._session = aiohttp.ClientSession(
-            connector=aiohttp.UnixConnector(socket_path)
-            if socket_path
-            else aiohttp.TCPConnector(limit=max_connections, ttl_dns_cache=30),
-            cookie_jar=aiohttp.DummyCookieJar(),
-            auto_decompress=not is_transfer,
-            trust_env=False,
-            read_bufsize=_READ_BUFFER_BYTES,
-            headers={"User-Agent": "skep"}
-            | ({"Accept-Encoding": "identity"} if is_transfer else {}),
-        )
-        self._session._retry_connection = repeats_reads  # noqa: SLF001 - it has no public switch
+        self._is_transfer = is_transfer
+        self._repeats_reads = repeats_reads
+        self._max_connections = max_connections
+        self._socket_path = socket_path
+        self._session: aiohttp.ClientSession | None = None
 
     async def __aenter__(self) -> Self:
         return self
@@ -85,7 +72,8 @@ class OutboundSession:
 
     async def close(self) -> None:
         """Close all connections."""
-        await self._session.close()
+        if self._session is not None:
+            await self._session.close()
 
     async def request(
         self,
@@ -101,9 +89,13 @@ class OutboundSession:
         """Send one request and return its response, whatever its status; the caller closes it.
 
         A mapping as `body` is sent as a form. `timeout_s` limits the whole call, with its body.
-        `tls` may be None only for plain HTTP. Errors: NETWORK_ERRORS.
+        `tls` may be None only for plain HTTP. Errors: see `list_network_errors`.
         """
         assert tls is not None or url.scheme != "https"
+        await import_library("aiohttp")
+        import aiohttp  # noqa: PLC0415 - a large library
+
+        self._session = self._session or self._open()
         return await self._session.request(
             method,
             url,
@@ -122,6 +114,23 @@ class OutboundSession:
         is_relayed = response.url.scheme == "http" and bool(await self._select_proxy(response.url))
         return OutboundResponse(response.status, response.headers, body, is_relayed)
 
+    def _open(self) -> aiohttp.ClientSession:
+        import aiohttp  # noqa: PLC0415 - a large library
+
+        session = aiohttp.ClientSession(
+            connector=aiohttp.UnixConnector(self._socket_path)
+            if self._socket_path
+            else aiohttp.TCPConnector(limit=self._max_connections, ttl_dns_cache=30),
+            cookie_jar=aiohttp.DummyCookieJar(),
+            auto_decompress=not self._is_transfer,
+            trust_env=False,
+            read_bufsize=_READ_BUFFER_BYTES,
+            headers={"User-Agent": "skep"}
+            | ({"Accept-Encoding": "identity"} if self._is_transfer else {}),
+        )
+        session._retry_connection = self._repeats_reads  # noqa: SLF001 - it has no public switch
+        return session
+
     async def _select_proxy(self, url: URL) -> str:
         if self._proxy_use is ProxyUse.NEVER or not get_proxies().applies_to(str(url)):
             return ""
@@ -133,11 +142,32 @@ class OutboundSession:
             raise UnusableProxy(error.message) from None
 
 
+def list_network_errors() -> tuple[type[Exception], ...]:
+    """Return the errors of a request or of reading its body. Their text may contain credentials."""
+    if not is_imported("aiohttp"):
+        return OSError, ValueError
+    import aiohttp  # noqa: PLC0415 - a large library
+
+    return aiohttp.ClientError, OSError, ValueError
+
+
 def describe_failure(error: Exception) -> str:
-    """Describe one of `NETWORK_ERRORS` without its own text, and say if the proxy failed."""
+    """Describe a network error without its own text, and say if the proxy failed."""
+    if isinstance(error, UnusableProxy):
+        return str(error)
+    if isinstance(error, TimeoutError):
+        return "no response in time"
+    if is_imported("aiohttp") and (reason := _describe_client_error(error)):
+        return reason
+    if isinstance(error, ssl.SSLError):
+        return "the TLS handshake failed"
+    return _describe_os_error(error)
+
+
+def _describe_client_error(error: Exception) -> str:
+    import aiohttp  # noqa: PLC0415 - a large library
+
     match error:
-        case UnusableProxy():
-            return str(error)
         case aiohttp.ClientHttpProxyError():
             return f"the proxy answered with status {error.status}"
         case aiohttp.ClientProxyConnectionError():
@@ -146,8 +176,11 @@ def describe_failure(error: Exception) -> str:
         case aiohttp.ClientConnectorCertificateError():
             reason = getattr(error.certificate_error, "verify_message", "invalid")
             return f"its certificate is not trusted ({reason})"
-    known = (reason for kind, reason in _REASONS if isinstance(error, kind))
-    return next(known, "") or _describe_os_error(error)
+        case aiohttp.ClientConnectorDNSError():
+            return "the name does not resolve"
+        case aiohttp.ServerDisconnectedError():
+            return "it closed the connection"
+    return ""
 
 
 def _describe_os_error(error: Exception) -> str:

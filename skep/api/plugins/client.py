@@ -8,16 +8,20 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from dataclasses import dataclass
 from http import HTTPStatus
-from typing import Final, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
-import aiohttp
 import msgspec
 from msgspec import Struct, field
 from yarl import URL
 
 from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import build_json_decoder
-from skep.api.outbound.session import NETWORK_ERRORS, OutboundSession, ProxyUse, describe_failure
+from skep.api.outbound.session import (
+    OutboundSession,
+    ProxyUse,
+    describe_failure,
+    list_network_errors,
+)
 from skep.api.outbound.tls import create_client_context, load_client_certificate
 from skep.api.plugins.discovery import (
     ManagedAddress,
@@ -29,6 +33,9 @@ from skep.api.plugins.discovery import (
 )
 from skep.process.printable import sanitize_line
 from skep.process.streams import read_within_limit
+
+if TYPE_CHECKING:
+    import aiohttp
 
 T = TypeVar("T")
 
@@ -143,7 +150,7 @@ class PluginClient:
         except PluginError:
             self._endpoint = None
             raise
-        except NETWORK_ERRORS as error:
+        except list_network_errors() as error:
             self._endpoint = None
             raise PluginError(f"cannot reach the plugin: {_describe(error, timeout_s)}") from None
 
@@ -173,7 +180,7 @@ def _describe(error: Exception, timeout_s: float) -> str:
     """Describe an error without its own text, which may quote the address or the response."""
     if isinstance(error, TimeoutError):
         return f"no response within {timeout_s:g} s"
-    if isinstance(error, aiohttp.ClientSSLError):
+    if isinstance(error, ssl.SSLError):
         return "the TLS handshake failed"
     return describe_failure(error)
 

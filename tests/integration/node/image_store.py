@@ -20,8 +20,8 @@ from engine.routes.images import stream_load
 from engine.settings import LiveSettings, Settings
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.process.clock import SystemClock
+from skep.registry.client import HttpRegistry
 from skep.registry.core.manifest import OciPlatform
-from skep.registry.lazy import LazyRegistry
 from tests.fakes.records import FakeRecords
 
 
@@ -47,7 +47,7 @@ class ImageStoreHarness:
             events=self.events,
             clock=clock,
             container_image_refs=lambda: self.uses,
-            registry=LazyRegistry(settings),
+            registry=HttpRegistry(settings),
             transfers=Transfers(settings),
             uploads=Transfers(settings, get_upload_limit),
             platform=OciPlatform(os="linux", architecture="amd64"),

@@ -32,9 +32,9 @@ from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import Internal, NotFound, SkepError
 from skep.api.types.registry import AuthConfig
 from skep.process.clock import SystemClock
+from skep.registry.client import HttpRegistry
 from skep.registry.core.errors import RegistryUnreachable
 from skep.registry.core.manifest import OciPlatform
-from skep.registry.lazy import LazyRegistry
 from tests.fakes.records import FakeRecords
 from tests.fakes.token_server import serve_tokens
 from tests.integration.node.images import ImageFile, busybox_layer, make_layer
@@ -73,7 +73,7 @@ async def env(tmp_path: Path) -> AsyncIterator[ImagesEnv]:
         events=EventBus(clock),
         clock=clock,
         container_image_refs=list,
-        registry=LazyRegistry(settings),
+        registry=HttpRegistry(settings),
         transfers=Transfers(settings),
         uploads=Transfers(settings, get_upload_limit),
         platform=AMD64,

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from manager.access.oidc.core.claims import derive_user, merge_userinfo, verify_access_token
 from manager.access.oidc.core.providers import describe_provider
 from manager.access.oidc.core.tokens import verify_nonce
-from manager.access.oidc.lazy_id_token_verifier import LazyIdTokenVerifier
+from manager.access.oidc.id_token_verifier import create_verifier
 from skep.api.errors import SkepError
 from skep.api.oidc.discovery import ProviderUnavailable, derive_nonce
 from skep.api.types.logins import CertificateRequest
@@ -96,7 +96,7 @@ async def test_flow_yields_a_token_that_managers_accept(
     log_in(str(server.ca), "alice", terminal.start(provider, flow))
     login = terminal.login.result(60)
 
-    verifier = LazyIdTokenVerifier(SystemClock())
+    verifier = create_verifier(SystemClock())
     token = await verifier.verify(login.IDToken, provider)
     verify_nonce(token, derive_nonce(REQUEST.CSR), is_required=login.HasNonce)
     userinfo = {}
@@ -158,4 +158,4 @@ async def test_neither_side_accepts_an_untrusted_certificate(
     with pytest.raises(ProviderUnavailable, match="certificate verify failed"):
         terminal.start(provider, "device")
     with pytest.raises(ProviderUnavailable, match="its certificate is not trusted"):
-        await LazyIdTokenVerifier(SystemClock()).verify("token", provider)
+        await create_verifier(SystemClock()).verify("token", provider)

@@ -17,9 +17,9 @@ from skep.api.references import parse_normalized
 from skep.api.types.trust import TrustPolicy
 from skep.client.policy_file import read_policy_file
 from skep.process.clock import SystemClock
+from skep.registry.client import HttpRegistry
 from skep.registry.core.digest import digest_of
 from skep.registry.core.manifest import OCI_INDEX, OCI_MANIFEST
-from skep.registry.lazy import LazyRegistry
 from skep.signatures.core.errors import NotSigned
 from skep.signatures.core.proof import SignatureFormat
 from skep.signatures.core.signers import validate_signer
@@ -87,7 +87,7 @@ def cosign(tmp_path_factory):
 
 @pytest.fixture
 async def verify(tmp_path):
-    client = LazyRegistry(LiveSettings(Settings(max_download_attempts=1)))
+    client = HttpRegistry(LiveSettings(Settings(max_download_attempts=1)))
     verifier = Verifier(SystemClock(), tmp_path / "cache")
 
     def verify_image(image, signer):

@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from typing import TYPE_CHECKING
 
+from skep.api.access.redactor import render_owned
+from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import InvalidArgument
 from skep.api.filters import has_labels
 from skep.api.types.cluster_events import GAP, ClusterEvent
-
-if TYPE_CHECKING:
-    from skep.api.access.rights import Rights
 
 _KEYS = ("type", "action", "service", "stack", "node", "label")
 _TYPES = (
@@ -78,8 +76,6 @@ class EventFilter:
         """Return an event as the reader may see it."""
         if self._rights is UNRESTRICTED:
             return event
-        from skep.api.access.redactor import render_owned  # noqa: PLC0415 - off in most clusters
-
         if event.Type != "container":
             return render_owned(event, self._rights, "service", [event.Stack])
         # Its node has done the same, unless it runs an older release. Only it knows the owner.

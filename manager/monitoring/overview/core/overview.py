@@ -8,6 +8,7 @@ from typing import Final
 
 from msgspec import Struct
 
+from manager.access.admission.core import violations
 from manager.access.core.findings import check_access, check_audit_log
 from manager.access.core.sockets import check_socket
 from manager.access.oidc.core.findings import check_providers
@@ -152,8 +153,6 @@ def _iter_checks(view: View, observed: Observations, now_ns: int) -> Iterator[tu
 
 def _check_scopes(view: View) -> Iterator[Finding]:
     if (policy := get_access_policy(view)) is not None:
-        from manager.access.admission.core import violations  # noqa: PLC0415 - off in most clusters
-
         yield from violations.check_scopes(view, policy)
 
 

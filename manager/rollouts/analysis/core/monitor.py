@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from manager.rollouts.analysis.core.analyzer import RequestAnalyzer
 from manager.rollouts.analysis.core.histogram import quantile_ms
@@ -18,13 +18,11 @@ from manager.rollouts.core.http_split import current_period
 from manager.rollouts.core.machine import Verdict, needs_smoke_test
 from manager.rollouts.core.outcomes import build_smoke_result, result_names
 from manager.rollouts.core.results import CheckResult, CheckResultCache, CheckState
+from manager.rollouts.series.core.recorder import SeriesRecorder
 from manager.state.core.query import View
 from manager.state.objects.rollout import Rollout
 from skep.api.types.gateway import RequestCount, Side
 from skep.api.types.rollouts import RolloutCheck, RolloutSide
-
-if TYPE_CHECKING:
-    from manager.rollouts.series.core.recorder import SeriesRecorder
 
 _PERCENT: Final = 100
 

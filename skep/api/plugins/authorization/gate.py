@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING
 
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-if TYPE_CHECKING:
-    from skep.api.access.control import AccessControl
-    from skep.api.access.identity import AccessSource
-    from skep.api.plugins.discovery import PluginDirectories
+from skep.api.access.control import AccessControl
+from skep.api.access.identity import AccessSource
+from skep.api.plugins.authorization.chain import PluginChain
+from skep.api.plugins.discovery import PluginDirectories
 
 
 class PluginGate:
@@ -42,8 +41,5 @@ class PluginGate:
         return self._chain(scope, receive, send)
 
     def _create_chain(self, names: tuple[str, ...]) -> ASGIApp:
-        from skep.api.plugins.authorization.chain import PluginChain  # noqa: PLC0415 - off by default
-        from skep.api.plugins.discovery import PluginDirectories  # noqa: PLC0415
-
         directories = self._directories or PluginDirectories()
         return PluginChain(self._app, names, self._access, self._users, directories)

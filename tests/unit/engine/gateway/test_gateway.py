@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 import dataclasses
-import subprocess
-import sys
 
 import pytest
 from msgspec.structs import replace
-from structlog.testing import capture_logs
 
 from agent.adapters.engine_overlay import EngineOverlay
 from agent.overlay.sync import OverlaySync
@@ -38,7 +35,6 @@ from skep.api.types.overlay import (
     OverlayUpdate,
     TargetsChange,
 )
-from skep.process.lazy_imports import InstallationChanged
 from tests.fakes.clock import FakeClock
 from tests.fakes.gateway import FakeProxy, FakeTables
 from tests.fakes.node import Daemon, Machine
@@ -91,10 +87,7 @@ class Node:
         self.env = env = dataclasses.replace(self.daemon.overlay, nft=self.tables)
         env.networks.drivers.add("overlay", OverlayDriver(env))
 
-        async def load():
-            return Gateway(env, self.proxy, self.clock)
-
-        env.state.load_gateway = load
+        env.state.create_gateway = lambda: Gateway(env, self.proxy, self.clock)
         await self.daemon.boot()
         await adopt_gateway(env)
         self.plane = EngineOverlay(env)
@@ -144,34 +137,11 @@ async def node():
     await new_node.daemon.kill()
 
 
-async def test_node_without_routes_loads_no_gateway(node):
+async def test_node_without_routes_creates_no_gateway(node):
     await node.update(network(1, replace(WEB, http=None), has_gateway=False), is_complete=True)
 
     assert node.env.state.gateway is None
     assert await node.plane.gateway_report() is None
-
-
-async def test_updates_are_applied_if_an_upgrade_has_replaced_the_gateways_modules(node):
-    async def load():
-        raise InstallationChanged("engine.gateway.gateway")
-
-    node.env.state.load_gateway = load
-
-    with capture_logs() as logs:
-        await node.update(network(1, WEB), is_complete=True)
-        await node.change(services=(SHOP,))
-
-    assert node.env.state.find("net1").services == {"web": SHOP}
-    assert [entry["event"] for entry in logs].count("gateway.needs_restart") == 1
-
-
-def test_daemon_imports_nothing_of_the_gateway():
-    script = (
-        "import sys, agent.daemon, agent.node_wiring;"
-        "print([name for name in sys.modules if name.startswith('engine.gateway')])"
-    )
-
-    assert subprocess.check_output([sys.executable, "-c", script], text=True) == "[]\n"
 
 
 async def test_virtual_address_leads_to_the_route_in_running_and_new_containers(node):

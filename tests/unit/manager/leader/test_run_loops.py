@@ -6,11 +6,8 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
-from structlog.testing import capture_logs
-
 from manager.leader.run_loops import TermLoops, run_leader_loops
 from manager.raft.outcomes import NotDone
-from skep.process.lazy_imports import InstallationChanged
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import until
 
@@ -120,14 +117,3 @@ async def test_term_is_closed_when_the_process_exits() -> None:
         await until(lambda: ["start"] == harness.calls)
 
     assert ["start", "stop", "close"] == harness.calls
-
-
-async def test_loop_whose_module_an_upgrade_has_replaced_asks_for_a_restart() -> None:
-    with capture_logs() as logs:
-        async with leader_harness() as harness:
-            harness.failures.append(InstallationChanged("manager.stacks.loop"))
-            harness.terms.set_term(1, is_leader=True)
-            await until(lambda: bool(harness.calls))
-
-    errors = [entry["event"] for entry in logs if entry["log_level"] == "error"]
-    assert errors == ["loop.needs_restart"]

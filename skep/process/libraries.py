@@ -1,0 +1,38 @@
+"""Import a large library at its first use, without blocking the event loop.
+
+    await import_library("aiohttp")
+    import aiohttp
+
+Skep's own modules and all other libraries are imported at the start:
+docs/decisions/0055-what-a-process-imports.md.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import importlib
+import threading
+from typing import Literal
+
+Library = Literal["acme.client", "aiohttp", "grpc.aio"]
+
+_imported: set[Library] = set()
+_lock = threading.Lock()
+
+
+async def import_library(name: Library) -> None:
+    """Import a library in a thread. An `import` statement then finds it at once."""
+    if name not in _imported:
+        await asyncio.to_thread(_import, name)
+
+
+def is_imported(name: Library) -> bool:
+    """Return whether `import_library` has imported a library."""
+    return name in _imported
+
+
+def _import(name: Library) -> None:
+    # If two threads import a shared dependency, one of them may see it half initialized.
+    with _lock:
+        importlib.import_module(name)
+    _imported.add(name)
