@@ -1,34 +1,28 @@
 """Enforce the policy in a manager's own state."""
 
 from __future__ import annotations
+
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache
+from pathlib import Path
+from typing import Final
+
 from manager.access.targets import find_owner
-from manager.raft.outcomes import NotDone
-from manager.raft.outcomes import OutcomeUnknown
+from manager.raft.outcomes import NotDone, OutcomeUnknown
 from manager.state.core.errors import LaggedBehind
 from manager.state.core.query import View
-from manager.state.core.tables import ACCESS_SETTINGS
-from manager.state.core.tables import CREDENTIALS
-from manager.state.core.tables import USERS
+from manager.state.core.tables import ACCESS_SETTINGS, CREDENTIALS, USERS
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.access import ACCESS_SETTINGS_ID
 from manager.state.queries.scopes import get_access_policy
 from manager.state.replicated_store import ReplicatedStore
-from pathlib import Path
 from skep.api.access.control import AccessControl
-from skep.api.access.request import AccessRequest
-from skep.api.access.request import OwnedObject
-from skep.api.audit.recorder import AuditEnv
-from skep.api.audit.recorder import AuditRecorder
-from skep.api.audit.recorder import MANAGER
+from skep.api.access.request import AccessRequest, OwnedObject
+from skep.api.audit.recorder import MANAGER, AuditEnv, AuditRecorder
 from skep.api.http.enforcer import PolicyEnforcer
-from skep.api.types.access import AccessPolicy
-from skep.api.types.access import Credential
-from skep.api.types.access import User
-from typing import Final
+from skep.api.types.access import AccessPolicy, Credential, User
 
 ACCESS_CHANGES: Final = (WatchFilter(ACCESS_SETTINGS), WatchFilter(USERS), WatchFilter(CREDENTIALS))
 

@@ -7,10 +7,8 @@ knows the key.
 
 from __future__ import annotations
 
-import asyncio
 from contextlib import suppress
-from importlib import import_module
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from manager.gateway.core.ca_labels import get_swarm_labels
 from manager.identity.core.claims import TokenRequest
@@ -20,23 +18,19 @@ from manager.state.core.query import View
 from manager.state.objects.signing_key import SigningKey
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.cluster_errors import InvalidSpec
+from skep.vault.client import VaultClient
 from skep.vault.core.hints import UNKNOWN_KEY_HINT, is_unknown_key
 from skep.vault.core.settings import ADDRESS, VaultSettings
 from skep.vault.core.sources import parse_source
 from skep.vault.errors import VaultRefused, VaultUnavailable
 
-if TYPE_CHECKING:
-    from skep.vault.client import VaultClient
-
 _REQUEST: Final = TokenRequest({"sub": "key-check", "kind": "key-check"}, "skep-key-check")
 _MAX_SECRET_ROLES: Final = 3
 
 
-async def create_client(settings: VaultSettings) -> VaultClient:
-    """Return a client. Its module is slow to import, so that happens in a thread."""
-    module = await asyncio.to_thread(import_module, "skep.vault.client")
-    client: VaultClient = module.VaultClient(settings.address, settings.ca_pem, settings.namespace)
-    return client
+def create_client(settings: VaultSettings) -> VaultClient:
+    """Return a client for the swarm's Vault."""
+    return VaultClient(settings.address, settings.ca_pem, settings.namespace)
 
 
 async def check_key(store: ReplicatedStore, key: SigningKey) -> str:

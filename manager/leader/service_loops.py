@@ -1,20 +1,20 @@
 """Create the control loops for services: orchestrator, allocator, scheduler, reaper, rollouts."""
 
 from __future__ import annotations
-from collections.abc import Callable
-from collections.abc import Mapping
+
+from collections.abc import Callable, Mapping
 from functools import partial
+from secrets import token_bytes
+
 from manager.access.logins import loop as credential_loop
 from manager.allocator.loop import AllocateLoop
 from manager.health.core.cut_off import CutOffTracker
 from manager.health.core.reports import HealthReports
 from manager.health.loop import track_cut_off_nodes
 from manager.leader.run_loops import Loop
-from manager.loops.on_demand import run_on_demand
-from manager.loops.on_demand import wait_for_object
+from manager.loops.on_demand import run_on_demand, wait_for_object
 from manager.orchestrator.cron_jobs import CronJobLoop
-from manager.orchestrator.drain.loop import DrainLoop
-from manager.orchestrator.drain.loop import is_draining
+from manager.orchestrator.drain.loop import DrainLoop, is_draining
 from manager.orchestrator.enforce_constraints import ConstraintEnforcerLoop
 from manager.orchestrator.orchestrate import OrchestrateLoop
 from manager.orchestrator.orphans import OrphanLoop
@@ -33,19 +33,20 @@ from manager.secrets.generate import loop as renewal_loop
 from manager.secrets.generate.core.settings import is_generated
 from manager.secrets.retention_loop import RetentionLoop
 from manager.stacks import loop as stack_loop
-from manager.state.core.tables import CONFIGS
-from manager.state.core.tables import CREDENTIALS
-from manager.state.core.tables import NODES
-from manager.state.core.tables import ROLLOUTS
-from manager.state.core.tables import SECRETS
-from manager.state.core.tables import SERVICES
-from manager.state.core.tables import STACK_REVISIONS
-from manager.state.core.tables import Table
+from manager.state.core.tables import (
+    CONFIGS,
+    CREDENTIALS,
+    NODES,
+    ROLLOUTS,
+    SECRETS,
+    SERVICES,
+    STACK_REVISIONS,
+    Table,
+)
 from manager.state.queries.secret_names import is_older_version
 from manager.state.queries.secret_versions import T
 from manager.state.replicated_store import ReplicatedStore
 from manager.tunnel.tunnels import OpenStream
-from secrets import token_bytes
 from skep.process.clock import Clock
 
 

@@ -1,35 +1,29 @@
 """Routes of cluster volumes, which the daemon combines with those of its local volumes."""
 
 from __future__ import annotations
+
+import asyncio
 from contextlib import suppress
-from fastapi import APIRouter
-from fastapi import Request
+from typing import Final
+
+from fastapi import APIRouter, Request
+
 from manager.routing.arguments import Query
 from manager.routing.env import ClusterEnv
-from manager.routing.envs import Cluster
-from manager.routing.envs import Manager
+from manager.routing.envs import Cluster, Manager
 from manager.routing.manager_env import ManagerEnv
 from manager.routing.object_version import parse_object_version
 from manager.state.queries.compatibility import get_level
-from manager.volumes import operations
-from manager.volumes import plugin
+from manager.volumes import operations, plugin
 from skep.api.access.rights import AdminRequired
 from skep.api.access.unrestricted import UNRESTRICTED
-from skep.api.errors import NoSuchVolume
-from skep.api.errors import Unavailable
-from skep.api.http.bodies import EmptyResponse
-from skep.api.http.bodies import JsonResponse
-from skep.api.http.bodies import build_json_decoder
-from skep.api.http.bodies import read_body
+from skep.api.errors import NoSuchVolume, Unavailable
+from skep.api.http.bodies import EmptyResponse, JsonResponse, build_json_decoder, read_body
 from skep.api.labels.check import LabelScope
 from skep.api.labels.log import check_and_log_labels
-from skep.api.types.cluster_volumes import ClusterVolumeCreateRequest
-from skep.api.types.cluster_volumes import ClusterVolumeUpdateRequest
-from skep.api.types.objects import Annotations
-from skep.api.types.objects import Driver
+from skep.api.types.cluster_volumes import ClusterVolumeCreateRequest, ClusterVolumeUpdateRequest
+from skep.api.types.objects import Annotations, Driver
 from skep.api.types.volumes import VolumeListResponse
-from typing import Final
-import asyncio
 
 router = APIRouter()
 

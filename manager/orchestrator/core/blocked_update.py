@@ -1,16 +1,16 @@
 """Detect a start-first update that cannot proceed, because the old tasks occupy all nodes."""
 
 from __future__ import annotations
+
+from msgspec.structs import replace
+
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.dirty import needs_update
 from manager.orchestrator.core.draft import get_slot_key
-from manager.orchestrator.core.rollout_nodes import build_sample_task
-from manager.orchestrator.core.rollout_nodes import list_rollout_nodes
+from manager.orchestrator.core.rollout_nodes import build_sample_task, list_rollout_nodes
 from manager.scheduler.core.node_info import NodeInfo
 from manager.scheduler.core.pipeline import FilterPipeline
-from manager.scheduler.core.requirements import Requirements
-from manager.scheduler.core.requirements import build_requirements
-from manager.scheduler.core.requirements import host_ports
+from manager.scheduler.core.requirements import Requirements, build_requirements, host_ports
 from manager.scheduler.core.scopes import restrict_nodes
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
@@ -20,7 +20,6 @@ from manager.state.objects.task import Task
 from manager.state.queries.mounts import list_cluster_mounts
 from manager.state.queries.rollouts import active_rollout
 from manager.volumes.core import placement
-from msgspec.structs import replace
 from skep.api.types.services import UpdateState
 from skep.api.types.tasks import TaskState
 

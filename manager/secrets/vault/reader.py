@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from manager.identity.core.claims import build_sync_request
 from manager.identity.core.vault_settings import get_settings_inputs, load_settings
@@ -14,15 +14,13 @@ from manager.identity.vault import create_client
 from manager.secrets.vault.core.reading import VaultReading, to_reading
 from manager.state.replicated_store import ReplicatedStore
 from skep.process.clock import Clock
+from skep.vault.client import VaultClient
 from skep.vault.core.hints import explain_login_error, explain_read_error
 from skep.vault.core.responses import VaultResponse
 from skep.vault.core.settings import VaultSettings
 from skep.vault.core.sources import MODE
 from skep.vault.core.values import UnusableValue, check_version, split_query
 from skep.vault.errors import VaultDenied, VaultError, VaultRefused, VaultUnreachable
-
-if TYPE_CHECKING:
-    from skep.vault.client import VaultClient
 
 # Below the time for which a follower waits for the leader's response.
 _TIMEOUT_S: Final = 25.0
@@ -101,7 +99,7 @@ class VaultReader:
             if self._connection is None or self._connection.inputs != inputs:
                 await self.close()
                 settings = load_settings(view)
-                self._connection = _Connection(inputs, settings, await create_client(settings))
+                self._connection = _Connection(inputs, settings, create_client(settings))
             self._checked_version = view.version
             return self._connection
 
