@@ -33,7 +33,7 @@ class Cluster:
     def __init__(self, node_resources: ResourceObject | None = None) -> None:
         # Ids decide the order of objects, so an example must get the same ones when it is replayed.
         self._ids = mock.patch(
-            "api.ids.secrets", SimpleNamespace(token_bytes=random.Random(0).randbytes)
+            "skep.api.ids.secrets", SimpleNamespace(token_bytes=random.Random(0).randbytes)
         )
         self._ids.start()
         self.clock = VirtualLoop()
