@@ -54,7 +54,7 @@ from skep.api.access.control import AccessControl
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.audit.recorder import DIRECTORY_NAME
 from skep.api.http import auth_routes
-from skep.api.http.app import Api, LazyRoutes
+from skep.api.http.app import Api
 from skep.api.http.listeners import Listener, ListenerAccess, listen
 from skep.api.http.server import ApiServer
 from skep.api.types.host_networks import HostNetworks
@@ -62,15 +62,15 @@ from skep.api.types.nodes import NodeDescription
 from skep.process.clock import SystemClock
 from skep.registry.credentials import parse_credentials
 
-LAZY_ROUTES: LazyRoutes = {
-    audit_routes: ("/skep/audit",),
-    auth_routes: ("/access/*",),
-    compatibility_routes: ("/skep/compatibility",),
-    health_routes: ("/skep/health",),
-    network_routes: ("/networks*", "/skep/networks/*"),
-    openapi_routes: ("/openapi.json",),
-    swarm_routes: ("/swarm/*", "/cluster/restore"),
-}
+ROUTERS = (
+    audit_routes.router,
+    auth_routes.router,
+    compatibility_routes.router,
+    health_routes.router,
+    network_routes.router,
+    openapi_routes.router,
+    swarm_routes.router,
+)
 
 
 class SwarmWiring(Struct, frozen=True):
@@ -234,7 +234,8 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
         lambda: swarm.access.get_policy() is not None,
         partial(wait_for_role_change, swarm.membership, swarm.manager, clock),
     )
-    app.include_lazily(LAZY_ROUTES)
+    for router in ROUTERS:
+        app.include_router(router)
     app.add_forwarder(lambda inner: ManagerProxy(inner, proxy_env))
     app.add_forwarder(lambda inner: TaskProxy(inner, proxy_env, engine.containers))
     return env

@@ -65,14 +65,14 @@ from engine.routes import (
     containers_files,
     containers_io,
     containers_stats,
-    images,
-    networks,
-    registry,
     system,
-    volumes,
 )
 from engine.routes import exec as execs
+from engine.routes import images as image_routes
+from engine.routes import networks as network_routes
 from engine.routes import plugins as plugin_routes
+from engine.routes import registry as registry_routes
+from engine.routes import volumes as volume_routes
 from engine.security import apparmor, selinux
 from engine.settings import LiveSettings, container_root_ids
 from engine.system.env import SystemEnv
@@ -85,7 +85,7 @@ from engine.volumes.restore import shut_down as shut_down_volumes
 from engine.volumes.store import VolumeStore
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.data_root import JSON_LOGS_DIRECTORY, JSON_LOGS_MARKER
-from skep.api.http.app import Api, LazyRoutes
+from skep.api.http.app import Api
 from skep.process import linux
 from skep.process.clock import Clock, SystemClock
 from skep.process.version import installed_version
@@ -94,24 +94,21 @@ from skep.registry.core.manifest import OciPlatform
 
 log = structlog.get_logger(__name__)
 
-# The routes of `docker run` and `docker exec` are ready at once.
-ROUTES = (containers, containers_io, execs, system)
-LAZY_ROUTES: LazyRoutes = {
-    build: ("/build*",),
-    buildkit: ("/grpc", "/session"),
-    containers_files: (
-        "/containers/*/archive",
-        "/containers/*/export",
-        "/containers/*/changes",
-        "/commit",
-    ),
-    containers_stats: ("/containers/*/stats", "/containers/*/update"),
-    images: ("/images/*",),
-    networks: ("/networks/*/connect", "/networks/*/disconnect"),
-    registry: ("/auth", "/distribution/*"),
-    plugin_routes: ("/plugins*",),
-    volumes: ("/volumes*",),
-}
+ROUTERS = (
+    build.router,
+    buildkit.router,
+    containers.router,
+    containers_files.router,
+    containers_io.router,
+    containers_stats.router,
+    execs.router,
+    image_routes.router,
+    network_routes.router,
+    plugin_routes.router,
+    registry_routes.router,
+    system.router,
+    volume_routes.router,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,9 +134,8 @@ class Engine:
         app.state.build_server = self.build_server
         app.state.plugins = self.plugins
         app.state.system_env = self.system
-        for routes in ROUTES:
-            app.include_router(routes.router)
-        app.include_lazily(LAZY_ROUTES)
+        for router in ROUTERS:
+            app.include_router(router)
 
     async def stop(self) -> None:
         """Stop all background work; containers keep running if live-restore is on."""

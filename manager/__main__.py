@@ -48,10 +48,7 @@ def main() -> int:
     os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")
     # These imports are slow, and --help does not need them.
     with freeze_imports():
-        from manager.startup.pydantic_models import defer_pydantic_models  # noqa: PLC0415
-
-        with defer_pydantic_models():
-            from manager import wiring  # noqa: PLC0415
+        from manager import wiring  # noqa: PLC0415
         from manager.lifecycle.components import RemovedFromCluster  # noqa: PLC0415
 
     async def run(init_config: InitConfig) -> None:

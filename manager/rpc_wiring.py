@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from functools import partial
 
+from starlette.types import ASGIApp
+
 from manager.access.rpc import AccessService
 from manager.ca.leader_ca import GrpcLeaderCA
 from manager.ca.rpc import CAService
@@ -17,7 +19,6 @@ from manager.raft.transport.rpc import RaftService
 from manager.relay.cut_off import get_node_name
 from manager.relay.rpc import RelayService
 from manager.routing.env import ClusterEnv
-from manager.server.app import ManagerHttpApi
 from manager.server.control_rpc import ManagerControlService
 from manager.server.local_call import serve_forwarded
 from manager.server.membership_rpc import MembershipService
@@ -37,7 +38,7 @@ def create_grpc_services(
     status: RaftStatusView,
     leader: CurrentLeaderServices,
     tls: TlsState,
-    app: ManagerHttpApi,
+    app: ASGIApp,
     tunnels: Tunnels,
     clock: Clock,
 ) -> dict[str, object]:

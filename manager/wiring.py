@@ -8,52 +8,34 @@ import time
 from collections.abc import Callable
 from functools import partial
 
-from manager.access import audit_routes
-from manager.access import routes as access_routes
-from manager.access.logins import routes as logins
-from manager.access.oidc import routes as providers
+from fastapi import FastAPI
+from fastapi.middleware import Middleware
+
 from manager.access.oidc.id_token_verifier import create_verifier
 from manager.access.source import ManagerAccess
-from manager.autoscale import routes as autoscalers
+from manager.app import create_manager_app
 from manager.ca.external_issuer import CfsslIssuer
 from manager.ca.issuer import LocalIssuer
 from manager.ca.issuer_interface import Issuer
 from manager.dispatcher.host_probe import is_host_up
-from manager.gateway import routes as gateway
-from manager.gateway import traefik_routes
 from manager.gateway.acme_session import connect_acme
-from manager.identity import routes as identity
 from manager.leader.services import CurrentLeaderServices, LeaderEnv
 from manager.lifecycle.components import ManagerComponents
 from manager.lifecycle.process import ReadyNotice, run_process
-from manager.logs import routes as logs
 from manager.logs.leader_logs import LeaderLogs
-from manager.monitoring import routes as health
-from manager.monitoring.events import routes as events
 from manager.monitoring.events.env import EventsEnv
-from manager.monitoring.overview import routes as overview
 from manager.monitoring.prometheus import PrometheusMetrics
-from manager.monitoring.stats import routes as stats
-from manager.monitoring.summaries import routes as summaries
-from manager.networks import routes as networks
-from manager.nodes import routes as nodes
-from manager.orchestrator.claims import routes as claims
 from manager.overload.heartbeat_repeater import HeartbeatRepeater
 from manager.overload.monitor import LoadMonitor
 from manager.raft.consensus import Consensus
 from manager.raft.storage.keys import Keys
 from manager.raft.transport.grpc_transport import GrpcRaftTransport
 from manager.relay.cut_off import CutOffExplainer
-from manager.rollouts import routes as rollouts
 from manager.rollouts.http_metrics_provider import HttpMetricsProvider
 from manager.routing.env import ClusterEnv
 from manager.routing.manager_env import ManagerEnv
 from manager.rpc_wiring import create_grpc_services
-from manager.runs import routes as runs
-from manager.secrets import routes as secrets_and_configs
-from manager.secrets import version_routes
-from manager.server import openapi
-from manager.server.app import ManagerHttpApi
+from manager.server.app import list_leader_middleware
 from manager.server.instrumented import InstrumentedProposer, InstrumentedStorage
 from manager.server.manager_client import ManagerClient
 from manager.server.membership_client import MembershipClient
@@ -61,20 +43,13 @@ from manager.server.metrics import collect_gauges, read_disk_gauges
 from manager.server.raft_status import RaftStatusView
 from manager.server.tls_identity import TlsState
 from manager.server.unlock_key_client import announce_unlock_key
-from manager.services import routes as services
-from manager.services import volume_routes
-from manager.stacks import routes as stacks
 from manager.startup.autolock import AutolockWatcher
 from manager.startup.bootstrap import BootstrapResult, bootstrap
 from manager.startup.options import InitConfig, ManagerOptions
 from manager.startup.state_directory import StateDirectory
 from manager.state.core.entry import EntryLimits
 from manager.state.replicated_store import ReplicatedStore
-from manager.swarm import cluster_routes
-from manager.swarm import routes as swarm
 from manager.swarm.backup_file import AesGcmBackupCodec
-from manager.tasks import routes as tasks
-from manager.trust import routes as trust
 from manager.trust.image_verifier import RegistryImageVerifier
 from manager.tunnel.forwarder import TunnelForwarder
 from manager.tunnel.rpc import order_dial
@@ -82,49 +57,16 @@ from manager.tunnel.tunnels import Tunnels
 from manager.unlock.auto_unlock import AutoUnlock, UnlockKeyCipher
 from manager.unlock.command import CommandCipher
 from manager.unlock.transit import TransitCipher
-from manager.volumes import routes as volumes
 from skep.api.access.control import AccessControl
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.addresses import local_address
 from skep.api.audit.recorder import DIRECTORY_NAME
-from skep.api.http import auth_routes
-from skep.api.http.app import LazyRoutes
 from skep.pki.channels import Credentials
 from skep.process.bursts import BurstCoalescer
 from skep.process.clock import Clock, SystemClock
 from skep.process.malloc import limit_malloc_arenas
 from skep.registry import config_file
 from skep.transport.channel import Channel
-
-# These routes are ready at once, so an upgrade that has replaced the files can still use them.
-ROUTES = (cluster_routes, networks, nodes, services, swarm, tasks)
-LAZY_ROUTES: LazyRoutes = {
-    access_routes: ("/cluster/access", "/cluster/access/scopes", "/cluster/access/grants*"),
-    audit_routes: ("/cluster/audit", "/skep/audit"),
-    auth_routes: ("/access/*",),
-    autoscalers: ("/cluster/autoscalers", "/services/*/autoscaler"),
-    claims: ("/cluster/claims*",),
-    events: ("/cluster/event-stream",),
-    gateway: ("/cluster/gateway",),
-    health: ("/health/*", "/metrics"),
-    identity: ("/cluster/identity/*", "/.well-known/*"),
-    logins: ("/cluster/access/*",),
-    logs: ("/*/logs", "/services/*/log-lines"),
-    openapi: ("/openapi.json",),
-    overview: ("/cluster/overview",),
-    providers: ("/cluster/access/login/*",),
-    rollouts: ("/cluster/rollouts", "/services/*/rollout*"),
-    runs: ("/services/*/one-off", "/services/*/job-run", "/tasks/*/start", "/tasks/*/re*"),
-    version_routes: ("/secrets/*/*", "/configs/*/*", "/cluster/*/usage"),
-    secrets_and_configs: ("/secrets*", "/configs*"),
-    volume_routes: ("/services/*/volumes",),
-    stacks: ("/stacks*",),
-    stats: ("/cluster/stats/*",),
-    summaries: ("/cluster/summary*",),
-    traefik_routes: ("/cluster/traefik",),
-    trust: ("/cluster/trust*",),
-    volumes: ("/volumes*",),
-}
 
 # The longest delay of the control loops during a burst of writes.
 _WATCH_DELAY_S = 0.02
@@ -359,21 +301,18 @@ def _create_app(
     tunnels: Tunnels,
     access: ManagerAccess,
     load: LoadMonitor,
-) -> ManagerHttpApi:
-    app = ManagerHttpApi(manager_env.leadership, client, manager_env.store, access.control, load)
+) -> FastAPI:
+    forwarders = [
+        Middleware(TunnelForwarder, tunnels, cluster_env.store.view, access.control),
+        Middleware(CutOffExplainer, manager_env),
+        *list_leader_middleware(manager_env.leadership, client, manager_env.store, load),
+    ]
+    app = create_manager_app(cluster_env, access.control, forwarders)
     app.state.enforcer = access.enforcer
-    app.add_forwarder(lambda inner: CutOffExplainer(inner, manager_env))
-    app.add_forwarder(
-        lambda inner: TunnelForwarder(inner, tunnels, cluster_env.store.view, access.control)
-    )
     app.state.audit = access.recorder
     app.state.manager_client = client
-    app.state.cluster_env = cluster_env
     app.state.manager_env = manager_env
     app.state.events_env = EventsEnv(
         manager_env.store, manager_env.leadership.read_barrier, tunnels.open, manager_env.clock
     )
-    for routes in ROUTES:
-        app.include_router(routes.router)
-    app.include_lazily(LAZY_ROUTES)
     return app

@@ -21,12 +21,11 @@ router = Router()
 @router.get("/openapi.json", openapi_extra=describe(Document))
 async def get_openapi(request: Request) -> EncodedJsonResponse:
     """Return this document."""
-    return await serve_document(request.app, _build_manager_document)
+    return await serve_document(request, _build_document)
 
 
-def _build_manager_document() -> Document:
-    """Build the managers' document in a child process, so that the daemon never imports them."""
-    command = build_command("manager.openapi")
+def _build_document() -> Document:
+    command = build_command("agent.openapi")
     try:
         child = subprocess.run(
             command,
@@ -36,5 +35,5 @@ def _build_manager_document() -> Document:
             check=True,
         )
     except (OSError, subprocess.SubprocessError) as error:
-        raise Internal("cannot describe the manager's routes: see the daemon's log") from error
+        raise Internal("cannot describe the routes: see the daemon's log") from error
     return msgspec.json.decode(child.stdout, type=Document)

@@ -1,7 +1,4 @@
-"""Routes of the access policy. Not in Docker's API.
-
-They import their operations at the first request, since most clusters have no policy.
-"""
+"""Routes of the access policy. Not in Docker's API."""
 
 from __future__ import annotations
 
@@ -20,6 +17,7 @@ from manager.access.policy import (
 )
 from manager.routing.arguments import Query, body
 from manager.routing.envs import FORCE_QUERY, Cluster
+from skep.api.http import auth_routes
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.enforcer import PolicyEnforcer
 from skep.api.http.openapi import describe
@@ -28,6 +26,8 @@ from skep.api.types.access import AccessPolicy, Grant
 from skep.api.types.access_status import AccessChange, ScopeStatus
 
 router = APIRouter()
+for route in auth_routes.router.routes:  # daemons serve them too
+    router.get(route.path, openapi_extra=dict(route.openapi_extra or {}))(route.endpoint)
 
 _APPLY_QUERY = {**FORCE_QUERY, "dry-run": (bool, "Only return the changes and warnings.")}
 

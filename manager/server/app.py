@@ -1,6 +1,15 @@
-"""The manager's HTTP application: the routes, behind admission, feature gate and leader proxy."""
+"""Create a FastAPI application that speaks the Docker Engine API."""
 
 from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from http import HTTPStatus
+from typing import NoReturn
+
+from fastapi import APIRouter, FastAPI, Request
+from fastapi.exceptions import RequestValidationError
+from fastapi.middleware import Middleware
+from starlette.exceptions import HTTPException
 
 from manager.overload.middleware import RequestLimit, RequestPacer
 from manager.overload.monitor import LoadMonitor
@@ -10,34 +19,74 @@ from manager.state.core.additions import FIELDS
 from manager.state.objects.rollout import Rollout
 from manager.state.replicated_store import ReplicatedStore
 from manager.upgrades.feature_gate import FeatureGate
-from skep.api.access.control import AccessControl
-from skep.api.access.failures import FailureLimiter
-from skep.api.http.fastapi_app import FastApiApp
-from skep.process.clock import SystemClock
+from skep.api.access.control import ALLOW_ALL, AccessControl, PageNotFound
+from skep.api.errors import InvalidArgument, SkepError
+from skep.api.http.access_middleware import AccessMiddleware
+from skep.api.http.app import ApiMiddleware
+from skep.api.http.authentication import AuthenticationGate
 
 
-class ManagerHttpApi(FastApiApp):
-    """Routes of a manager. It serves reads itself, and forwards writes to the leader."""
+def create_app(
+    routers: Iterable[APIRouter], access: AccessControl, forwarders: Sequence[Middleware] = ()
+) -> FastAPI:
+    """Return an application with API versions, Docker's error bodies and the access check.
 
-    def __init__(
-        self,
-        leadership: Leadership,
-        leader: LeaderClient,
-        store: ReplicatedStore,
-        access: AccessControl,
-        load: LoadMonitor | None = None,
-    ) -> None:
-        super().__init__(access)
-        self.state.login_failures = FailureLimiter()
-        self._store = store
-        monitor = load or LoadMonitor(SystemClock())
-        self.add_forwarder(lambda app: RequestPacer(app, monitor))
-        self.add_forwarder(
-            lambda app: LeaderProxy(app, leadership, leader, self._has_rollout_history)
-        )
-        self.add_forwarder(lambda app: FeatureGate(app, store, leadership))
-        self.add_forwarder(lambda app: RequestLimit(app, monitor))
+    A `SkepError` has no exception handler, because the middleware must see it: the audit log
+    records it, and the leader proxy may retry. `ApiMiddleware` renders it last.
 
-    def _has_rollout_history(self) -> bool:
-        """Return whether all managers are new enough to store the history of rollouts."""
-        return self._store.view().schema >= FIELDS[Rollout]["history"]
+    forwarders:  middleware that may send a request elsewhere, outermost first. It runs before the
+                 access check, which is the job of the process that serves.
+    """
+    app = FastAPI(
+        openapi_url=None,  # the document is an operation like any other, with a row in the table
+        redirect_slashes=False,
+        telemetry={"tracing": False, "metrics": False, "logs": False},
+    )
+    for router in routers:
+        app.include_router(router)
+    app.exception_handler(HTTPException)(_translate_http_exception)
+    app.exception_handler(RequestValidationError)(_translate_validation_error)
+    # The middleware that is added last runs first.
+    app.add_middleware(AccessMiddleware, access)
+    for middleware_class, args, kwargs in reversed(forwarders):
+        app.add_middleware(middleware_class, *args, **kwargs)
+    if access is not ALLOW_ALL:
+        app.add_middleware(AuthenticationGate, access)
+    app.add_middleware(ApiMiddleware)
+    return app
+
+
+def list_leader_middleware(
+    leadership: Leadership, leader: LeaderClient, store: ReplicatedStore, load: LoadMonitor
+) -> list[Middleware]:
+    """Return the middleware that admits a request, and forwards it to the leader if necessary."""
+
+    def has_rollout_history() -> bool:
+        return store.view().schema >= FIELDS[Rollout]["history"]
+
+    return [
+        Middleware(RequestLimit, load),
+        Middleware(FeatureGate, store, leadership),
+        Middleware(LeaderProxy, leadership, leader, has_rollout_history),
+        Middleware(RequestPacer, load),
+    ]
+
+
+class _FrameworkError(SkepError):
+    """An `HTTPException`, with its status."""
+
+    def __init__(self, error: HTTPException) -> None:
+        super().__init__(str(error.detail))
+        self.http = error.status_code  # type: ignore[misc] # this status varies by instance
+
+
+async def _translate_http_exception(_: Request, error: HTTPException) -> NoReturn:
+    if error.status_code in (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED):
+        raise PageNotFound from error  # Docker's response to both
+    raise _FrameworkError(error) from error
+
+
+async def _translate_validation_error(_: Request, error: RequestValidationError) -> NoReturn:
+    first = error.errors()[0]
+    location = ".".join(map(str, first["loc"]))
+    raise InvalidArgument(f"invalid {location}: {first['msg']}") from error

@@ -5,13 +5,12 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Annotated
 
-from fastapi import APIRouter, Request
+from fastapi import APIRouter, FastAPI
 
 from manager.routing.arguments import body
+from manager.server.app import create_app
 from skep.api.access.control import AccessControl
-from skep.api.http.app import Api
 from skep.api.http.bodies import EmptyResponse, JsonResponse
-from skep.api.http.fastapi_app import FastApiApp
 from skep.api.swarm_errors import ManagerNotReady, SwarmLocked
 from skep.api.types.swarm import SwarmUnlockRequest
 
@@ -22,7 +21,7 @@ _METHODS = ["GET", "HEAD", "POST", "PUT", "DELETE"]
 
 def create_locked_api(
     unlock: Unlock, is_unlocked: Callable[[], bool], access: AccessControl
-) -> Api:
+) -> FastAPI:
     """Return an application that accepts the unlock key and refuses everything else."""
     router = APIRouter()
 
@@ -38,9 +37,7 @@ def create_locked_api(
         return JsonResponse({"status": "live"})
 
     @router.api_route("/{rest:path}", methods=_METHODS)
-    async def refuse(rest: str, request: Request) -> JsonResponse:
+    async def refuse() -> JsonResponse:
         raise ManagerNotReady if is_unlocked() else SwarmLocked
 
-    app = FastApiApp(access)
-    app.include_router(router)
-    return app
+    return create_app([router], access)

@@ -13,20 +13,19 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 
 import msgspec
-from fastapi import APIRouter, Request, Response
+from fastapi import APIRouter, FastAPI, Request, Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from manager.monitoring.routes import HEALTH_PORT_KEY
 from manager.raft.leader_interface import ApiRequest
+from manager.server.app import create_app
 from manager.server.local_call import serve_local
 from skep.api.access.control import ALLOW_ALL, AccessControl
 from skep.api.access.operation import Server
 from skep.api.access.route_index import get_prefix
 from skep.api.access.table import OPERATIONS, find_operation
 from skep.api.errors import SkepError, Unavailable, Unsupported
-from skep.api.http.app import Api
 from skep.api.http.bodies import BufferedResponse, JsonResponse
-from skep.api.http.fastapi_app import FastApiApp
 from skep.api.types.swarm import SwarmInfo
 from skep.api.types.system import (
     ComponentVersion,
@@ -64,7 +63,7 @@ class HealthOnlyApp:
 
     def __init__(self, app: ASGIApp) -> None:
         self._app = app
-        self._not_found = Api(ALLOW_ALL)
+        self._not_found = create_app([], ALLOW_ALL)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
@@ -83,8 +82,7 @@ class DockerApiApp:
     ) -> None:
         self._manager_app = manager
         self._is_locked = is_locked
-        self._local_api = FastApiApp(access)
-        self._local_api.include_router(self._create_router())
+        self._local_api = create_app([self._create_router()], access)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
@@ -109,7 +107,7 @@ class DockerApiApp:
             return JsonResponse(_build_info(await self._get_swarm_info()))
 
         @router.api_route("/{rest:path}", methods=["GET", "HEAD", "POST", "PUT", "DELETE"])
-        async def refuse(rest: str) -> JsonResponse:
+        async def refuse() -> JsonResponse:
             raise Unsupported(_NO_ENGINE_MESSAGE)
 
         return router
@@ -124,7 +122,7 @@ class DockerApiApp:
         return msgspec.json.decode(response.body, type=SwarmInfo)
 
 
-def create_bootstrap_app(access: AccessControl) -> Api:
+def create_bootstrap_app(access: AccessControl) -> FastAPI:
     """Return the application of a manager that has no state to serve yet: live, not ready."""
     router = APIRouter()
 
@@ -136,9 +134,7 @@ def create_bootstrap_app(access: AccessControl) -> Api:
     async def ready() -> JsonResponse:
         raise NotServing
 
-    app = FastApiApp(access)
-    app.include_router(router)
-    return app
+    return create_app([router], access)
 
 
 class NotServing(Unavailable):

@@ -15,7 +15,7 @@ from skep.api.access.operation import Operation, Server
 from skep.api.access.table import OPERATIONS, SKEP_OPERATIONS
 from skep.api.http.app import Api
 from tests.api.served import serve
-from tests.api.test_operations import find_routers, shape
+from tests.api.test_operations import shape
 
 # The metrics port's /traefik is no FastAPI route. It repeats /cluster/traefik.
 DOCUMENTED = [row for row in SKEP_OPERATIONS if row.server is not Server.METRICS_PORT]
@@ -25,8 +25,7 @@ DOCUMENTED += [row for row in OPERATIONS if row.name in PAGED_LISTS]
 
 async def fetch_daemon_document(path: Path) -> Any:
     app = Api(ALLOW_ALL)
-    for router in find_routers("agent", "engine"):
-        app.include_router(router)
+    app.include_router(openapi.router)
     async with serve(app, path / "api.sock") as client:
         reply = await client.request("GET", "/v1.47/openapi.json")
     assert reply.status == 200, reply.body

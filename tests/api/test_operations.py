@@ -2,28 +2,28 @@
 
 from __future__ import annotations
 
-import importlib
+import itertools
 import re
 from collections import Counter
-from collections.abc import Iterable
-from functools import cache
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any, get_args
 
 import pytest
 
+from agent import swarm_wiring
+from engine import wiring as engine_wiring
 from engine.builder.buildkit import client as session_client
 from engine.builder.buildkit import session_auth, session_content_store
 from engine.builder.buildkit.server import BuildKitServer
+from manager import app as manager_app
 from manager.standalone.api import DockerApiApp
 from skep.api.access.control import ALLOW_ALL
 from skep.api.access.operation import Action, Resource, Server, Transfer
 from skep.api.access.table import OPERATIONS, find_operation
 from skep.api.http.app import Api
-from skep.api.http.routing import AnyRouter
 from tests.fakes.builder import FakeBuilder
 
-ROOT = Path(__file__).parents[2]
 MANAGERS = (
     Server.MANAGER
     | Server.MANAGER_LOCAL
@@ -42,26 +42,16 @@ def list_routes(routes: Iterable[Any]) -> list[tuple[str, str]]:
     return [(method, r.path) for r in routes for method in r.methods]
 
 
-@cache
-def find_routers(*packages: str) -> list[AnyRouter]:
-    """Return the `router` of every module in these packages."""
-    return [
-        importlib.import_module(".".join(file.relative_to(ROOT).with_suffix("").parts)).router
-        for package in packages
-        for file in (ROOT / package).rglob("*.py")
-        if re.search(r"^router = (API)?Router\(", file.read_text(), re.MULTILINE)
-    ]
+ROUTERS: dict[str, Sequence[Any]] = {
+    "daemon": (*engine_wiring.ROUTERS, *swarm_wiring.ROUTERS),
+    "manager": manager_app.ROUTERS,
+    "standalone": [DockerApiApp(Api(ALLOW_ALL), lambda: False, ALLOW_ALL)._create_router()],
+}
 
 
 def get_routes(process: str) -> list[tuple[str, str]]:
-    if process == "standalone":
-        routes = list_routes(
-            DockerApiApp(Api(ALLOW_ALL), lambda: False, ALLOW_ALL)._local_api.routes
-        )
-        return [route for route in routes if route[1] != "/{rest:path}"]  # it only responds 501
-    packages = ("agent", "engine") if process == "daemon" else ("manager",)
-    routers = find_routers("skep/api", *packages)
-    return list_routes(route for router in routers for route in router.routes)
+    routes = list_routes(route for router in ROUTERS[process] for route in router.routes)
+    return [route for route in routes if route[1] != "/{rest:path}"]  # it only responds 501
 
 
 SERVERS = {"daemon": Server.DAEMON, "manager": MANAGERS, "standalone": Server.STANDALONE}
@@ -102,6 +92,20 @@ def test_request_for_a_route_finds_the_row_of_that_route(process: str) -> None:
 
         assert match is not None, example
         assert shape(match[0].path) == shape(path)
+
+
+def test_fastapi_chooses_the_route_of_the_row_that_a_request_finds() -> None:
+    """FastAPI takes the first match, and the table the most specific one."""
+    routes = [route for router in manager_app.ROUTERS for route in router.routes]
+    words = {word for route in routes for word in route.path.split("/") if "{" not in word}
+    values = [*words, *(f"x/{word}" for word in words)]
+
+    for (method, path), value in itertools.product(list_routes(routes), values):
+        example = re.sub(r"\{[^}]*\}", value, path)
+        matching = (r.path for r in routes if method in r.methods and r.path_regex.match(example))
+        if (chosen := next(matching, None)) is not None:
+            match = find_operation(method, example)
+            assert (match and shape(match[0].path)) == shape(chosen), example
 
 
 def test_buildkit_calls_match_their_rows(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -5,46 +5,51 @@ from __future__ import annotations
 from typing import Any
 
 import msgspec
+from fastapi import FastAPI
+from fastapi.middleware import Middleware
 
-from manager.gateway import traefik_routes
-from manager.monitoring.stats import routes as stats
-from manager.monitoring.summaries import routes as summaries
-from manager.nodes import routes as nodes
+from manager.app import create_manager_app
+from manager.overload.monitor import LoadMonitor
 from manager.raft.leader_interface import ApiRequest
-from manager.secrets import routes as secrets_and_configs
-from manager.secrets import version_routes
-from manager.server.app import ManagerHttpApi
+from manager.routing.env import ClusterEnv
+from manager.server.app import list_leader_middleware
 from manager.server.local_call import serve_local
-from manager.services import routes as services
-from manager.stacks import routes as stacks
-from manager.swarm import routes as swarm
-from manager.tasks import routes as tasks
-from skep.api.access.control import ALLOW_ALL
+from manager.state.replicated_store import ReplicatedStore
+from skep.api.access.control import ALLOW_ALL, AccessControl
+from skep.process.clock import SystemClock
 from tests.fakes.leadership import FakeLeader, FakeLeadership
 from tests.fakes.small_cluster import SmallCluster
 
 _JSON = ((b"content-type", b"application/json"),)
 
 
+def list_middleware(
+    store: ReplicatedStore,
+    leadership: FakeLeadership | None = None,
+    leader: FakeLeader | None = None,
+) -> list[Middleware]:
+    """Return a manager's middleware; by default that of the leader."""
+    load = LoadMonitor(SystemClock())
+    return list_leader_middleware(
+        leadership or FakeLeadership(), leader or FakeLeader(), store, load
+    )
+
+
+def create_test_app(
+    env: ClusterEnv,
+    leadership: FakeLeadership | None = None,
+    leader: FakeLeader | None = None,
+    access: AccessControl = ALLOW_ALL,
+) -> FastAPI:
+    """Return a manager's application; by default that of the leader."""
+    return create_manager_app(env, access, list_middleware(env.store, leadership, leader))
+
+
 class ManagerApp:
     """Sends requests to the routes of a manager that is the leader."""
 
     def __init__(self, cluster: SmallCluster) -> None:
-        self.app = ManagerHttpApi(FakeLeadership(), FakeLeader(), cluster.store, ALLOW_ALL)
-        self.app.state.cluster_env = cluster.env
-        for routes in (
-            secrets_and_configs,
-            version_routes,
-            nodes,
-            traefik_routes,
-            services,
-            stacks,
-            stats,
-            summaries,
-            swarm,
-            tasks,
-        ):
-            self.app.include_router(routes.router)
+        self.app = create_test_app(cluster.env)
 
     async def request(
         self, method: str, target: str, content: Any = None, **headers: str

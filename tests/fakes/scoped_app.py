@@ -9,17 +9,15 @@ import msgspec
 
 from manager.access.source import StoreAccessSource
 from manager.raft.leader_interface import ApiRequest, ApiResponse
-from manager.server.app import ManagerHttpApi
 from manager.server.local_call import serve_local
 from manager.state.objects.access import ACCESS_SETTINGS_ID, AccessSettings
-from manager.wiring import LAZY_ROUTES, ROUTES
 from skep.api.access.control import AccessControl
 from skep.api.access.principal import Principal
 from skep.api.audit.recorder import MANAGER, AuditEnv, AuditRecorder
 from skep.api.http.enforcer import PolicyEnforcer
 from skep.api.types.access import AccessPolicy
 from tests.fakes.access import user
-from tests.fakes.leadership import FakeLeader, FakeLeadership
+from tests.fakes.manager_app import create_test_app
 from tests.fakes.small_cluster import SmallCluster
 
 _JSON = ((b"content-type", b"application/json"),)
@@ -39,12 +37,8 @@ class ScopedApp:
             )
         )
         access = AccessControl(enforcer, self.recorder)
-        self._app = ManagerHttpApi(FakeLeadership(), FakeLeader(), cluster.store, access)
-        self._app.state.cluster_env = cluster.env
+        self._app = create_test_app(cluster.env, access=access)
         self._app.state.enforcer = enforcer
-        for routes in ROUTES:
-            self._app.include_router(routes.router)
-        self._app.include_lazily(LAZY_ROUTES)
 
     async def set_policy(self, policy: AccessPolicy) -> None:
         """Turn access control on."""

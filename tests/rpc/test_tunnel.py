@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 import pytest_asyncio
-from fastapi import APIRouter, Request
+from fastapi import Request
 from msgspec.structs import replace
 
 from agent.ports.dispatcher import DialOrder
@@ -33,6 +33,7 @@ from skep.api.http.app import Api
 from skep.api.http.bodies import JsonResponse, StreamResponse
 from skep.api.http.hijack import Duplex, UpgradeResponse
 from skep.api.http.principals import get_principal
+from skep.api.http.routing import Router
 from skep.api.ids import new_exec_id
 from skep.api.types.nodes import NodeState, NodeStatus
 from skep.api.types.tasks import ContainerStatus, TaskState, TaskStatus
@@ -58,7 +59,7 @@ TASK = "task0001"
 EXEC = new_exec_id(CONTAINER)
 IDLE_TIMEOUT_S = 0.5
 
-engine = APIRouter()
+engine = Router()
 
 
 @engine.get("/containers/{ref}/json")

@@ -1,4 +1,4 @@
-"""The ASGI application: versioned paths, Docker's error bodies, cross-origin protection."""
+"""The daemon's ASGI application, and the middleware for API versions and Docker's error bodies."""
 
 from __future__ import annotations
 
@@ -6,15 +6,12 @@ import asyncio
 import ipaddress
 import re
 import socket
-from collections.abc import Awaitable, Callable, Mapping, Sequence
-from fnmatch import fnmatchcase
-from http import HTTPStatus
+from collections.abc import Awaitable, Callable
 from types import SimpleNamespace
 from urllib.parse import quote
 
 import msgspec
 import structlog
-from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
@@ -26,7 +23,6 @@ from skep.api.errors import (
     PermissionDenied,
     SkepError,
     TooManyFailures,
-    Unavailable,
 )
 from skep.api.http.access_middleware import AccessMiddleware
 from skep.api.http.authentication import AuthenticationGate
@@ -34,9 +30,8 @@ from skep.api.http.bodies import BufferedResponse, EmptyResponse
 from skep.api.http.dispatch import Dispatcher
 from skep.api.http.hijack import get_connection
 from skep.api.http.principals import get_access_request
-from skep.api.http.routing import AnyRouter, RouteModule, RouteSpec
+from skep.api.http.routing import Router
 from skep.api.versions import CURRENT, format_version, split_version
-from skep.process.lazy_imports import InstallationChanged, load
 
 log = structlog.get_logger(__name__)
 
@@ -46,12 +41,8 @@ _STATUSES_WITHOUT_BODY = frozenset({204, 304})
 _RIGHTS_CHANGED = "the user's rights changed before the response began"
 
 
-LazyRoutes = Mapping[RouteModule, Sequence[str]]
-"""Lazy modules, each with the glob patterns of its routes' paths."""
-
-
 class Api:
-    """An application with Docker's error format, API versioning and request limits.
+    """The daemon's application, with Docker's error format, API versions and the access check.
 
     Callers include the routers, and set their dependencies on `state` (`<feature>_env`).
     """
@@ -59,47 +50,14 @@ class Api:
     def __init__(self, access: AccessControl) -> None:
         self.access = access
         self.state = SimpleNamespace()
-        self.routes: list[RouteSpec] = []
-        self._lazy_routes: dict[RouteModule, Sequence[str]] = {}
-        self._dispatcher = Dispatcher(self._load_and_serve)
+        self._dispatcher = Dispatcher()
         self._forwarders: list[Callable[[ASGIApp], ASGIApp]] = []
         self._middleware_stack: ASGIApp | None = None
 
-    def include_router(self, router: AnyRouter) -> None:
+    def include_router(self, router: Router) -> None:
         """Add routes. Of two equal routes, the first wins."""
-        self.routes += router.routes
         for route in router.routes:
-            if not self._dispatcher.add(route):
-                self.add_complex_route(route)
-
-    def include_lazily(self, modules: LazyRoutes) -> None:
-        """Add the routes of each module at the first request for a path that matches a pattern.
-
-        Only requests that no route serves load a module, so its routes must not overlap others.
-        """
-        self._lazy_routes |= modules
-
-    async def load_routes(self, path: str | None = None) -> bool:
-        """Add the lazy routes for a path, or all of them; return whether there were any."""
-        modules = [
-            module
-            for module, patterns in self._lazy_routes.items()
-            if path is None or any(fnmatchcase(path, pattern) for pattern in patterns)
-        ]
-        for module in modules:
-            await load(module)
-            if self._lazy_routes.pop(module, None):  # unless another request has added them
-                self.include_router(module.router)
-        return bool(modules)
-
-    def add_complex_route(self, route: RouteSpec) -> None:
-        """Add a route that `Dispatcher` cannot serve. Only `FastApiApp` supports them."""
-        raise TypeError(f"the route {route.path} needs FastAPI: see skep/api/http/dispatch.py")
-
-    async def serve_unmatched(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Serve a request for which `Dispatcher` has no route."""
-        del scope, receive, send
-        raise PageNotFound
+            self._dispatcher.add(route)
 
     def add_forwarder(self, wrap: Callable[[ASGIApp], ASGIApp]) -> None:
         """Add a middleware that may send requests to another process. The last one runs first.
@@ -123,10 +81,6 @@ class Api:
         if self.access is not ALLOW_ALL:
             app = AuthenticationGate(app, self.access)
         return ApiMiddleware(app)
-
-    async def _load_and_serve(self, scope: Scope, receive: Receive, send: Send) -> None:
-        has_new_routes = await self.load_routes(scope["path"])
-        await (self._dispatcher if has_new_routes else self.serve_unmatched)(scope, receive, send)
 
 
 def build_default_headers(version: str) -> list[tuple[bytes, bytes]]:
@@ -152,6 +106,7 @@ class ApiMiddleware:
         closes the connection unless an error can still be sent, and is not propagated.
         """
         if scope["type"] != "http":
+            await self._app(scope, receive, send)
             return
         started = False
 
@@ -171,12 +126,11 @@ class ApiMiddleware:
             else:
                 _abort_connection(scope)
         except Exception as error:
-            failure = _to_skep_error(error)
-            if failure.http >= HTTPStatus.INTERNAL_SERVER_ERROR and not isinstance(
-                error, SkepError
-            ):
-                path = scope["path"]
-                log.exception("request.failed", method=scope["method"], path=path)
+            if isinstance(error, SkepError):
+                failure = error
+            else:
+                log.exception("request.failed", method=scope["method"], path=scope["path"])
+                failure = SkepError(f"internal error: {type(error).__name__}: {error}")
             if started:
                 _abort_connection(scope)
             else:
@@ -237,28 +191,6 @@ def _is_local_host(host: str) -> bool:
     except ValueError:
         return name.endswith(".localhost") or name == socket.gethostname().lower()
     return True
-
-
-class _FrameworkError(SkepError):
-    """An HTTP error raised by FastAPI or Starlette, with its status."""
-
-    def __init__(self, status: int, message: str) -> None:
-        super().__init__(message)
-        self.http = status  # type: ignore[misc] # this status varies by instance
-
-
-def _to_skep_error(error: Exception) -> SkepError:
-    match error:
-        case SkepError():
-            return error
-        case HTTPException(status_code=404 | 405):
-            return PageNotFound()
-        case HTTPException():
-            return _FrameworkError(error.status_code, str(error.detail))
-        case InstallationChanged():
-            return Unavailable(str(error))
-        case _:
-            return SkepError(f"internal error: {type(error).__name__}: {error}")
 
 
 async def _send_error(send: Send, error: SkepError) -> None:

@@ -6,11 +6,12 @@ import time
 
 from starlette.requests import Request
 
+from skep.api.access.review import choose_rights, decide, describe_user, parse_question
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.enforcer import PolicyEnforcer
 from skep.api.http.openapi import describe
 from skep.api.http.principals import get_principal, get_rights
-from skep.api.http.query import Query
+from skep.api.http.query import parse_query
 from skep.api.http.routing import Router
 from skep.api.types.access_status import AccessDecision, WhoAmI
 
@@ -29,8 +30,6 @@ _QUESTION_QUERY = {
 @router.get("/access/whoami", openapi_extra=describe(WhoAmI))
 async def get_whoami(request: Request) -> JsonResponse:
     """Show the sender's name, groups, grants and rights."""
-    from skep.api.access.review import describe_user  # noqa: PLC0415 - off in most clusters
-
     enforcer: PolicyEnforcer = request.app.state.enforcer
     principal, rights = get_principal(request.scope), get_rights(request.scope)
     return JsonResponse(
@@ -39,12 +38,10 @@ async def get_whoami(request: Request) -> JsonResponse:
 
 
 @router.get("/access/can-i", openapi_extra=describe(AccessDecision, query=_QUESTION_QUERY))
-async def get_can_i(request: Request, query: Query) -> JsonResponse:
+async def get_can_i(request: Request) -> JsonResponse:
     """Tell whether the sender has a right."""
-    from skep.api.access.review import choose_rights, decide, parse_question  # noqa: PLC0415
-
     enforcer: PolicyEnforcer = request.app.state.enforcer
-    lists = request.query_params
+    query, lists = await parse_query(request), request.query_params
     question = parse_question(
         query.text("verb"), query.text("kind"), query.text("stack"), lists.getlist("entitlement")
     )

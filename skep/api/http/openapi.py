@@ -7,13 +7,9 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 import msgspec
+from starlette.requests import Request
 
-from skep.api.http.app import Api
 from skep.api.http.bodies import EncodedJsonResponse
-from skep.process.lazy_imports import lazy_imports
-
-with lazy_imports():
-    from skep.api.http import openapi_document
 
 Document = dict[str, Any]
 
@@ -48,27 +44,13 @@ def describe(
     return {DESCRIPTION_KEY: RouteDescription(response, status, media_type, query or {}, request)}
 
 
-async def serve_document(
-    app: Api, build_base: Callable[[], Document] | None = None
-) -> EncodedJsonResponse:
-    """Return the application's document. The first request builds it, in a thread.
-
-    build_base: returns the document of another process, to which this one adds its operations.
-    """
-    await app.load_routes()
-    build: asyncio.Future[bytes] | None = getattr(app.state, "openapi_build", None)
-    if build is None or (build.done() and build.exception() is not None):
-        build = asyncio.ensure_future(asyncio.to_thread(_encode_document, app, build_base))
-        app.state.openapi_build = build
+async def serve_document(request: Request, build: Callable[[], Document]) -> EncodedJsonResponse:
+    """Return the application's document. The first request calls `build`, in a thread."""
+    state = request.app.state
+    encoded: asyncio.Future[bytes] | None = getattr(state, "openapi_document", None)
+    if encoded is None or (encoded.done() and encoded.exception() is not None):
+        encoded = state.openapi_document = asyncio.ensure_future(
+            asyncio.to_thread(lambda: msgspec.json.encode(build()) + b"\n")
+        )
     # Other requests may wait for the same build.
-    return EncodedJsonResponse(await asyncio.shield(build))
-
-
-def _encode_document(app: Api, build_base: Callable[[], Document] | None) -> bytes:
-    document = openapi_document.build_document(app.routes)
-    if build_base is not None:
-        base = build_base()
-        for path, methods in base["paths"].items():
-            document["paths"][path] = methods | document["paths"].get(path, {})
-        document["components"]["schemas"] |= base["components"]["schemas"]
-    return msgspec.json.encode(document) + b"\n"
+    return EncodedJsonResponse(await asyncio.shield(encoded))

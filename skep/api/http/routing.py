@@ -1,13 +1,10 @@
-"""Declare routes in FastAPI's notation without importing it, which takes 16 MB and 0.3 s.
-
-The daemon's routes use this module, and the managers' routes use FastAPI. `Dispatcher` serves both.
-"""
+"""Declare the daemon's routes in FastAPI's notation, without FastAPI's 20 MB on every node."""
 
 from __future__ import annotations
 
 import inspect
 from collections.abc import Awaitable, Callable, Collection, Mapping
-from typing import Any, Protocol
+from typing import Any
 
 from msgspec import Struct
 from starlette.requests import Request
@@ -68,24 +65,6 @@ class Router:
     def delete(self, path: str, openapi_extra: Mapping[str, Any] | None = None) -> _Decorator:
         """Return a decorator that adds a DELETE route."""
         return self.route(("DELETE",), path, openapi_extra)
-
-
-class AnyRouter(Protocol):
-    """A `Router`, or FastAPI's `APIRouter`, whose routes have the attributes of `RouteSpec`."""
-
-    @property
-    def routes(self) -> list[Any]:
-        """The routes, in the order of their declaration."""
-        ...
-
-
-class RouteModule(Protocol):
-    """A module that declares routes."""
-
-    @property
-    def router(self) -> AnyRouter:
-        """The module's routes."""
-        ...
 
 
 def find_dependency(parameter: inspect.Parameter) -> Dependency | None:

@@ -43,7 +43,7 @@ asyncio.run(open_records(pathlib.Path("{tmp_path}/engine.db")))
 
 
 def test_idle_manager_imports_no_feature():
-    features = ("manager.routes.stacks", "manager.stacks.loop", "manager.standalone.api")
+    features = ("manager.stacks.loop", "manager.standalone.api")
     libraries = (*UNUSED_LIBRARIES, "grpc", "promql_parser", "pydantic.v1")
 
     assert list_loaded("import manager.wiring", (*features, "dashboard", *libraries)) == []

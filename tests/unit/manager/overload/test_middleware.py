@@ -12,14 +12,12 @@ from starlette.types import Message, Receive, Scope, Send
 from manager.overload.middleware import RequestLimit, RequestPacer
 from manager.overload.monitor import LoadMonitor
 from manager.raft.leader_interface import ApiRequest
-from manager.server.app import ManagerHttpApi
 from manager.server.local_call import serve_forwarded, serve_local
-from skep.api.access.control import ALLOW_ALL
 from skep.api.http.hijack import CONNECTION_EXTENSION
 from skep.process.tasks import cancel
 from tests.fakes.clock import FakeClock
 from tests.fakes.leadership import FakeLeader, FakeLeadership
-from tests.fakes.manager_app import ManagerApp
+from tests.fakes.manager_app import ManagerApp, create_test_app
 from tests.fakes.small_cluster import small_cluster, until
 
 LEADER = "10.0.0.1:2377"
@@ -38,11 +36,10 @@ async def test_full_lane_refuses_with_retry_after_and_leaves_other_lanes_open(
     monkeypatch.setattr("manager.overload.middleware.MAX_REQUESTS", 1)
     async with small_cluster() as cluster:
         leader = ManagerApp(cluster)
-        follower = ManagerHttpApi(
+        follower = create_test_app(
+            cluster.env,
             FakeLeadership(is_leader=False, leader_address=LEADER),
             FakeLeader({LEADER: partial(serve_forwarded, leader.app)}),
-            cluster.store,
-            ALLOW_ALL,
         )
         cluster.log.hold()
         first = asyncio.create_task(serve_local(leader.app, _create_secret("first")))

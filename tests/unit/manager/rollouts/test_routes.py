@@ -11,21 +11,11 @@ import pytest
 
 from manager.raft.leader_interface import ApiRequest, ApiResponse
 from manager.raft.outcomes import NotLeader
-from manager.rollouts import routes as rollouts
-from manager.routing.env import ClusterEnv
-from manager.server.app import ManagerHttpApi
 from manager.server.local_call import serve_forwarded, serve_local
-from skep.api.access.control import ALLOW_ALL
 from tests.fakes.leadership import FakeLeader, FakeLeadership, Serve
+from tests.fakes.manager_app import create_test_app
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.rollouts.analysis.test_record_results import advance_to_gate
-
-
-def app_of(env: ClusterEnv, leadership: FakeLeadership, leader: FakeLeader) -> ManagerHttpApi:
-    app = ManagerHttpApi(leadership, leader, env.store, ALLOW_ALL)
-    app.state.cluster_env = env
-    app.include_router(rollouts.router)
-    return app
 
 
 async def get_from_follower(
@@ -33,7 +23,7 @@ async def get_from_follower(
 ) -> tuple[int, Any]:
     env = dataclasses.replace(cluster.cluster.env, rollout_monitor=lambda: None)
     leadership = FakeLeadership(is_leader=False, leader_address=None if leader is None else "a:1")
-    app = app_of(env, leadership, FakeLeader({} if leader is None else {"a:1": leader}))
+    app = create_test_app(env, leadership, FakeLeader({} if leader is None else {"a:1": leader}))
     response = await serve_local(app, ApiRequest("GET", path, b"", (), b""))
     return response.status, msgspec.json.decode(response.body)
 
@@ -46,7 +36,7 @@ async def test_follower_returns_the_statistics_of_the_leader() -> None:
     async with service_cluster() as cluster:
         await advance_to_gate(cluster)
         leader = partial(
-            serve_forwarded, app_of(cluster.cluster.env, FakeLeadership(), FakeLeader())
+            serve_forwarded, create_test_app(cluster.cluster.env, FakeLeadership(), FakeLeader())
         )
 
         _, status = await get_from_follower(cluster, leader, "/services/web/rollout")

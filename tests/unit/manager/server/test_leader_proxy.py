@@ -7,28 +7,27 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from fastapi import APIRouter, Request
+from fastapi import APIRouter, FastAPI, Request
 from starlette.responses import Response
 from starlette.types import Message, Scope
 
 from manager.raft.leader_interface import ApiRequest, ApiResponse
 from manager.raft.outcomes import NotDone, NotLeader, OutcomeUnknown
 from manager.server import leader_proxy
-from manager.server.app import ManagerHttpApi
+from manager.server.app import create_app
 from manager.server.local_call import serve_forwarded, serve_local
 from skep.api.access.control import ALLOW_ALL
 from skep.api.access.operation import Operation, Server
 from skep.api.http.bodies import JsonResponse
 from tests.api.served import serve
 from tests.fakes.leadership import FakeLeader, FakeLeadership
+from tests.fakes.manager_app import list_middleware
 from tests.fakes.small_cluster import SmallCluster
 
 NO_LEADER = "The swarm does not have a leader."
 
 
-def _app(
-    leadership: FakeLeadership, leader: FakeLeader, failures: list[Exception]
-) -> ManagerHttpApi:
+def _app(leadership: FakeLeadership, leader: FakeLeader, failures: list[Exception]) -> FastAPI:
     router = APIRouter()
 
     @router.get("/things")
@@ -46,9 +45,9 @@ def _app(
     async def live() -> JsonResponse:
         return JsonResponse("alive")
 
-    app = ManagerHttpApi(leadership, leader, SmallCluster().store, ALLOW_ALL)
-    app.include_router(router)
-    return app
+    return create_app(
+        [router], ALLOW_ALL, list_middleware(SmallCluster().store, leadership, leader)
+    )
 
 
 class ProxyHarness:

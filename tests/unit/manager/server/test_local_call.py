@@ -3,19 +3,20 @@
 from __future__ import annotations
 
 import pytest
-from fastapi import APIRouter, Request
+from fastapi import APIRouter, FastAPI, Request
 
 from manager.raft.leader_interface import ApiRequest
 from manager.raft.outcomes import NotLeader
-from manager.server.app import ManagerHttpApi
+from manager.server.app import create_app
 from manager.server.local_call import serve_forwarded
 from skep.api.access.control import ALLOW_ALL
 from skep.api.http.bodies import EmptyResponse, JsonResponse
-from tests.fakes.leadership import FakeLeader, FakeLeadership
+from tests.fakes.leadership import FakeLeadership
+from tests.fakes.manager_app import list_middleware
 from tests.fakes.small_cluster import SmallCluster
 
 
-def _app(leadership: FakeLeadership) -> ManagerHttpApi:
+def _app(leadership: FakeLeadership) -> FastAPI:
     router = APIRouter()
 
     @router.post("/echo")
@@ -27,9 +28,7 @@ def _app(leadership: FakeLeadership) -> ManagerHttpApi:
     async def nothing() -> EmptyResponse:
         return EmptyResponse()
 
-    app = ManagerHttpApi(leadership, FakeLeader(), SmallCluster().store, ALLOW_ALL)
-    app.include_router(router)
-    return app
+    return create_app([router], ALLOW_ALL, list_middleware(SmallCluster().store, leadership))
 
 
 def _request(path: str) -> ApiRequest:

@@ -11,9 +11,7 @@ import pytest
 from msgspec.structs import replace
 
 from manager.access.source import StoreAccessSource
-from manager.monitoring.summaries import routes as summaries
 from manager.raft.leader_interface import ApiRequest
-from manager.server.app import ManagerHttpApi
 from manager.server.local_call import serve_local
 from manager.state.objects.access import ACCESS_SETTINGS_ID, AccessSettings
 from manager.state.queries.node_status import mark_down
@@ -24,8 +22,7 @@ from skep.api.types.access import AccessPolicy, AccessRole, AccessScope, Grant, 
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskState, TaskStatus
 from skep.process.clock import SystemClock
-from tests.fakes.leadership import FakeLeader, FakeLeadership
-from tests.fakes.manager_app import ManagerApp
+from tests.fakes.manager_app import ManagerApp, create_test_app
 from tests.fakes.service_cluster import service_cluster
 from tests.fakes.small_cluster import manager_node, worker_node
 from tests.support.api_harness import DATA, ApiHarness
@@ -81,10 +78,8 @@ async def get_as(api: ApiHarness, user: str, target: str) -> tuple[int, Any]:
         settings = AccessSettings(id=ACCESS_SETTINGS_ID, policy=POLICY)
         await store.update(lambda tx: tx.access_settings.create(settings))
     control = AccessControl(PolicyEnforcer(source, source.find_owner))
-    app = ManagerHttpApi(FakeLeadership(), FakeLeader(), store, control)
-    app.state.cluster_env = api.cluster.env
+    app = create_test_app(api.cluster.env, access=control)
     app.state.manager_env = SimpleNamespace(clock=SystemClock())
-    app.include_router(summaries.router)
     path, _, query = f"/cluster/summary{target}".partition("?")
     principal = Principal(kind=PrincipalKind.CERTIFICATE, name=user)
     response = await serve_local(app, ApiRequest("GET", path, query.encode(), (), b"", principal))

@@ -9,8 +9,8 @@ import pytest
 from msgspec.structs import replace
 
 import manager
+from manager.app import ROUTERS
 from manager.upgrades.core.features import FEATURES, Feature, WriteRequest, find_missing_feature
-from manager.wiring import LAZY_ROUTES, ROUTES
 from skep.api.formats import CLUSTER_SCHEMA
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec
@@ -83,8 +83,8 @@ def test_manual_has_a_row_for_each_feature() -> None:
 def test_every_write_route_after_the_first_release_has_a_row():
     paths = {
         re.sub(r"\{.*?\}", "x", route.path)
-        for module in (*ROUTES, *LAZY_ROUTES)
-        for route in module.router.routes
+        for router in ROUTERS
+        for route in router.routes
         if {*route.methods} - {"GET", "HEAD"}
     }
     added = {path for path in paths if not FIRST_ROUTES.fullmatch(path)}

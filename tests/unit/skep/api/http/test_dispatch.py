@@ -1,16 +1,19 @@
-"""Requests that the routing table serves, their arguments, and the fallback to FastAPI."""
+"""The daemon's table of routes: matching, arguments, and unsupported signatures."""
 
 from __future__ import annotations
 
 from typing import Annotated, Any
 
 import pytest
-from fastapi import APIRouter, Depends, Query, Request, Response
-from starlette.types import Message, Receive, Scope, Send
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.types import Message
 
+from skep.api.access.control import PageNotFound
 from skep.api.http.dispatch import Dispatcher
+from skep.api.http.routing import Depends, Router, RouteSpec
 
-router = APIRouter()
+router = Router()
 calls: list[tuple[str, dict[str, Any]]] = []
 
 
@@ -42,45 +45,13 @@ async def network(ref: str) -> Response:
     return Response()
 
 
-@router.get("/typed/{number}")
-async def typed(number: int) -> Response:
-    """Take a number, which FastAPI must convert."""
-    return Response(str(number))
-
-
-@router.get("/queried")
-async def queried(size: Annotated[int, Query()] = 0) -> Response:
-    """Take a query argument that FastAPI checks."""
-    return Response(str(size))
-
-
-@router.get("/valued")
-async def valued() -> list[str]:
-    """Return a value, which FastAPI must encode."""
-    return []
-
-
-@router.get("/threaded")
-def threaded() -> Response:
-    """Block, so that FastAPI runs it in a thread."""
-    return Response()
-
-
-fallback_paths: list[str] = []
-
-
-async def _fallback(scope: Scope, receive: Receive, send: Send) -> None:
-    fallback_paths.append(scope["path"])
-
-
 @pytest.fixture
 def dispatcher() -> Dispatcher:
     """Return a dispatcher for the routes above."""
-    dispatcher = Dispatcher(_fallback)
+    dispatcher = Dispatcher()
     for route in router.routes:
         dispatcher.add(route)
     calls.clear()
-    fallback_paths.clear()
     return dispatcher
 
 
@@ -118,22 +89,27 @@ async def test_arguments_come_from_path_request_and_dependencies(dispatcher: Dis
 async def test_open_ended_pattern_takes_one_segment(dispatcher: Dispatcher) -> None:
     """`{ref}` does not match a slash."""
     await _get(dispatcher, "/networks/a")
-    await _get(dispatcher, "/networks/a/b")
+    with pytest.raises(PageNotFound):
+        await _get(dispatcher, "/networks/a/b")
 
     assert calls == [("network", {"ref": "a"})]
-    assert fallback_paths == ["/networks/a/b"]
 
 
-@pytest.mark.parametrize("path", ["/typed/1", "/queried", "/valued", "/threaded", "/x", "/", ""])
-async def test_complex_route_falls_back_to_fastapi(dispatcher: Dispatcher, path: str) -> None:
-    """FastAPI handles conversions, encoding, threads and unknown paths."""
-    await _get(dispatcher, path)
+@pytest.mark.parametrize(
+    ("method", "path"), [("GET", "/x"), ("GET", "/"), ("GET", ""), ("POST", "/images/json")]
+)
+async def test_unknown_path_or_method_is_not_found(
+    dispatcher: Dispatcher, method: str, path: str
+) -> None:
+    with pytest.raises(PageNotFound):
+        await _get(dispatcher, path, method)
 
-    assert fallback_paths == [path]
+
+async def _take_number(number: int) -> Response:
+    return Response(str(number))
 
 
-async def test_other_method_falls_back_to_fastapi(dispatcher: Dispatcher) -> None:
-    """FastAPI responds with 405."""
-    await _get(dispatcher, "/images/json", "POST")
-
-    assert fallback_paths == ["/images/json"]
+@pytest.mark.parametrize("endpoint", [_take_number, network, list_all])
+def test_route_whose_parameters_differ_from_its_path_is_refused(endpoint) -> None:
+    with pytest.raises(TypeError, match="the route /items/"):
+        Dispatcher().add(RouteSpec("/items/{number}", endpoint, ["GET"]))

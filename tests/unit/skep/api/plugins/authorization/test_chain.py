@@ -12,14 +12,15 @@ from typing import Annotated
 
 import pytest
 from fastapi import APIRouter, Request
+from fastapi.middleware import Middleware
 from starlette.responses import Response
 
 from agent.access.replica import AccessReplica
 from manager.routing.arguments import body
+from manager.server.app import create_app
 from skep.api.access.control import ALLOW_ALL, AccessControl
 from skep.api.errors import NotFound
 from skep.api.http.bodies import JSON_LIMIT_BYTES, JsonResponse, StreamResponse
-from skep.api.http.fastapi_app import FastApiApp
 from skep.api.http.hijack import Duplex, UpgradeResponse
 from skep.api.plugins.authorization import chain
 from skep.api.plugins.authorization.gate import PluginGate
@@ -102,15 +103,11 @@ class Daemon:
 @pytest.fixture
 async def daemon(tmp_path: Path) -> AsyncIterator[Daemon]:
     with run_authorization_plugin(tmp_path / "first.sock") as plugin:
-        running, app = Daemon(plugin, Client(tmp_path / "api")), FastApiApp(ALLOW_ALL)
-        app.state.created = running.created
-        app.include_router(router)
+        running = Daemon(plugin, Client(tmp_path / "api"))
         access, directories = AccessControl(None, running.audit), PluginDirectories(tmp_path, ())
-        app.add_forwarder(
-            lambda inner: PluginGate(
-                inner, lambda: running.names, access, AccessReplica(), directories
-            )
-        )
+        gate = Middleware(PluginGate, lambda: running.names, access, AccessReplica(), directories)
+        app = create_app([router], ALLOW_ALL, [gate])
+        app.state.created = running.created
         async with serve(app, running.client.path):
             yield running
 

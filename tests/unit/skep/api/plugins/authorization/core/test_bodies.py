@@ -5,12 +5,12 @@ from __future__ import annotations
 from skep.api.access.table import DOCKER_OPERATIONS, find_operation
 from skep.api.http.bodies import find_json_body
 from skep.api.plugins.authorization.core.bodies import BODY_TYPES, WITHHELD_REQUESTS
-from tests.api.test_operations import find_routers
+from tests.api.test_operations import ROUTERS
 
 
 def test_plugins_get_each_of_dockers_bodies_by_the_type_of_its_route() -> None:
     routes = [
-        route for router in find_routers("agent", "engine", "manager") for route in router.routes
+        route for router in (*ROUTERS["daemon"], *ROUTERS["manager"]) for route in router.routes
     ]
     body_types = {
         find_operation(method, route.path)[0].name: body[0]

@@ -1,0 +1,105 @@
+"""The manager's FastAPI application: the routers of all features, behind the middleware."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from fastapi import APIRouter, FastAPI, Request
+from fastapi.middleware import Middleware
+
+from manager.access import audit_routes
+from manager.access import routes as access_routes
+from manager.access.logins import routes as logins
+from manager.access.oidc import routes as providers
+from manager.autoscale import routes as autoscalers
+from manager.gateway import routes as gateway
+from manager.gateway import traefik_routes
+from manager.identity import routes as identity
+from manager.logs import routes as logs
+from manager.monitoring import routes as health
+from manager.monitoring.events import routes as events
+from manager.monitoring.overview import routes as overview
+from manager.monitoring.stats import routes as stats
+from manager.monitoring.summaries import routes as summaries
+from manager.networks import routes as networks
+from manager.nodes import routes as nodes
+from manager.orchestrator.claims import routes as claims
+from manager.rollouts import routes as rollouts
+from manager.routing.env import ClusterEnv
+from manager.runs import routes as runs
+from manager.secrets import routes as secrets_and_configs
+from manager.secrets import version_routes
+from manager.server.app import create_app
+from manager.services import routes as services
+from manager.services import volume_routes
+from manager.stacks import routes as stacks
+from manager.swarm import cluster_routes
+from manager.swarm import routes as swarm
+from manager.tasks import routes as tasks
+from manager.trust import routes as trust
+from manager.volumes import routes as volumes
+from skep.api.access.control import AccessControl
+from skep.api.access.failures import FailureLimiter
+from skep.api.http.bodies import EncodedJsonResponse
+from skep.api.http.openapi import Document, describe, serve_document
+from skep.api.http.openapi_document import build_document
+
+router = APIRouter()
+
+# FastAPI tries the routes in order, so the busiest come first.
+ROUTERS = (
+    services.router,
+    tasks.router,
+    nodes.router,
+    networks.router,
+    secrets_and_configs.router,
+    version_routes.router,
+    swarm.router,
+    cluster_routes.router,
+    access_routes.router,
+    audit_routes.router,
+    autoscalers.router,
+    claims.router,
+    events.router,
+    gateway.router,
+    health.router,
+    identity.router,
+    logins.router,
+    logs.router,
+    overview.router,
+    providers.router,
+    rollouts.router,
+    runs.router,
+    stacks.router,
+    stats.router,
+    summaries.router,
+    traefik_routes.router,
+    trust.router,
+    volume_routes.router,
+    volumes.router,
+    router,
+)
+
+
+def create_manager_app(
+    env: ClusterEnv, access: AccessControl, forwarders: Sequence[Middleware]
+) -> FastAPI:
+    """Return the application. The caller sets the state that only some routes need."""
+    app = create_app(ROUTERS, access, forwarders)
+    app.openapi = build_openapi  # type: ignore[method-assign] # as FastAPI's manual does
+    app.state.cluster_env = env
+    app.state.login_failures = FailureLimiter()
+    return app
+
+
+def build_openapi() -> Document:
+    """Return the OpenAPI document of the manager's routes."""
+    routes: list[Any] = [route for router in ROUTERS for route in router.routes]
+    return build_document(routes)
+
+
+@router.get("/openapi.json", openapi_extra=describe(Document))
+async def get_openapi(request: Request) -> EncodedJsonResponse:
+    """Return this document."""
+    return await serve_document(request, build_openapi)
