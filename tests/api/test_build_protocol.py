@@ -10,9 +10,6 @@ from pathlib import Path
 
 import pytest
 
-from engine.builder.buildkit.http2.call import Call
-from engine.builder.buildkit.http2.client import GrpcClient
-from engine.builder.buildkit.http2.server import Handler
 from engine.routes import buildkit
 from protos.buildkit.control_pb2 import CacheOptions, Exporter, SolveRequest, SolveResponse
 from protos.buildkit.files_pb2 import Packet, Stat
@@ -20,6 +17,9 @@ from skep.api.access.control import ALLOW_ALL
 from skep.api.errors import InvalidArgument, NotFound, SkepError, Unavailable, Unsupported
 from skep.api.http.app import Api
 from skep.process.tasks import cancel
+from skep.transport.h2.call import Call
+from skep.transport.h2.client import GrpcClient
+from skep.transport.h2.server import Handler
 from tests.api import served
 from tests.fakes.builder import DIGEST, FakeBuilder
 from tests.fakes.buildkit_client import FILES, connect_grpc, create_sync_handler, serve_session

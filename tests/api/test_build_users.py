@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 
 from engine.builder.buildkit import sessions
-from engine.builder.buildkit.http2.client import GrpcClient
 from engine.routes import buildkit
 from protos.buildkit.control_pb2 import SolveRequest
 from protos.buildkit.gateway_pb2 import EvaluateRequest
@@ -17,6 +16,7 @@ from skep.api.access.request import AccessRequest
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import NotFound
 from skep.api.http.app import Api
+from skep.transport.h2.client import GrpcClient
 from tests.api.served import serve
 from tests.fakes.access import FakeAuditLog
 from tests.fakes.builder import FakeBuilder

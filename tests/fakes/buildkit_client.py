@@ -7,13 +7,13 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from engine.builder.buildkit.http2.call import Call
-from engine.builder.buildkit.http2.client import GrpcClient
-from engine.builder.buildkit.http2.server import GrpcServer, Handler
-from engine.builder.buildkit.http2.status import to_grpc_code
 from engine.builder.buildkit.send_directory import send_directory
 from skep.api.errors import SkepError
 from skep.process.tasks import cancel
+from skep.transport.h2.call import Call
+from skep.transport.h2.client import GrpcClient
+from skep.transport.h2.server import GrpcServer, Handler
+from skep.transport.h2.status import to_grpc_code
 from tests.fakes.carrier import SocketTransport
 
 FILES = "/moby.filesync.v1.FileSync/DiffCopy"

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
-from engine.builder.buildkit.http2.call import Call, Headers
-from engine.builder.buildkit.http2.client import GrpcClient
+from skep.transport.h2.call import Call, Headers
+from skep.transport.h2.client import GrpcClient
 
 
 class SocketTransport:

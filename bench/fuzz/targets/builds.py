@@ -9,8 +9,6 @@ import hpack
 
 from bench.fuzz.http2_frames import END_HEADERS, PREFACE, FrameType, pack
 from bench.fuzz.target import Shape, Target
-from engine.builder.buildkit.http2.call import Call
-from engine.builder.buildkit.http2.server import GrpcServer
 from engine.builder.dockerfile.dockerignore import parse_dockerignore
 from engine.builder.dockerfile.parse import parse_dockerfile
 from engine.builder.dockerfile.path_patterns import PathPatterns
@@ -22,6 +20,8 @@ from engine.core.images.image_config import ImageConfigFile
 from skep.api.errors import SkepError
 from skep.api.types.containers import ContainerConfig
 from skep.registry.core.manifest import OciPlatform
+from skep.transport.h2.call import Call
+from skep.transport.h2.server import GrpcServer
 
 _MACHINE = OciPlatform(os="linux", architecture="amd64")
 _IMAGE = BaseImage(

@@ -7,9 +7,6 @@ from collections.abc import Mapping
 from contextlib import suppress
 
 from engine.builder.buildkit.builds import BuildRegistry, ClientBuild
-from engine.builder.buildkit.http2.call import Call
-from engine.builder.buildkit.http2.methods import unary_handler
-from engine.builder.buildkit.http2.server import Handler
 from engine.builder.buildkit.llb_sources import parse_remote_source
 from engine.builder.buildkit.readable_refs import ReadableRef
 from engine.builder.buildkit.solver import BuildKitSolver
@@ -17,6 +14,9 @@ from engine.builder.buildkit.worker import describe_worker
 from engine.builder.env import BuildEnv
 from protos.buildkit import gateway_pb2 as wire
 from skep.api.errors import InvalidArgument, NotFound, Unsupported
+from skep.transport.h2.call import Call
+from skep.transport.h2.methods import unary_handler
+from skep.transport.h2.server import Handler
 
 _BUILD_ID_HEADER = "buildkit-controlapi-buildid"
 # Clients need `return` to finish a build, and `reference.output` to base one build on another.

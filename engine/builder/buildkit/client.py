@@ -9,7 +9,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from engine.builder.buildkit.headers import encode_headers
-from engine.builder.buildkit.http2.call import Call
 from engine.builder.buildkit.receive_directory import receive_directory
 from engine.builder.buildkit.send_directory import send_directory
 from engine.builder.buildkit.session_auth import find_credentials
@@ -25,6 +24,7 @@ from protos.buildkit.ssh_pb2 import CheckAgentRequest, CheckAgentResponse
 from skep.api.errors import InvalidArgument, NotFound, SkepError, Unsupported
 from skep.process.tasks import cancel
 from skep.registry.port import Registry
+from skep.transport.h2.call import Call
 
 _FILE_SYNC = "/moby.filesync.v1.FileSync/DiffCopy"
 _FILE_SEND = "/moby.filesync.v1.FileSend/DiffCopy"

@@ -9,10 +9,6 @@ from engine.builder.buildkit.builds import BuildRegistry, ClientBuild
 from engine.builder.buildkit.errors import ClientReportedError, to_status
 from engine.builder.buildkit.history import BuildHistory
 from engine.builder.buildkit.history_records import create_history_record, watch_history
-from engine.builder.buildkit.http2.call import Call
-from engine.builder.buildkit.http2.methods import server_streaming_handler, unary_handler
-from engine.builder.buildkit.http2.server import Handler
-from engine.builder.buildkit.http2.status import CANCELLED
 from engine.builder.buildkit.progress import to_status_responses
 from engine.builder.buildkit.solver import BuildKitSolver, parse_exporters
 from engine.builder.buildkit.usage import parse_filters, to_prune_rule, to_usage_record
@@ -28,6 +24,10 @@ from protos.buildkit import control_pb2 as wire
 from protos.buildkit.status_pb2 import Status
 from skep.api.errors import SkepError, Unsupported
 from skep.process.tasks import run_to_completion
+from skep.transport.h2.call import Call
+from skep.transport.h2.methods import server_streaming_handler, unary_handler
+from skep.transport.h2.server import Handler
+from skep.transport.h2.status import CANCELLED
 
 # Each message costs both sides a window update and a ping, so progress is sent in batches.
 _STATUS_INTERVAL_S = 0.05

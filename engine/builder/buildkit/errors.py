@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from google.protobuf.any_pb2 import Any
 
-from engine.builder.buildkit.http2.status import UNKNOWN, to_grpc_code
 from engine.builder.buildkit.progress import to_ranges, to_source_info
 from engine.builder.dockerfile.errors import DockerfileError
 from protos.buildkit.errors_pb2 import Source
 from protos.buildkit.status_pb2 import Status
 from skep.api.errors import SkepError
+from skep.transport.h2.status import UNKNOWN, to_grpc_code
 
 _SOURCE_TYPE_URL = "errdefs.Source"
 _MAX_MESSAGE_LENGTH = 4_000  # characters in the header; the details have the full message

@@ -9,13 +9,13 @@ import hashlib
 from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping
 
 from engine.builder.buildkit.history import BuildHistory
-from engine.builder.buildkit.http2.call import Call
-from engine.builder.buildkit.http2.methods import server_streaming_handler, unary_handler
-from engine.builder.buildkit.http2.server import Handler
 from engine.builder.buildkit.progress import to_status_responses
 from engine.builder.progress.events import ProgressEvent
 from protos.buildkit import content_pb2 as wire
 from skep.api.errors import NotFound
+from skep.transport.h2.call import Call
+from skep.transport.h2.methods import server_streaming_handler, unary_handler
+from skep.transport.h2.server import Handler
 
 LOG_MEDIA_TYPE = "application/vnd.buildkit.status.v0"
 

@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import TypeVar
 
 from engine.builder.buildkit.file_sync import DirectorySync
-from engine.builder.buildkit.http2.call import Call
 from skep.api.errors import Internal, NoSpaceLeft, Unavailable
 from skep.process.tasks import finish_in_thread
+from skep.transport.h2.call import Call
 
 T = TypeVar("T")
 

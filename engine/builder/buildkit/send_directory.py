@@ -12,11 +12,11 @@ from pathlib import Path
 from google.protobuf.message import DecodeError
 
 from engine.builder.buildkit.file_modes import to_go_mode
-from engine.builder.buildkit.http2.call import Call
 from protos.buildkit.files_pb2 import Packet, Stat
 from skep.api.errors import InvalidArgument
 from skep.process.notifier import Notifier
 from skep.process.tasks import cancel, finish_in_thread
+from skep.transport.h2.call import Call
 
 _CHUNK_BYTES = 32 << 10
 _BATCH_BYTES = 512 << 10

@@ -20,8 +20,6 @@ from engine.builder.buildkit.control_service import ControlService
 from engine.builder.buildkit.errors import to_trailers
 from engine.builder.buildkit.history import BuildHistory
 from engine.builder.buildkit.history_content import HistoryContentService
-from engine.builder.buildkit.http2.call import Call, Headers
-from engine.builder.buildkit.http2.server import GrpcServer, Handler
 from engine.builder.buildkit.sessions import SessionManager
 from engine.builder.buildkit.solver import BuildKitSolver
 from engine.builder.buildkit.tunnel import SessionTunnel
@@ -32,6 +30,8 @@ from skep.api.access.redactor import Redactor
 from skep.api.access.request import AccessRequest
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.http.hijack import Duplex
+from skep.transport.h2.call import Call, Headers
+from skep.transport.h2.server import GrpcServer, Handler
 
 SESSION_METHOD = "/moby.buildkit.v1.Control/Session"
 

@@ -9,7 +9,6 @@ from typing import Any
 
 from google.protobuf.message import DecodeError
 
-from engine.builder.buildkit.http2.call import Call
 from engine.builder.buildkit.sessions import Session
 from protos.buildkit import content_pb2 as wire
 from skep.api.errors import Conflict, InvalidArgument, NotFound, SkepError, Unavailable, Unsupported
@@ -21,6 +20,7 @@ from skep.registry.core.manifest import MAX_MANIFEST_BYTES, Descriptor
 from skep.registry.core.search import SearchResult
 from skep.registry.download import BlobFile
 from skep.registry.port import BlobSource, FetchedManifest, FetchedPage
+from skep.transport.h2.call import Call
 
 _SERVICE = "/containerd.services.content.v1.Content"
 _INFO, _READ, _WRITE, _ABORT = (f"{_SERVICE}/{name}" for name in ("Info", "Read", "Write", "Abort"))

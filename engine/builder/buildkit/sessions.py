@@ -10,14 +10,14 @@ from typing import TypeVar
 import structlog
 from google.protobuf.message import DecodeError, Message
 
-from engine.builder.buildkit.http2.call import Call, Headers
-from engine.builder.buildkit.http2.client import GrpcClient
-from engine.builder.buildkit.http2.connection import ByteTransport
 from protos.buildkit.health_pb2 import HealthCheckRequest
 from skep.api.access.control import CallCheck
 from skep.api.errors import NotFound, SkepError, Unavailable, Unsupported
 from skep.process.notifier import Notifier
 from skep.process.tasks import race
+from skep.transport.h2.call import Call, Headers
+from skep.transport.h2.client import GrpcClient
+from skep.transport.h2.connection import ByteTransport
 
 log = structlog.get_logger(__name__)
 

@@ -10,10 +10,10 @@ from contextlib import aclosing
 from google.protobuf.message import DecodeError
 
 from engine.builder.buildkit.file_modes import from_go_mode
-from engine.builder.buildkit.http2.call import Call
 from engine.builder.client import SMALL_FILE_BYTES
 from protos.buildkit.files_pb2 import Packet, Stat
 from skep.api.errors import InvalidArgument
+from skep.transport.h2.call import Call
 
 _MAX_SYMLINKS = 40
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from engine.builder.buildkit.http2.call import Call
 from protos.buildkit.control_pb2 import BytesMessage
+from skep.transport.h2.call import Call
 
 _CHUNK_BYTES = 1 << 20
 

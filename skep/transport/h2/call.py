@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING
 
 from google.protobuf.message import Message
 
-from engine.builder.buildkit.http2.messages import MessageReader, pack_message
 from skep.api.access.request import AccessRequest
 from skep.api.errors import InvalidArgument, SkepError, Unavailable
 from skep.process.notifier import Notifier
+from skep.transport.h2.messages import MessageReader, pack_message
 
 if TYPE_CHECKING:
-    from engine.builder.buildkit.http2.connection import Http2Connection
+    from skep.transport.h2.connection import Http2Connection
 
 # A stream's flow-control window, which bounds the memory of a call's unread messages.
 WINDOW_BYTES = 2 << 20

@@ -11,14 +11,14 @@ import grpc
 import grpc.aio
 import pytest
 
-from engine.builder.buildkit.http2.call import WINDOW_BYTES, Call
-from engine.builder.buildkit.http2.client import GrpcClient
-from engine.builder.buildkit.http2.methods import server_streaming_handler, unary_handler
-from engine.builder.buildkit.http2.server import GrpcServer
-from engine.builder.buildkit.http2.status import to_grpc_code
 from protos.buildkit.control_pb2 import BytesMessage
 from skep.api.errors import NotFound, SkepError, Unavailable
 from skep.process.tasks import cancel
+from skep.transport.h2.call import WINDOW_BYTES, Call
+from skep.transport.h2.client import GrpcClient
+from skep.transport.h2.methods import server_streaming_handler, unary_handler
+from skep.transport.h2.server import GrpcServer
+from skep.transport.h2.status import to_grpc_code
 from tests.fakes.carrier import SocketTransport, exchange_messages
 
 LARGE = 3 * WINDOW_BYTES

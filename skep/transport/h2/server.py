@@ -12,10 +12,10 @@ from urllib.parse import quote
 import structlog
 from h2.errors import ErrorCodes
 
-from engine.builder.buildkit.http2.call import Call, Headers
-from engine.builder.buildkit.http2.connection import MAX_CALLS, ByteTransport, Http2Connection
 from skep.api.errors import Internal, SkepError, Unsupported
 from skep.process.tasks import cancel
+from skep.transport.h2.call import Call, Headers
+from skep.transport.h2.connection import MAX_CALLS, ByteTransport, Http2Connection
 
 log = structlog.get_logger(__name__)
 

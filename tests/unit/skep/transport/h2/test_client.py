@@ -11,10 +11,10 @@ from typing import Any
 import grpc.aio
 import pytest
 
-from engine.builder.buildkit.http2.call import MESSAGE_LIMIT_BYTES, WINDOW_BYTES
-from engine.builder.buildkit.http2.client import GrpcClient
 from skep.api.errors import NotFound, Unavailable, Unsupported
 from skep.process.tasks import cancel
+from skep.transport.h2.call import MESSAGE_LIMIT_BYTES, WINDOW_BYTES
+from skep.transport.h2.client import GrpcClient
 from tests.fakes.carrier import SocketTransport, exchange_messages, receive_all
 
 LARGE = 3 * WINDOW_BYTES

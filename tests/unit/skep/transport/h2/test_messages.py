@@ -9,8 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from bench.fuzz.http2_frames import FrameType, pack
-from engine.builder.buildkit.http2.limits import FRAME_LIMIT_BYTES, FrameBatcher, ProtocolViolation
-from engine.builder.buildkit.http2.messages import MessageReader, pack_message
+from skep.transport.h2.limits import FRAME_LIMIT_BYTES, FrameBatcher, ProtocolViolation
+from skep.transport.h2.messages import MessageReader, pack_message
 
 CHUNK_SIZES = st.lists(st.integers(1, 50), min_size=1, max_size=20)
 

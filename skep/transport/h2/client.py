@@ -14,14 +14,10 @@ from functools import partial
 from h2.errors import ErrorCodes
 from h2.exceptions import ProtocolError
 
-from engine.builder.buildkit.http2.call import Call, Headers
-from engine.builder.buildkit.http2.connection import (
-    CONNECTION_CLOSED,
-    ByteTransport,
-    Http2Connection,
-)
-from engine.builder.buildkit.http2.status import parse_trailers
 from skep.api.errors import SkepError, Unavailable
+from skep.transport.h2.call import Call, Headers
+from skep.transport.h2.connection import CONNECTION_CLOSED, ByteTransport, Http2Connection
+from skep.transport.h2.status import parse_trailers
 
 _STREAM_TIMEOUT_S = 600
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import struct
 
-from engine.builder.buildkit.http2.limits import ProtocolViolation
+from skep.transport.h2.limits import ProtocolViolation
 
 _PREFIX = struct.Struct(">BI")  # compressed flag, length
 

@@ -15,9 +15,12 @@ from h2.errors import ErrorCodes
 from h2.exceptions import ProtocolError
 from h2.settings import SettingCodes, Settings
 
-from engine.builder.buildkit.http2.call import WINDOW_BYTES, Call, Headers
-from engine.builder.buildkit.http2.data_frames import merge_data_frames
-from engine.builder.buildkit.http2.limits import (
+from skep.api.errors import SkepError, Unavailable
+from skep.process.notifier import Notifier
+from skep.process.tasks import cancel
+from skep.transport.h2.call import WINDOW_BYTES, Call, Headers
+from skep.transport.h2.data_frames import merge_data_frames
+from skep.transport.h2.limits import (
     FRAME_LIMIT_BYTES,
     HEADERS_LIMIT_BYTES,
     BoundedDecoder,
@@ -25,9 +28,6 @@ from engine.builder.buildkit.http2.limits import (
     PlainEncoder,
     ProtocolViolation,
 )
-from skep.api.errors import SkepError, Unavailable
-from skep.process.notifier import Notifier
-from skep.process.tasks import cancel
 
 CONNECTION_CLOSED = "the client closed the connection"
 MAX_CALLS = 1000

@@ -6,7 +6,7 @@ A stream's data has no boundaries, so merging changes neither its content nor fl
 
 from __future__ import annotations
 
-from engine.builder.buildkit.http2.limits import FRAME_HEADER_BYTES, FRAME_LIMIT_BYTES
+from skep.transport.h2.limits import FRAME_HEADER_BYTES, FRAME_LIMIT_BYTES
 
 _SIZE_BYTES = 3
 _DATA_WITHOUT_FLAGS = b"\0\0"

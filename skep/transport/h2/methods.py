@@ -8,9 +8,9 @@ from typing import Any, TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
-from engine.builder.buildkit.http2.call import Call
-from engine.builder.buildkit.http2.server import Handler
 from skep.api.errors import InvalidArgument
+from skep.transport.h2.call import Call
+from skep.transport.h2.server import Handler
 
 Request = TypeVar("Request", bound=Message)
 

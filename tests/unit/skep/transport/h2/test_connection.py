@@ -24,13 +24,13 @@ from bench.fuzz.http2_frames import (
     pack_settings,
 )
 from bench.fuzz.targets.builds import FRAME_WORDS, serve_frames
-from engine.builder.buildkit.http2.call import Call
-from engine.builder.buildkit.http2.client import GrpcClient
-from engine.builder.buildkit.http2.connection import MAX_CALLS, Http2Connection
-from engine.builder.buildkit.http2.messages import pack_message
-from engine.builder.buildkit.http2.server import GrpcServer
 from skep.api.errors import SkepError, Unavailable
 from skep.process.tasks import cancel
+from skep.transport.h2.call import Call
+from skep.transport.h2.client import GrpcClient
+from skep.transport.h2.connection import MAX_CALLS, Http2Connection
+from skep.transport.h2.messages import pack_message
+from skep.transport.h2.server import GrpcServer
 from tests.fakes.carrier import SocketTransport
 
 Frame = tuple[int, int, int, bytes]  # type, flags, stream ID, payload
