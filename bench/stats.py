@@ -25,8 +25,8 @@ from bench.scale.fleet import Fleet
 from bench.scale.managers import build_spec, read_cpu_s, run_cluster
 from bench.servers import Skep
 from bench.store import Report
-from manager.monitoring.stats.core.series import RETENTION_S, SeriesTable
-from manager.monitoring.stats.core.store import STEP_S, TASK_STEP_S
+from manager.reporting.stats_series import RETENTION_S, SeriesTable
+from manager.reporting.stats_store import STEP_S, TASK_STEP_S
 from protos.usage import to_wire
 from skep.api.ids import new_object_id
 from skep.api.types.usage import Usage, UsageSample

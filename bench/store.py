@@ -24,7 +24,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from manager.startup.gc_tuning import tuned_gc
+from manager.lifecycle.gc_tuning import tuned_gc
 from manager.state.core.entry import Change
 from manager.state.core.migrate import SCHEMA
 from manager.state.core.tables import NODES, SERVICES, TASKS

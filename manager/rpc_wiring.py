@@ -7,14 +7,14 @@ from functools import partial
 from starlette.types import ASGIApp
 
 from manager.access.rpc import AccessService
-from manager.ca.leader_ca import GrpcLeaderCA
+from manager.ca.leader_client import GrpcLeaderCA
 from manager.ca.rpc import CAService
 from manager.dispatcher.overlay_rpc import OverlayRpcService
 from manager.dispatcher.rpc import DispatcherService
 from manager.identity.rpc import IdentityService
 from manager.leader.services import CurrentLeaderServices
 from manager.logs.rpc import LogsService
-from manager.raft.consensus import Consensus
+from manager.raft.node import Consensus
 from manager.raft.transport.rpc import RaftService
 from manager.relay.cut_off import get_node_name
 from manager.relay.rpc import RelayService

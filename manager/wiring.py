@@ -15,8 +15,8 @@ from manager.access.oidc.id_token_verifier import create_verifier
 from manager.access.source import ManagerAccess
 from manager.app import create_manager_app
 from manager.ca.external_issuer import CfsslIssuer
-from manager.ca.issuer import LocalIssuer
-from manager.ca.issuer_interface import Issuer
+from manager.ca.issuer import Issuer
+from manager.ca.local_issuer import LocalIssuer
 from manager.dispatcher.host_probe import is_host_up
 from manager.gateway.acme_session import connect_acme
 from manager.leader.services import CurrentLeaderServices, LeaderEnv
@@ -27,7 +27,7 @@ from manager.monitoring.events.env import EventsEnv
 from manager.monitoring.prometheus import PrometheusMetrics
 from manager.overload.heartbeat_repeater import HeartbeatRepeater
 from manager.overload.monitor import LoadMonitor
-from manager.raft.consensus import Consensus
+from manager.raft.node import Consensus
 from manager.raft.storage.keys import Keys
 from manager.raft.transport.grpc_transport import GrpcRaftTransport
 from manager.relay.cut_off import CutOffExplainer
@@ -46,8 +46,8 @@ from manager.server.unlock_key_client import announce_unlock_key
 from manager.startup.autolock import AutolockWatcher
 from manager.startup.bootstrap import BootstrapResult, bootstrap
 from manager.startup.options import InitConfig, ManagerOptions
-from manager.startup.state_directory import StateDirectory
 from manager.state.core.entry import EntryLimits
+from manager.state.directory import StateDirectory
 from manager.state.replicated_store import ReplicatedStore
 from manager.swarm.backup_file import AesGcmBackupCodec
 from manager.trust.image_verifier import RegistryImageVerifier

@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from manager.raft.leader_interface import ApiRequest, ApiResponse, LeaderClient
+from manager.raft.leadership import ApiRequest, ApiResponse, LeaderClient
 from manager.raft.outcomes import NotDone, OutcomeUnknown
 from manager.state.objects.node import Node
 from protos.skep.v1.tunnel_pb2 import RequestHead

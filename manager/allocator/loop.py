@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from manager.allocator.core.addresses import AddressesExhausted
 from manager.allocator.core.allocation import Allocation, has_same_allocations, holds_addresses
 from manager.allocator.core.tasks import allocate_task, has_addresses, needs_addresses
-from manager.gateway.allocate import GatewayAllocator
+from manager.allocator.gateways import GatewayAllocator
 from manager.loops.controller import NEVER, run_controller
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action

@@ -20,8 +20,8 @@ from manager.autoscale.core.targets import iter_task_targets
 from manager.autoscale.queries import QueryPoller
 from manager.loops.controller import NEVER, run_controller
 from manager.loops.isolation import isolate
-from manager.monitoring.stats.core.store import StatsStore
 from manager.orchestrator.core.replicated import get_replicas
+from manager.reporting.stats_store import StatsStore
 from manager.rollouts.analysis.core.reports import GatewayReports
 from manager.rollouts.metrics_provider import MetricsProvider
 from manager.state.core.apply import StoreEvent

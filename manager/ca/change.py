@@ -18,7 +18,7 @@ from manager.ca.core.rotation import (
     start_rotation,
 )
 from manager.ca.core.signer import find_external_cas
-from manager.ca.issuer_interface import ExternalIssuer, Issuer, RootKeyPair
+from manager.ca.issuer import ExternalIssuer, Issuer, RootKeyPair
 from manager.state.objects.cluster import RootCA
 from skep.api.types.nodes import NodeRole
 from skep.api.types.swarm import CAConfig

@@ -8,7 +8,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from manager.ca.core.token_expiry import find_next_change_ns, get_ttl_ns, renew_tokens
-from manager.ca.issuer_interface import Issuer
+from manager.ca.issuer import Issuer
 from manager.loops.controller import NEVER, run_controller
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View

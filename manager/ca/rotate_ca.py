@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from manager.ca.change import complete_rotation
 from manager.ca.core.rotation import RotationProgress, compute_progress, request_renewal
 from manager.ca.core.signer import get_signer
-from manager.ca.issuer_interface import Issuer
+from manager.ca.issuer import Issuer
 from manager.state.cluster_object import get_cluster
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action

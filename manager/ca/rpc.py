@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from manager.ca.issue import NodeCertificateChain, admit_node, renew_certificate
-from manager.ca.leader_interface import LeaderCA
+from manager.ca.leader import LeaderCA
 from manager.ca.sign import roots_pem
 from manager.ca.status import get_certificate_status
-from manager.raft.leader_interface import Leadership
+from manager.raft.leadership import Leadership
 from manager.routing.env import ClusterEnv
-from manager.rpc.auth import caller
+from manager.server.rpc_auth import caller
 from manager.state.cluster_object import get_cluster
 from manager.state.queries.compatibility import is_withheld
 from protos.skep.v1.ca_pb2 import (

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from manager.ca.core.signer import find_external_cas, get_signer, trusted_roots
-from manager.ca.issuer_interface import ExternalIssuer, Issuer
+from manager.ca.issuer import ExternalIssuer, Issuer
 from manager.state.core.swarm_spec import DEFAULT_CERT_EXPIRY_NS
 from manager.state.objects.cluster import RootCA
 from skep.api.types.swarm import CAConfig

@@ -20,12 +20,12 @@ from manager.dispatcher.core.sessions import compute_lost_grace_s
 from manager.dispatcher.failure_detector import FailureDetector, change_nodes
 from manager.health.core.link_mtus import LinkMtus
 from manager.health.core.reports import HealthReports
-from manager.monitoring.stats.core.store import StatsStore
 from manager.overload.core.cluster_size import get_min_heartbeat_period_s, get_reconnect_window_s
 from manager.overload.core.retry_hints import MAX_RETRY_AFTER_S
 from manager.overload.monitor import LoadMonitor
 from manager.raft.outcomes import NotLeader
-from manager.rollouts.core.connections import ConnectionReports
+from manager.reporting.stats_store import StatsStore
+from manager.rollouts.analysis.core.connections import ConnectionReports
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action
 from manager.state.core.errors import LaggedBehind

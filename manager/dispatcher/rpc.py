@@ -16,7 +16,7 @@ from manager.dispatcher.core.assign import AssignmentChange
 from manager.dispatcher.core.session_info import SessionInfo, WeightedPeer
 from manager.dispatcher.loop import DispatchLoop
 from manager.raft.outcomes import NotLeader
-from manager.rpc.auth import caller
+from manager.server.rpc_auth import caller
 from manager.state.queries.node_status import Registration
 from protos.connections import from_wire as connections_from_wire
 from protos.skep.v1.dispatcher_pb2 import (

@@ -13,17 +13,17 @@ from manager.health.core.reports import HealthReports
 from manager.health.loop import track_cut_off_nodes
 from manager.leader.run_loops import Loop
 from manager.loops.on_demand import run_on_demand, wait_for_object
+from manager.orchestrator.constraint_enforcer import ConstraintEnforcerLoop
 from manager.orchestrator.cron_jobs import CronJobLoop
 from manager.orchestrator.drain.loop import DrainLoop, is_draining
-from manager.orchestrator.enforce_constraints import ConstraintEnforcerLoop
-from manager.orchestrator.orchestrate import OrchestrateLoop
+from manager.orchestrator.loop import OrchestrateLoop
 from manager.orchestrator.orphans import OrphanLoop
-from manager.orchestrator.reap import ReapLoop
-from manager.rollouts.analysis.analyse import AnalysisLoop
-from manager.rollouts.analysis.analyse_connections import ConnectionAnalysisLoop
-from manager.rollouts.analysis.analyse_requests import RequestAnalysisLoop
+from manager.orchestrator.task_reaper import ReapLoop
+from manager.rollouts.analysis.check_loop import AnalysisLoop
+from manager.rollouts.analysis.connection_loop import ConnectionAnalysisLoop
 from manager.rollouts.analysis.core.monitor import RolloutMonitor
-from manager.rollouts.analysis.record_results import RolloutResultLoop
+from manager.rollouts.analysis.request_loop import RequestAnalysisLoop
+from manager.rollouts.analysis.result_loop import RolloutResultLoop
 from manager.rollouts.loop import RolloutLoop
 from manager.rollouts.metrics_provider import MetricsProvider
 from manager.rollouts.notifications.loop import NotificationLoop

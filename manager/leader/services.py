@@ -13,7 +13,7 @@ from manager.allocator.core.network_keys import SECRET_BYTES
 from manager.allocator.network_keys import NetworkKeyLoop
 from manager.autoscale.loop import AutoscaleLoop
 from manager.ca.expire_join_tokens import JoinTokenLoop
-from manager.ca.issuer_interface import Issuer
+from manager.ca.issuer import Issuer
 from manager.ca.rotate_ca import RootRotationLoop
 from manager.dispatcher.agent_sessions import AgentSessions
 from manager.dispatcher.loop import DispatchLoop
@@ -26,16 +26,16 @@ from manager.leader.run_loops import Loop, TermLoops
 from manager.leader.service_loops import create_service_loops
 from manager.logs.broker import LogBroker
 from manager.loops.on_demand import run_on_demand
-from manager.monitoring.stats.core.store import StatsStore
 from manager.monitoring.stats.loop import StatsLoop
 from manager.nodes.role_loop import RoleLoop
 from manager.overload.announce import announce_overload
 from manager.overload.monitor import LoadMonitor
-from manager.ports.manager_status import StatusSource
-from manager.raft.members_interface import RaftMembers
+from manager.raft.member_status import StatusSource
+from manager.raft.members import RaftMembers
+from manager.reporting.stats_store import StatsStore
 from manager.rollouts.analysis.core.monitor import RolloutMonitor
 from manager.rollouts.analysis.core.reports import GatewayReports
-from manager.rollouts.core.results import CheckResultCache
+from manager.rollouts.analysis.core.results import CheckResultCache
 from manager.rollouts.metrics_provider import MetricsProvider
 from manager.runs.loop import OneOffLoop
 from manager.secrets.drivers import loop as driver_loop

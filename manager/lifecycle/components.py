@@ -12,8 +12,9 @@ from starlette.types import ASGIApp
 
 from manager.access.source import follow_access_changes
 from manager.leader.run_loops import TermLoops, run_leader_loops
+from manager.lifecycle.gc_tuning import collect_after_terms
 from manager.overload.monitor import LoadMonitor
-from manager.raft.consensus import Consensus
+from manager.raft.node import Consensus
 from manager.raft.proposer import Proposer
 from manager.raft.storage.interface import RaftStorage
 from manager.server.listeners import serve_grpc
@@ -26,13 +27,12 @@ from manager.standalone import removal as standalone_removal
 from manager.standalone import run as standalone_run
 from manager.startup.autolock import AutolockWatcher
 from manager.startup.bootstrap import BootstrapResult
-from manager.startup.gc_tuning import collect_after_terms
 from manager.startup.join import join_cluster
 from manager.startup.options import ManagerOptions
-from manager.startup.state_directory import StateDirectory
 from manager.state.core.errors import LaggedBehind
 from manager.state.core.tables import CLUSTERS
 from manager.state.core.watch import WatchFilter
+from manager.state.directory import StateDirectory
 from manager.state.raft_config import watch_raft_config
 from manager.state.replicated_store import ReplicatedStore
 from manager.trust.image_verifier import RegistryImageVerifier

@@ -10,6 +10,7 @@ from msgspec import Struct
 from starlette.types import ASGIApp
 
 from manager.lifecycle.components import ManagerComponents
+from manager.lifecycle.gc_tuning import tuned_gc
 from manager.server.listeners import (
     SwitchableApp,
     listen_on_health_port,
@@ -20,9 +21,8 @@ from manager.standalone import api as standalone_api
 from manager.standalone import bootstrap as standalone_bootstrap
 from manager.standalone import unlock as standalone_unlock
 from manager.startup.autolock import Unlocker
-from manager.startup.gc_tuning import tuned_gc
 from manager.startup.options import InitConfig, ManagerOptions
-from manager.startup.state_directory import StateDirectory
+from manager.state.directory import StateDirectory
 from manager.unlock.auto_unlock import AutoUnlock
 from skep.api.access.control import AccessControl
 from skep.api.http.listeners import ListenerAccess, listen

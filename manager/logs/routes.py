@@ -5,6 +5,7 @@ from __future__ import annotations
 from fastapi import APIRouter, Request
 from starlette.responses import Response
 
+from manager.logs.merged_lines import read_service_lines, read_stack_logs
 from manager.logs.read import (
     LogStream,
     parse_since_ns,
@@ -14,7 +15,6 @@ from manager.logs.read import (
 )
 from manager.routing.arguments import Query
 from manager.routing.envs import Cluster
-from manager.stacks.logs import read_service_lines, read_stack_logs
 from skep.api.http.bodies import StreamResponse
 from skep.api.http.openapi import describe
 from skep.api.http.query import Arguments

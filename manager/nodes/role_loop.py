@@ -17,7 +17,7 @@ from manager.nodes.core.roles import (
     reconcile_role,
 )
 from manager.raft.core.managers import RaftMember
-from manager.raft.members_interface import RaftMembers
+from manager.raft.members import RaftMembers
 from manager.state.core.errors import LaggedBehind
 from manager.state.core.query import View
 from manager.state.core.tables import NODES

@@ -1,64 +1,79 @@
-"""Track the current leader, and notify waiters of changes."""
+"""Interfaces for finding the leader, and for forwarding API requests to it."""
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
 from dataclasses import dataclass
+from typing import Protocol
 
-from manager.raft.core.messages import NONE
-from manager.raft.core.status import RaftRole
-from skep.process.notifier import Notifier
+from skep.api.access.principal import SYSTEM, Principal
 
 
 @dataclass(frozen=True, slots=True)
-class LeaderState:
-    """The leader of a term.
+class ApiRequest:
+    """A client's HTTP request: headers by lower-case name, query without the `?`."""
 
-    is_ready_leader: this member is the leader, and has applied all entries of earlier terms.
-    """
+    method: str
+    path: str
+    query: bytes
+    headers: tuple[tuple[bytes, bytes], ...]
+    body: bytes
+    principal: Principal = SYSTEM
 
-    term: int = 0
-    leader: int = NONE
-    is_ready_leader: bool = False
+
+@dataclass(frozen=True, slots=True)
+class ApiResponse:
+    """The complete response to a request."""
+
+    status: int
+    headers: tuple[tuple[bytes, bytes], ...]
+    body: bytes
 
 
-class LeaderTracker:
-    """Tracks the current leader, and notifies watchers of each change.
+class Leadership(Protocol):
+    """A manager's view of the cluster's leadership."""
 
-    A new leader is not ready before an entry of its own term is applied: until then its state may
-    lack writes that an earlier leader acknowledged.
-    """
+    @property
+    def is_leader(self) -> bool:
+        """Whether this manager believes that it is the leader."""
+        ...
 
-    def __init__(self) -> None:
-        self.state = LeaderState()
-        self._role = RaftRole.FOLLOWER
-        self._changed = Notifier()
+    @property
+    def leader_address(self) -> str | None:
+        """The leader's address, `host:port`; None if unknown."""
+        ...
 
-    def on_role_change(self, term: int, leader: int, role: RaftRole) -> bool:
-        """Update role and leader; return whether this member lost leadership."""
-        was_ready_leader = self.state.is_ready_leader
-        is_ready_leader = was_ready_leader and role is RaftRole.LEADER and term == self.state.term
-        self._role = role
-        self._set(LeaderState(term, leader, is_ready_leader))
-        return was_ready_leader and not is_ready_leader
+    @property
+    def election_extension_s(self) -> float:
+        """How much longer than by default an election may take to begin."""
+        ...
 
-    def on_applied(self, term: int) -> None:
-        """Record that an entry of this term was applied."""
-        state = self.state
-        if self._role is RaftRole.LEADER and not state.is_ready_leader and term == state.term:
-            self._set(LeaderState(term, state.leader, is_ready_leader=True))
+    def count_slowly_received_bytes(self) -> int:
+        """Return a count that grows while the leader's entries arrive on a slow link."""
+        ...
 
-    async def changes(self) -> AsyncIterator[LeaderState]:
-        """Yield the current leader state, then each change; a slow reader may miss some changes."""
-        last: LeaderState | None = None
-        while True:
-            if self.state != last:
-                last = self.state
-                yield last
-            else:
-                await self._changed.wait()
+    async def wait_leader_lost(self, address: str) -> None:
+        """Wait until the manager at this address is known to have lost leadership."""
+        ...
 
-    def _set(self, state: LeaderState) -> None:
-        if state != self.state:
-            self.state = state
-            self._changed.notify()
+    async def read_barrier(self) -> None:
+        """Wait until the local state includes everything committed before the call.
+
+        Errors:  Unavailable if there is no leader for a few seconds.
+        """
+        ...
+
+
+class LeaderClient(Protocol):
+    """Sends API requests to the leader."""
+
+    async def connect(self, address: str) -> None:
+        """Connect to the manager at this address. Errors: Unreachable."""
+        ...
+
+    async def forward(self, address: str, request: ApiRequest) -> ApiResponse:
+        """Forward an API request to the manager at `address`. Call `connect` first.
+
+        Errors:  NotLeader, Unreachable: the request had no effect. OutcomeUnknown: the connection
+                 broke after the request was sent.
+        """
+        ...

@@ -12,9 +12,9 @@ from manager.raft.core.messages import NONE, ConfChange, ConfChangeKind, ConfCha
 from manager.raft.core.raft import Raft
 from manager.raft.core.status import PeerStatus, ProgressState
 from manager.raft.inbound import PeerReceiver
-from manager.raft.leadership import LeaderTracker
+from manager.raft.leader_tracker import LeaderTracker
 from manager.raft.member_table import MemberAddress, MemberTable, encode_members
-from manager.raft.members_interface import RaftMember
+from manager.raft.members import RaftMember
 from manager.raft.outcomes import NotDone, NotLeader, OutcomeUnknown
 from manager.raft.proposals import PendingProposals
 from manager.raft.settings import ConsensusSettings

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from manager.raft.core.status import MemberStatus
-from manager.raft.leadership import LeaderState
-from manager.raft.members_interface import RaftMember
+from manager.raft.leader_tracker import LeaderState
+from manager.raft.members import RaftMember
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,8 +13,8 @@ import structlog
 from google.protobuf.message import DecodeError
 
 from manager.dispatcher.core.session_info import WeightedPeer
-from manager.raft.leader_interface import Leadership
-from manager.rpc.auth import caller
+from manager.raft.leadership import Leadership
+from manager.server.rpc_auth import caller
 from protos.skep.v1.relay_pb2 import RelayRequest, RelayResponse
 from skep.api.errors import SkepError, Unavailable
 from skep.process.tasks import cancel, wait_first

@@ -15,7 +15,7 @@ from manager.orchestrator.core.draft import get_slot_key
 from manager.orchestrator.core.enforcer import CONSTRAINTS_NOT_MET
 from manager.orchestrator.core.replicated import get_replicas
 from manager.orchestrator.core.rollout_nodes import list_rollout_nodes
-from manager.orchestrator.orchestrate import is_equivalent_for_tasks
+from manager.orchestrator.loop import is_equivalent_for_tasks
 from manager.rollouts.analysis.core.reports import GatewayReports
 from manager.rollouts.core.changes import split_canary_and_stable, store_rollout
 from manager.rollouts.core.failures import find_failed_tasks

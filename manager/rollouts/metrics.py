@@ -17,7 +17,7 @@ from manager.rollouts.analysis.core.monitor import (
     RolloutMonitor,
     get_rollout_metrics,
 )
-from manager.rollouts.core.results import CheckState
+from manager.rollouts.analysis.core.results import CheckState
 from manager.state.core.query import View
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.queries.rollout_reasons import is_halted

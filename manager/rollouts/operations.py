@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from manager.gateway.core.labels import PORT
 from manager.rollouts.analysis.core.monitor import get_rollout_metrics
+from manager.rollouts.analysis.core.smoke import check_smoke_test_passed
 from manager.rollouts.core.admission import admit_rollout
 from manager.rollouts.core.changes import (
     record_service_change,
@@ -18,7 +19,6 @@ from manager.rollouts.core.changes import (
 )
 from manager.rollouts.core.history import get_strategy_name
 from manager.rollouts.core.machine import RolloutCommand, apply_command
-from manager.rollouts.core.smoke import check_smoke_test_passed
 from manager.rollouts.core.state_id import STATE_ID_SCHEMA, compute_state_id, is_failing
 from manager.routing.env import ClusterEnv
 from manager.services.revisions import admit_revision, with_revision

@@ -8,16 +8,16 @@ from dataclasses import dataclass
 from manager.access.confirmations import NodeConfirmations
 from manager.access.oidc.interface import IdTokenVerifier
 from manager.autoscale.core.autoscaler import Evaluation
-from manager.ca.issuer_interface import ExternalIssuer, Issuer
+from manager.ca.issuer import ExternalIssuer, Issuer
 from manager.health.core.reports import HealthReports
 from manager.logs.interface import ClusterLogs
-from manager.monitoring.stats.core.store import StatsStore
-from manager.ports.autolock import Autolock
-from manager.raft.members_interface import RaftMembers
+from manager.raft.members import RaftMembers
+from manager.reporting.stats_store import StatsStore
 from manager.rollouts.analysis.core.monitor import RolloutMonitor
 from manager.secrets.vault.interface import FieldSource
 from manager.state.interface import Store
 from manager.trust.interface import ImageVerifier
+from manager.unlock.interface import Autolock
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import Unrestricted
 

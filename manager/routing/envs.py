@@ -14,7 +14,7 @@ from manager.access.checked_store import CheckedStore
 from manager.access.core.lockout import run_without_lockout
 from manager.access.store import restrict_env
 from manager.monitoring.events.env import EventsEnv
-from manager.raft.leader_interface import ApiRequest, ApiResponse
+from manager.raft.leadership import ApiRequest, ApiResponse
 from manager.routing.env import ClusterEnv
 from manager.routing.manager_env import ManagerEnv
 from manager.server.local_call import serve_local

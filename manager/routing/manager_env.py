@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from manager.ports.backups import BackupCodec
-from manager.ports.manager_status import StatusSource
-from manager.raft.leader_interface import Leadership
-from manager.raft.members_interface import RaftMembers
+from manager.raft.leadership import Leadership
+from manager.raft.member_status import StatusSource
+from manager.raft.members import RaftMembers
 from manager.reporting.metrics import Gauge, Metrics
+from manager.state.backup_codec import BackupCodec
 from manager.state.replicated_store import ReplicatedStore
 from skep.process.clock import Clock
 

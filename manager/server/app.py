@@ -13,7 +13,7 @@ from starlette.exceptions import HTTPException
 
 from manager.overload.middleware import RequestLimit, RequestPacer
 from manager.overload.monitor import LoadMonitor
-from manager.raft.leader_interface import LeaderClient, Leadership
+from manager.raft.leadership import LeaderClient, Leadership
 from manager.server.leader_proxy import LeaderProxy
 from manager.state.core.additions import FIELDS
 from manager.state.objects.rollout import Rollout

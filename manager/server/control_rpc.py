@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable
 
-from manager.ports.manager_status import RaftMemberStatus
-from manager.raft.leader_interface import ApiRequest, ApiResponse
+from manager.raft.leadership import ApiRequest, ApiResponse
+from manager.raft.member_status import RaftMemberStatus
 from protos.skep.v1.control_pb2 import (
     Header,
     HttpRequest,

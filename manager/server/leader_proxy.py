@@ -10,7 +10,7 @@ from http import HTTPStatus
 from starlette.requests import Request
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from manager.raft.leader_interface import ApiRequest, ApiResponse, LeaderClient, Leadership
+from manager.raft.leadership import ApiRequest, ApiResponse, LeaderClient, Leadership
 from manager.raft.outcomes import NotDone, NotLeader, OutcomeUnknown
 from skep.api.access.control import PageNotFound
 from skep.api.access.operation import Operation, Server

@@ -6,7 +6,7 @@ import asyncio
 
 from starlette.types import ASGIApp, Message, Scope
 
-from manager.raft.leader_interface import ApiRequest, ApiResponse
+from manager.raft.leadership import ApiRequest, ApiResponse
 from manager.server.leader_proxy import FORWARDED_KEY, ForwardedState
 from skep.api.http.principals import PRINCIPAL_KEY
 

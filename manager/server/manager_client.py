@@ -7,9 +7,9 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
-from manager.ports.manager_status import RaftMemberStatus
 from manager.raft.core.managers import RaftMember
-from manager.raft.leader_interface import ApiRequest, ApiResponse
+from manager.raft.leadership import ApiRequest, ApiResponse
+from manager.raft.member_status import RaftMemberStatus
 from manager.raft.outcomes import NotDone, OutcomeUnknown, Unreachable
 from manager.server.membership_rpc import from_wire
 from manager.state.core.state import FIRST_SCHEMA

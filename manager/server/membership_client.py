@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 
-from manager.raft.members_interface import RaftMember
+from manager.raft.members import RaftMember
 from manager.server.membership_rpc import from_wire
 from manager.state.core.migrate import SCHEMA
 from protos.skep.v1.membership_pb2 import JoinRequest, LeaveRequest, ListRequest

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Iterable
 from pathlib import Path
 
-from manager.raft.consensus import Consensus
+from manager.raft.node import Consensus
 from manager.reporting.metrics import Gauge
 from manager.state.core.tables import TABLES
 from manager.state.replicated_store import ReplicatedStore

@@ -6,9 +6,9 @@ from collections.abc import Callable, Collection, Sequence
 
 from manager.dispatcher.core.session_info import FOLLOWER_WEIGHT, WeightedPeer
 from manager.overload.core.lag import LagMeter
-from manager.ports.manager_status import RaftMemberStatus
-from manager.raft.consensus import Consensus
 from manager.raft.core.managers import RaftMember
+from manager.raft.member_status import RaftMemberStatus
+from manager.raft.node import Consensus
 from manager.server.manager_client import ManagerClient
 from manager.state.core.migrate import SCHEMA
 from skep.api.errors import Unavailable

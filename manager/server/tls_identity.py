@@ -10,12 +10,12 @@ import structlog
 
 from manager.ca.core.signer import trusted_roots
 from manager.ca.core.tokens import list_join_tokens
-from manager.rpc.auth import AuthInterceptor
+from manager.server.rpc_auth import AuthInterceptor
 from manager.server.tls import ServerTLS
-from manager.startup.state_directory import StateDirectory
 from manager.state.core.errors import LaggedBehind
 from manager.state.core.tables import CLUSTERS
 from manager.state.core.watch import WatchFilter
+from manager.state.directory import StateDirectory
 from manager.state.objects.node import Node
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import SkepError

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 import structlog
 
-from manager.raft.members_interface import RaftMembers
+from manager.raft.members import RaftMembers
 from protos.skep.v1.ca_pb2 import AdoptUnlockKeyRequest
 from skep.api.errors import SkepError
 from skep.transport.channel import Channel, Stub

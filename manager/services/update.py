@@ -7,7 +7,6 @@ from enum import StrEnum
 
 from msgspec.structs import replace
 
-from manager.access.admission.trials import try_hidden_update
 from manager.allocator.core.port_addresses import list_address_warnings, list_ingress_warnings
 from manager.allocator.core.vips import is_on_ingress
 from manager.autoscale.core.count import is_count_change, keep_count, resolve_count, without_count
@@ -35,6 +34,7 @@ from manager.services.references import (
     list_mount_type_warnings,
     resolve_networks,
 )
+from manager.services.trials import try_hidden_update
 from manager.state.core.secret_references import without_versions
 from manager.state.core.service_spec import normalize_spec
 from manager.state.core.tables import SERVICES

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from manager.routing.env import ClusterEnv
-from manager.stacks.core.revision_diff import diff_revisions
+from manager.services.core.revision_diff import diff_revisions
 from manager.stacks.status import require_revisions
 from manager.state.queries.revisions import revisions_of
 from manager.state.refs import resolve_service

@@ -15,7 +15,6 @@ from manager.secrets.core.old_values import find_replaced_number
 from manager.secrets.core.usage import list_services_using
 from manager.secrets.expiry.core.label import inherit_labels
 from manager.secrets.generate.core.settings import is_generated
-from manager.services.core.image_registry import get_registry
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.hotfix import is_undone_value
 from manager.state.core.secret_references import with_versions
@@ -23,6 +22,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from manager.state.objects.stack import SavedContent, SavedService, StackRevision, StackSnapshot
+from manager.state.queries.image_registry import get_registry
 from manager.state.queries.secret_names import get_original_name
 from manager.state.queries.secret_versions import (
     find_newest_versions,

@@ -11,12 +11,12 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from manager.access.admission import trials
 from manager.access.core.redaction import hide_service_names
 from manager.rollouts.analysis.core.monitor import RolloutMonitor
 from manager.routing.env import ClusterEnv
 from manager.secrets.complete_spec import complete_spec, move_options_to_labels
 from manager.secrets.generate.core.settings import is_generated
+from manager.services import trials
 from manager.stacks.apply import apply_spec
 from manager.stacks.changeset import Changeset, describe_fault
 from manager.stacks.core.admission import check_deadline, check_stack_spec

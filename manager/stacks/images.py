@@ -8,12 +8,12 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from manager.routing.env import ClusterEnv
-from manager.services.core.image_registry import get_registry
 from manager.stacks.changeset import Changeset
 from manager.stacks.services import inherit_from
 from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner
 from manager.state.objects.stack import SavedService, StackSnapshot
+from manager.state.queries.image_registry import get_registry
 from manager.trust.admission import ImageAdmission, ImageChange, check_changes
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.types.services import ServiceSpec

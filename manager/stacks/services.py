@@ -14,11 +14,11 @@ from manager.orchestrator.core.updater import is_updating
 from manager.rollouts.core.changes import store_rollout, supersede_rollout
 from manager.rollouts.core.history import get_strategy_name
 from manager.services.core.services import check_service_spec
+from manager.services.core.spec_diff import diff_specs, keep_equivalent_tasks
 from manager.services.create import add_service
 from manager.services.references import resolve_networks
 from manager.services.update import check_replacement, manual_rollback_status, store_update
 from manager.stacks.changeset import Changeset
-from manager.stacks.core.diff import diff_specs, keep_equivalent_tasks
 from manager.stacks.core.ended import has_ended_server
 from manager.stacks.core.members import with_network_names
 from manager.stacks.core.progress import has_stalled

@@ -17,7 +17,7 @@ from fastapi import APIRouter, FastAPI, Request, Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from manager.monitoring.routes import HEALTH_PORT_KEY
-from manager.raft.leader_interface import ApiRequest
+from manager.raft.leadership import ApiRequest
 from manager.server.app import create_app
 from manager.server.local_call import serve_local
 from skep.api.access.control import ALLOW_ALL, AccessControl

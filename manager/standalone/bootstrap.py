@@ -20,7 +20,7 @@ from msgspec.structs import replace as replace_struct
 
 from manager.standalone.certificate import request_certificate
 from manager.startup.options import InitConfig, ManagerOptions, parse_init_config
-from manager.startup.state_directory import StateDirectory
+from manager.state.directory import StateDirectory
 from skep.api.errors import Conflict, InvalidArgument, SkepError
 from skep.api.types.nodes import NodeAvailability
 from skep.process.backoff import Backoff

@@ -9,7 +9,7 @@ from random import SystemRandom
 
 import structlog
 
-from manager.startup.state_directory import StateDirectory
+from manager.state.directory import StateDirectory
 from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest, IssueNodeCertificateResponse
 from skep.api.errors import Conflict, SkepError, Unavailable
 from skep.api.types.nodes import NodeAvailability

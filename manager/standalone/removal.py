@@ -12,7 +12,7 @@ import structlog
 
 from manager.standalone.bootstrap import read_token
 from manager.startup.options import ManagerOptions
-from manager.startup.state_directory import StateDirectory
+from manager.state.directory import StateDirectory
 
 log = structlog.get_logger(__name__)
 

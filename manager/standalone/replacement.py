@@ -15,7 +15,7 @@ import msgspec
 import structlog
 from msgspec.structs import replace
 
-from manager.raft.leader_interface import ApiRequest, ApiResponse
+from manager.raft.leadership import ApiRequest, ApiResponse
 from skep.api.engineless import has_engine
 from skep.api.errors import SkepError
 from skep.api.types.nodes import Node, NodeRole, NodeState, Reachability

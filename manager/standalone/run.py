@@ -6,12 +6,12 @@ import asyncio
 import socket
 from collections.abc import Awaitable, Callable
 
-from manager.raft.leader_interface import ApiRequest, ApiResponse
+from manager.raft.leadership import ApiRequest, ApiResponse
 from manager.standalone.certificate import CertificateRenewer
 from manager.standalone.replacement import StaleNodeRemover
 from manager.standalone.session import NodeSession
 from manager.startup.options import ManagerOptions
-from manager.startup.state_directory import StateDirectory
+from manager.state.directory import StateDirectory
 from skep.process.clock import Clock
 from skep.transport.channel import Channel
 

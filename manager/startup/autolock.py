@@ -8,7 +8,7 @@ from contextlib import nullcontext, suppress
 
 import structlog
 
-from manager.raft.consensus import Consensus
+from manager.raft.node import Consensus
 from manager.raft.storage.keys import Keys
 from manager.server.locked import create_locked_api
 from manager.state.core.errors import LaggedBehind

@@ -13,19 +13,19 @@ from msgspec.structs import replace
 from manager.allocator.core.host_networks import choose_default_pools
 from manager.ca.core.signer import get_signer
 from manager.ca.external_issuer import CfsslIssuer, ExternalIssuerFailed
-from manager.ca.issuer_interface import ExternalIssuer, Issuer
+from manager.ca.issuer import ExternalIssuer, Issuer
 from manager.ca.sign import roots_pem, sign
 from manager.networks.create import add_network, new_ingress_network
 from manager.raft.member_table import MemberAddress
 from manager.startup.join import fetch_unlock_key
 from manager.startup.options import InitConfig, ManagerOptions
-from manager.startup.state_directory import OpenedRaftLog, StateDirectory, StoreSnapshot
 from manager.state.core.codec import FieldReader
 from manager.state.core.errors import UnreadableState
 from manager.state.core.migrate import SCHEMA
 from manager.state.core.query import View
 from manager.state.core.snapshot import decode_snapshot
 from manager.state.core.transaction import Transaction
+from manager.state.directory import OpenedRaftLog, StateDirectory, StoreSnapshot
 from manager.state.objects.cluster import Cluster
 from manager.state.objects.node import Node
 from manager.swarm.backup_file import AesGcmBackupCodec, BadBackup

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from manager.raft.consensus import Consensus
+from manager.raft.node import Consensus
 from manager.state.core.errors import LaggedBehind
 from manager.state.core.tables import CLUSTERS
 from manager.state.core.watch import WatchFilter

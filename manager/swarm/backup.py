@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import AsyncIterator, Iterator
 from datetime import UTC, datetime
 
-from manager.ports.backups import BackupHeader
 from manager.routing.manager_env import ManagerEnv
+from manager.state.backup_codec import BackupHeader
 
 
 async def back_up(env: ManagerEnv, existing_key: str = "") -> tuple[str, AsyncIterator[bytes]]:

@@ -20,7 +20,7 @@ import msgspec
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from manager.ports.backups import BackupHeader
+from manager.state.backup_codec import BackupHeader
 from skep.api.errors import InvalidArgument
 
 CHUNK_BYTES = 4 << 20

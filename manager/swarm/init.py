@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from manager.allocator.core.host_networks import DEFAULT_POOL
 from manager.ca.change import create_root_ca, without_signing_key
-from manager.ca.issuer_interface import Issuer
+from manager.ca.issuer import Issuer
 from manager.inventory.core.changes import forget_node
 from manager.nodes.core.validate import check_availability
 from manager.nodes.remove import latest_expiry_ns

@@ -10,7 +10,7 @@ import structlog
 from msgspec.structs import replace
 
 from manager.raft.core.managers import RaftMember
-from manager.raft.leader_interface import ApiRequest, ApiResponse
+from manager.raft.leadership import ApiRequest, ApiResponse
 from manager.routing.env import ClusterEnv
 from skep.api.errors import SkepError
 from skep.api.swarm_errors import (

@@ -7,8 +7,8 @@ import asyncio
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from manager.ports.manager_status import RaftMemberStatus
 from manager.raft.core.managers import RaftMember
+from manager.raft.member_status import RaftMemberStatus
 from manager.routing.manager_env import ManagerEnv
 from skep.api.errors import SkepError
 

@@ -9,9 +9,9 @@ from typing import Final
 
 from msgspec import Struct
 
-from manager.access.admission import trials
 from manager.raft.outcomes import NotDone
 from manager.routing.env import ClusterEnv
+from manager.services import trials
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import ImageCheck, Service
 from manager.trust.core.checks import (

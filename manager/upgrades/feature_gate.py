@@ -9,7 +9,7 @@ from typing import Any, Final
 from starlette.requests import Request
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from manager.raft.leader_interface import Leadership
+from manager.raft.leadership import Leadership
 from manager.server.leader_proxy import READ_METHODS
 from manager.state.core.query import View
 from manager.state.replicated_store import ReplicatedStore

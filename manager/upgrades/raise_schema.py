@@ -10,9 +10,9 @@ from functools import partial
 
 import structlog
 
-from manager.ports.manager_status import StatusSource
 from manager.raft.core.managers import RaftMember
-from manager.raft.members_interface import RaftMembers
+from manager.raft.member_status import StatusSource
+from manager.raft.members import RaftMembers
 from manager.state.core.migrate import SCHEMA
 from manager.state.queries.compatibility import raise_schema_and_keep_level
 from manager.state.replicated_store import ReplicatedStore

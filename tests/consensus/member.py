@@ -22,8 +22,8 @@ import msgspec
 import uvloop
 
 from manager.raft.bootstrap import bootstrap_cluster, force_new_cluster
-from manager.raft.consensus import Consensus
 from manager.raft.member_table import MemberAddress
+from manager.raft.node import Consensus
 from manager.raft.settings import ConsensusSettings
 from manager.raft.storage.interface import StoredLog
 from manager.raft.storage.sqlite_storage import SqliteRaftStorage, create_log, has_log, open_log

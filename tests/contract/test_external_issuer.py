@@ -16,8 +16,8 @@ from msgspec.structs import replace
 
 from manager.ca.core.signer import SigningCa
 from manager.ca.external_issuer import CfsslIssuer, ExternalIssuerFailed
-from manager.ca.issuer import LocalIssuer
-from manager.ca.issuer_interface import RootKeyPair
+from manager.ca.issuer import RootKeyPair
+from manager.ca.local_issuer import LocalIssuer
 from manager.state.objects.cluster import RootCA
 from skep.api.types.swarm import ExternalCA
 from skep.pki.certificates import (

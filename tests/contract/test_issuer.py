@@ -11,8 +11,8 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from manager.ca.core.signer import SigningCa
-from manager.ca.issuer import LocalIssuer
-from manager.ca.issuer_interface import RootKeyPair
+from manager.ca.issuer import RootKeyPair
+from manager.ca.local_issuer import LocalIssuer
 from skep.api.cluster_errors import InvalidSpec
 from skep.pki.certificates import (
     CertificateRole,

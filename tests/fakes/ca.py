@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 
 from agent.ports.ca import CertificateResponse
 from manager.ca.core.signer import SigningCa
-from manager.ca.issuer import LocalIssuer
+from manager.ca.local_issuer import LocalIssuer
 from skep.api.errors import SkepError, Unavailable
 from skep.api.swarm_errors import FingerprintMismatch, InvalidJoinToken
 from skep.pki.certificates import CertificateRole, Identity, load_certificate, to_der

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 
-from manager.raft.leader_interface import ApiRequest, ApiResponse
+from manager.raft.leadership import ApiRequest, ApiResponse
 from skep.api.swarm_errors import NoLeader
 
 Serve = Callable[[ApiRequest], Awaitable[ApiResponse]]

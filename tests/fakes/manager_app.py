@@ -10,7 +10,7 @@ from fastapi.middleware import Middleware
 
 from manager.app import create_manager_app
 from manager.overload.monitor import LoadMonitor
-from manager.raft.leader_interface import ApiRequest
+from manager.raft.leadership import ApiRequest
 from manager.routing.env import ClusterEnv
 from manager.server.app import list_leader_middleware
 from manager.server.local_call import serve_local

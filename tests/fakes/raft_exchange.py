@@ -8,9 +8,9 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 
 from manager.raft.bootstrap import bootstrap_cluster
-from manager.raft.consensus import Consensus
 from manager.raft.core.messages import Message
 from manager.raft.member_table import MemberAddress
+from manager.raft.node import Consensus
 from manager.raft.settings import ConsensusSettings
 from manager.raft.transport.interface import (
     LinkSample,

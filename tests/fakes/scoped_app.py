@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from manager.access.source import StoreAccessSource
-from manager.raft.leader_interface import ApiRequest, ApiResponse
+from manager.raft.leadership import ApiRequest, ApiResponse
 from manager.server.local_call import serve_local
 from manager.state.objects.access import ACCESS_SETTINGS_ID, AccessSettings
 from skep.api.access.control import AccessControl

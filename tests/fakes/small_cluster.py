@@ -10,7 +10,7 @@ from typing import TypeVar
 from msgspec.structs import replace
 
 from manager.ca.external_issuer import CfsslIssuer
-from manager.ca.issuer import LocalIssuer
+from manager.ca.local_issuer import LocalIssuer
 from manager.logs.leader_logs import LeaderLogs
 from manager.routing.env import ClusterEnv
 from manager.state.core.migrate import SCHEMA

@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 import grpc
 import grpc.aio
 
-from manager.rpc.auth import AuthInterceptor, NodeLookup
+from manager.server.rpc_auth import AuthInterceptor, NodeLookup
 from manager.server.tls import ServerTLS
 from skep.pki.certificates import CertificateRole, Identity, load_chain
 from skep.pki.channels import Credentials

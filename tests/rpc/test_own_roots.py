@@ -10,8 +10,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
 from manager.ca.core.signer import SigningCa
-from manager.ca.issuer import LocalIssuer
-from manager.ca.issuer_interface import RootKeyPair
+from manager.ca.issuer import RootKeyPair
+from manager.ca.local_issuer import LocalIssuer
 from skep.pki.certificates import create_builder, new_csr, to_pem
 from skep.pki.channels import Credentials
 from skep.pki.keys import key_to_pem, new_key

@@ -11,7 +11,7 @@ import pytest
 import pytest_asyncio
 from msgspec.structs import replace
 
-from manager.ca.issuer import LocalIssuer
+from manager.ca.local_issuer import LocalIssuer
 from manager.nodes.remove import remove_node
 from skep.api.swarm_errors import FingerprintMismatch
 from skep.api.types.swarm import CAConfig

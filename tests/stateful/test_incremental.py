@@ -43,7 +43,7 @@ SPECS = [
 def indexed_cluster() -> Iterator[Operator]:
     """Yield a cluster in which every service counts as large, and a pass takes two slots."""
     with (
-        mock.patch("manager.orchestrator.orchestrate._SMALL_SERVICE_SIZE", 0),
+        mock.patch("manager.orchestrator.loop._SMALL_SERVICE_SIZE", 0),
         mock.patch("manager.orchestrator.core.draft.MAX_SLOTS_PER_PASS", 2),
         mock.patch("manager.orchestrator.core.slot_index.MAX_SLOTS_PER_PASS", 2),
         closing(Operator()) as cluster,

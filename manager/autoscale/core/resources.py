@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from manager.autoscale.core.reading import Reading
 from manager.autoscale.core.targets import TaskTarget, get_limit
-from manager.monitoring.stats.core.store import StatsStore
+from manager.reporting.stats_store import StatsStore
 from manager.rollouts.core.changes import split_canary_and_stable
 from manager.rollouts.core.traffic import compute_target_weights
 from manager.state.core.query import View

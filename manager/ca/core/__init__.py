@@ -9,5 +9,5 @@ Invariants:
 - Certificates from an external CA are checked for their key, subject and root.
 - No key appears in a `repr`, a log line or an error.
 
-Certificates are created in `ca/issuer.py` and parsed in `skep/pki/certificates.py`.
+Certificates are created in `ca/local_issuer.py` and parsed in `skep/pki/certificates.py`.
 """

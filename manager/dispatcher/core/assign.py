@@ -17,7 +17,6 @@ from manager.allocator.core.tasks import has_addresses
 from manager.dispatcher.core.driver_values import DriverValues
 from manager.orchestrator.claims.core.task_mounts import with_kept_mounts
 from manager.orchestrator.core.reload_progress import get_reload_number
-from manager.services.core.image_registry import get_registry
 from manager.state.core.command import Action
 from manager.state.core.interner import Interner
 from manager.state.core.query import Rows, View
@@ -25,6 +24,7 @@ from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task, TaskNetwork
 from manager.state.queries.cluster_network import find_network, network_to_api
+from manager.state.queries.image_registry import get_registry
 from manager.state.queries.rollouts import active_rollout, stable_service
 from skep.api.labels.tasks import required_task_version
 from skep.api.types.assignments import (

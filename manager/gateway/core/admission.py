@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from manager.allocator.core.gateway_networks import list_overlays
 from manager.allocator.core.ingress_labels import health_ports
 from manager.allocator.core.vips import get_network_attachments, is_on_ingress
 from manager.gateway.core.certificate_label import list_host_names, parse_certificate_label
 from manager.gateway.core.labels import HOST, PORT, http_settings, parse_http_labels
-from manager.gateway.core.networks import list_overlays
 from manager.rollouts.core import http_split
 from manager.state.core.endpoint_keys import ANY_HOST_KEY, format_host_key, list_port_keys
 from manager.state.core.node_local import NODE_LOCAL_NETWORKS

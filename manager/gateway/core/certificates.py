@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator
 from msgspec import Struct
 from msgspec.structs import replace
 
+from manager.allocator.core.gateway_networks import select_host_route_network
 from manager.gateway.core.certificate_label import (
     ACME,
     CERTIFICATE,
@@ -19,7 +20,6 @@ from manager.gateway.core.certificate_label import (
     list_host_names,
 )
 from manager.gateway.core.certificate_secrets import load_secret_certificate
-from manager.gateway.core.networks import select_host_route_network
 from manager.gateway.core.pem import CertificateBundle
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action

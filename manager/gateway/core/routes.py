@@ -6,10 +6,10 @@ from collections.abc import Collection
 
 from msgspec.structs import replace
 
+from manager.allocator.core.gateway_networks import publishes_port, select_host_route_network
 from manager.autoscale.core.policy import get_policy
 from manager.gateway.core.certificates import with_certificates
 from manager.gateway.core.labels import http_settings
-from manager.gateway.core.networks import publishes_port, select_host_route_network
 from manager.rollouts.core.changes import split_canary_and_stable
 from manager.rollouts.core.http_split import build_split
 from manager.rollouts.core.traffic import effective_share

@@ -15,9 +15,9 @@ from manager.monitoring.stats.core.render import (
     render_service,
     render_task,
 )
-from manager.monitoring.stats.core.series import SeriesTable
 from manager.monitoring.stats.core.sums import sample_running_tasks
 from manager.monitoring.stats.scan import sum_tasks
+from manager.reporting.stats_series import SeriesTable
 from manager.state.core.query import View
 from manager.state.core.tables import ID_BUCKET_CHARACTERS, NODES
 from manager.state.object_filters import NameFilters

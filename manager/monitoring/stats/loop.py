@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from manager.monitoring.stats.core.series import RETENTION_S, SeriesTable
-from manager.monitoring.stats.core.store import StatsStore
 from manager.monitoring.stats.core.sums import UsageSum
+from manager.reporting.stats_series import RETENTION_S, SeriesTable
+from manager.reporting.stats_store import StatsStore
 from manager.state.core.query import Rows
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.types.usage import Usage, UsageSample

@@ -7,9 +7,9 @@ from collections.abc import Iterable
 
 from msgspec import Struct
 
-from manager.monitoring.stats.core.store import StatsStore
 from manager.monitoring.summaries.core.certificates import list_first_expiries
 from manager.monitoring.summaries.index_cache import TaskIndexCache
+from manager.reporting.stats_store import StatsStore
 from manager.routing.env import ClusterEnv
 from manager.state.core.query import View
 from manager.state.core.tables import NODES

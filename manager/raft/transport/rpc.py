@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Callable
 from manager.raft.core.messages import Message
 from manager.raft.inbound import PeerReceiver
 from manager.raft.transport.wire import from_wire
-from manager.rpc.auth import caller
+from manager.server.rpc_auth import caller
 from protos.skep.v1.raft_pb2 import (
     Greeting,
     SnapshotChunk,

@@ -6,7 +6,6 @@ from collections.abc import Callable, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from manager.access.admission import trials
 from manager.raft.outcomes import NotLeader
 from manager.routing.env import ClusterEnv
 from manager.secrets.core.versions import make_current
@@ -22,6 +21,7 @@ from manager.secrets.vault.core.groups import (
 from manager.secrets.vault.core.plan import SyncMember, SyncPlan, build_data, plan_sync
 from manager.secrets.vault.core.problems import describe_problems, store_problems
 from manager.secrets.vault.core.reading import VaultReading
+from manager.services import trials
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret

@@ -6,7 +6,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.stacks.core.diff import is_same_release
+from manager.services.core.spec_diff import is_same_release
 from manager.stacks.core.members import with_network_names
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction

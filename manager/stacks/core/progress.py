@@ -16,8 +16,8 @@ from manager.orchestrator.core.restart import is_finished
 from manager.orchestrator.core.updater import is_update_paused, is_updating
 from manager.orchestrator.core.wanted_slots import count_wanted_tasks, group_slots, is_outdated
 from manager.rollouts.core.failures import died_with_node
+from manager.services.core.spec_diff import is_same_release
 from manager.stacks.core.crash_loops import find_new_crash_loop, is_any_absent
-from manager.stacks.core.diff import is_same_release
 from manager.stacks.core.hotfix import is_running_job
 from manager.stacks.core.members import with_network_names
 from manager.stacks.core.pulls import assess_pulls

@@ -25,7 +25,7 @@ Invariants:
 - The store never waits for a watcher: a slow one learns that it missed events, and reads the state
   again.
 - Snapshots of every schema are in tests/data/store, and must stay readable.
-- The garbage collector scans objects at most once (`startup/gc_tuning.py`). They have no cycles,
+- The garbage collector scans objects at most once (`lifecycle/gc_tuning.py`). They have no cycles,
   and a full collection over a million objects would stop the process for a second. Stored Structs
   have `gc=False`.
 

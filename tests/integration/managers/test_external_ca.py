@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from manager.ca.core.signer import SigningCa
-from manager.ca.issuer import LocalIssuer
+from manager.ca.local_issuer import LocalIssuer
 from skep.pki.certificate_files import CertificateFiles
 from skep.pki.certificates import CertificateRole, Identity, is_issued_by, load_certificate
 from tests.integration.managers.conftest import MakeManager

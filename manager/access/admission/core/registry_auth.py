@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from manager.services.core.image_registry import get_registry
 from manager.state.objects.service import Service
+from manager.state.queries.image_registry import get_registry
 from skep.api.errors import PermissionDenied
 from skep.registry.core.auth import MalformedAuth, auth_from_header
 

@@ -6,7 +6,7 @@ would block the event loop for most of a second.
 
 from __future__ import annotations
 
-from manager.monitoring.stats.core.series import Totals
+from manager.reporting.stats_series import Totals
 from skep.api.types.cluster_stats import NodeStats, ResourceAmount, ServiceStats, TaskStats
 
 _ESCAPES = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"})

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from manager.monitoring.stats.core.series import SeriesTable, TimedSample
-from manager.monitoring.stats.core.store import ReportProblem, StatsStore
 from manager.monitoring.stats.core.sums import TaskSum, get_resources
+from manager.reporting.stats_series import SeriesTable, TimedSample
+from manager.reporting.stats_store import ReportProblem, StatsStore
 from manager.state.core.query import View
 from manager.state.objects.node import Node
 from manager.state.objects.owners import get_owner

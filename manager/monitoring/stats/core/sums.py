@@ -6,8 +6,8 @@ from collections.abc import Iterable, Iterator
 
 from msgspec.structs import astuple
 
-from manager.monitoring.stats.core.series import TimedSample
-from manager.monitoring.stats.core.store import StatsStore
+from manager.reporting.stats_series import TimedSample
+from manager.reporting.stats_store import StatsStore
 from manager.state.objects.task import Task
 from skep.api.types.cluster_stats import ResourceAmount
 from skep.api.types.tasks import TaskState

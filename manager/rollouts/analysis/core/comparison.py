@@ -23,7 +23,7 @@ from manager.rollouts.analysis.core.histogram import (
     quantile_bound_ms,
     quantile_ms,
 )
-from manager.rollouts.core.results import CheckResult, CheckState
+from manager.rollouts.analysis.core.results import CheckResult, CheckState
 from skep.api.types.gateway import RequestCount
 
 _ZERO_COUNT: Final = RequestCount()

@@ -12,7 +12,7 @@ from manager.rollouts.analysis.core.comparison import to_check_state, to_evidenc
 from manager.rollouts.analysis.core.criteria import Criteria
 from manager.rollouts.analysis.core.evidence import Evidence
 from manager.rollouts.analysis.core.histogram import count_responses, count_slower
-from manager.rollouts.core.results import CheckResult
+from manager.rollouts.analysis.core.results import CheckResult
 from skep.api.types.gateway import RequestCount
 
 _PERCENT: Final = 100

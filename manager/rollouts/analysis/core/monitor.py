@@ -9,15 +9,19 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from manager.rollouts.analysis.core.analyzer import RequestAnalyzer
+from manager.rollouts.analysis.core.connections import (
+    CONNECTIONS_CHECK,
+    ConnectionReports,
+    ConnectionTotals,
+)
 from manager.rollouts.analysis.core.histogram import quantile_ms
+from manager.rollouts.analysis.core.outcomes import build_smoke_result, result_names
 from manager.rollouts.analysis.core.reports import GatewayReports
-from manager.rollouts.core.connections import CONNECTIONS_CHECK, ConnectionReports, ConnectionTotals
+from manager.rollouts.analysis.core.requests import RequestAnalyzer
+from manager.rollouts.analysis.core.results import CheckResult, CheckResultCache, CheckState
 from manager.rollouts.core.history import find_result
 from manager.rollouts.core.http_split import current_period
 from manager.rollouts.core.machine import Verdict, needs_smoke_test
-from manager.rollouts.core.outcomes import build_smoke_result, result_names
-from manager.rollouts.core.results import CheckResult, CheckResultCache, CheckState
 from manager.rollouts.series.core.recorder import SeriesRecorder
 from manager.state.core.query import View
 from manager.state.objects.rollout import Rollout

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from manager.gateway.core.labels import PORT, http_settings
-from manager.rollouts.analysis.core.analyzer import RequestAnalyzer
+from manager.rollouts.analysis.core.requests import RequestAnalyzer
 from manager.rollouts.core.machine import Verdict, has_step_elapsed
 from manager.state.core.query import View
 from manager.state.objects.rollout import Rollout

@@ -13,7 +13,7 @@ from typing import Final
 from manager.rollouts.analysis.core.comparison import to_check_state
 from manager.rollouts.analysis.core.criteria import STATUSES
 from manager.rollouts.analysis.core.evidence import Evidence
-from manager.rollouts.core.results import CheckResult
+from manager.rollouts.analysis.core.results import CheckResult
 from skep.api.types.gateway import RequestCount, StatusClass
 from skep.process.durations import SECOND_NS
 

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from manager.access.audit import AuditSearchEnv, search_cluster
-from manager.raft.leader_interface import ApiRequest, ApiResponse
+from manager.raft.leadership import ApiRequest, ApiResponse
 from manager.raft.outcomes import Unreachable
 from manager.state.objects.node import ManagerMember, Node
 from skep.api.audit.core.query import AuditQuery

@@ -8,8 +8,8 @@ from contextlib import asynccontextmanager
 import pytest
 from msgspec.structs import replace
 
+from manager.dispatcher.attachments import AttachmentRequest, attach, prune_attachments
 from manager.monitoring.overview.core.networks import check_addresses
-from manager.networks.attachments import AttachmentRequest, attach, prune_attachments
 from manager.networks.create import add_network, new_ingress_network
 from manager.networks.remove import remove_network
 from manager.services.remove import remove_service

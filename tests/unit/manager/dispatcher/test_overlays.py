@@ -13,10 +13,15 @@ import pytest
 from msgspec.structs import replace
 
 from manager.allocator.network_keys import NetworkKeyLoop
+from manager.dispatcher.attachments import (
+    AttachmentRequest,
+    NotAttachable,
+    attach,
+    prune_attachments,
+)
 from manager.dispatcher.core.outdated_nodes import LINGER_S, may_linger
 from manager.dispatcher.core.reachability import is_within_reach
 from manager.dispatcher.overlays import OverlayLoop
-from manager.networks.attachments import AttachmentRequest, NotAttachable, attach, prune_attachments
 from manager.networks.create import add_network, new_ingress_network
 from manager.networks.inspect import inspect_network
 from manager.services.inspect import inspect_service

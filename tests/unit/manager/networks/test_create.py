@@ -6,8 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 from engine.networks.subnets import InvalidPool, check_pools
+from manager.allocator.core.gateway_networks import list_overlays
 from manager.gateway.core.admission import check_hosts
-from manager.gateway.core.networks import list_overlays
 from manager.networks.create import create_network
 from manager.orchestrator.core.task_version import with_wire_version
 from manager.state.objects.task import Task

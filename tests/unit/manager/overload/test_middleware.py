@@ -11,7 +11,7 @@ from starlette.types import Message, Receive, Scope, Send
 
 from manager.overload.middleware import RequestLimit, RequestPacer
 from manager.overload.monitor import LoadMonitor
-from manager.raft.leader_interface import ApiRequest
+from manager.raft.leadership import ApiRequest
 from manager.server.local_call import serve_forwarded, serve_local
 from skep.api.http.hijack import CONNECTION_EXTENSION
 from skep.process.tasks import cancel

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 import pytest
 
-import manager.raft.consensus as assembly
+import manager.raft.node as assembly
 from manager.raft.core.messages import HardState, Message
 from manager.raft.storage.interface import WriteBatch
 from manager.raft.writer import LogWriter, merge_writes

@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from manager.dispatcher.core.overlay_feed import CurrentValues, Feed
-from manager.orchestrator import orchestrate
+from manager.orchestrator import loop as orchestrate
 from manager.orchestrator.core.actions import ReconcilePlan
 from manager.orchestrator.core.reconcile import reconcile
 from manager.orchestrator.core.view import ServiceView

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
+from manager.rollouts.analysis.core.smoke import SmokeTestIncomplete
 from manager.rollouts.core.machine import RolloutCommand
-from manager.rollouts.core.smoke import SmokeTestIncomplete
 from manager.state.objects.rollout import RolloutState
 from manager.state.objects.task import Task
 from manager.state.queries.rollout_reasons import GATE

@@ -9,13 +9,13 @@ from typing import Any
 import msgspec
 import pytest
 
-from manager.raft.leader_interface import ApiRequest, ApiResponse
+from manager.raft.leadership import ApiRequest, ApiResponse
 from manager.raft.outcomes import NotLeader
 from manager.server.local_call import serve_forwarded, serve_local
 from tests.fakes.leadership import FakeLeader, FakeLeadership, Serve
 from tests.fakes.manager_app import create_test_app
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
-from tests.unit.manager.rollouts.analysis.test_record_results import advance_to_gate
+from tests.unit.manager.rollouts.analysis.test_result_loop import advance_to_gate
 
 
 async def get_from_follower(

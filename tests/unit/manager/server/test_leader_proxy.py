@@ -11,7 +11,7 @@ from fastapi import APIRouter, FastAPI, Request
 from starlette.responses import Response
 from starlette.types import Message, Scope
 
-from manager.raft.leader_interface import ApiRequest, ApiResponse
+from manager.raft.leadership import ApiRequest, ApiResponse
 from manager.raft.outcomes import NotDone, NotLeader, OutcomeUnknown
 from manager.server import leader_proxy
 from manager.server.app import create_app

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from fastapi import APIRouter, FastAPI, Request
 
-from manager.raft.leader_interface import ApiRequest
+from manager.raft.leadership import ApiRequest
 from manager.raft.outcomes import NotLeader
 from manager.server.app import create_app
 from manager.server.local_call import serve_forwarded

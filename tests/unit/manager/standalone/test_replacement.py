@@ -2,7 +2,7 @@
 
 import msgspec
 
-from manager.raft.leader_interface import ApiResponse
+from manager.raft.leadership import ApiResponse
 from manager.standalone.replacement import StaleNodeRemover
 from skep.api.types.nodes import ManagerStatus, Node, Reachability
 from tests.fakes.clock import FakeClock

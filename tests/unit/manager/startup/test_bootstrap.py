@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 import pytest
 
 from manager.ca.external_issuer import ExternalIssuerFailed
-from manager.ca.issuer import LocalIssuer
+from manager.ca.local_issuer import LocalIssuer
 from manager.startup.bootstrap import issue_first_credentials
 from manager.swarm.init import new_cluster
 from skep.api.types.swarm import CAConfig, ExternalCA, SwarmInitRequest, SwarmSpec

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from manager.raft.leader_interface import ApiRequest
+from manager.raft.leadership import ApiRequest
 from manager.server.local_call import serve_local
 from manager.services import list as service_list
 from manager.state import paging

@@ -8,7 +8,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from manager.ports.backups import BackupHeader
+from manager.state.backup_codec import BackupHeader
 from manager.swarm.backup_file import (
     AesGcmBackupCodec,
     BadBackup,

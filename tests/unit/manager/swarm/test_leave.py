@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from manager.nodes.role_loop import RoleLoop
-from manager.raft.leader_interface import ApiRequest, ApiResponse
+from manager.raft.leadership import ApiRequest, ApiResponse
 from manager.server.local_call import serve_local
 from manager.swarm import leave as leaving
 from manager.swarm.leave import leave

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from manager.monitoring.prometheus import PrometheusMetrics
-from manager.ports.manager_status import RaftMemberStatus
+from manager.raft.member_status import RaftMemberStatus
 from manager.routing.manager_env import ManagerEnv
 from manager.swarm.backup_file import AesGcmBackupCodec
 from manager.swarm.status import ClusterStatus, get_cluster_status

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 import pytest
 
-from manager.ports.manager_status import RaftMemberStatus
+from manager.raft.member_status import RaftMemberStatus
 from manager.state.core import command
 from manager.state.replicated_store import ReplicatedStore
 from manager.upgrades.raise_schema import SchemaLoop

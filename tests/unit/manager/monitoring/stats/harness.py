@@ -8,8 +8,8 @@ from types import SimpleNamespace
 from typing import Any
 from urllib.parse import urlencode
 
-from manager.monitoring.stats.core.store import StatsStore
 from manager.monitoring.stats.loop import StatsLoop
+from manager.reporting.stats_store import StatsStore
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.usage import Usage, UsageReport, UsageSample
 from tests.fakes.clock import FakeClock

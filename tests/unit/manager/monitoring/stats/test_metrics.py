@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from prometheus_client.parser import text_string_to_metric_families
 
 from manager.monitoring.stats import routes as stats
-from manager.raft.leader_interface import ApiRequest, ApiResponse
+from manager.raft.leadership import ApiRequest, ApiResponse
 from manager.server.local_call import serve_forwarded
 from skep.api.access.principal import SYSTEM
 from tests.unit.manager.monitoring.stats.harness import StatsHarness, sample

@@ -11,7 +11,7 @@ import pytest
 from msgspec.structs import replace
 
 from manager.access.source import StoreAccessSource
-from manager.raft.leader_interface import ApiRequest
+from manager.raft.leadership import ApiRequest
 from manager.server.local_call import serve_local
 from manager.state.objects.access import ACCESS_SETTINGS_ID, AccessSettings
 from manager.state.queries.node_status import mark_down
@@ -26,7 +26,7 @@ from tests.fakes.manager_app import ManagerApp, create_test_app
 from tests.fakes.service_cluster import service_cluster
 from tests.fakes.small_cluster import manager_node, worker_node
 from tests.support.api_harness import DATA, ApiHarness
-from tests.unit.manager.rollouts.analysis.test_record_results import advance_to_gate
+from tests.unit.manager.rollouts.analysis.test_result_loop import advance_to_gate
 
 POLICY = AccessPolicy(
     Scopes=[AccessScope(Name="shop"), AccessScope(Name="bank")],

@@ -12,8 +12,8 @@ from skep.api.types.rollouts import RolloutSeries
 from tests.fakes.access import user
 from tests.fakes.gateway_traffic import BROKEN, FakeGateway
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
-from tests.unit.manager.rollouts.analysis import test_analyse_connections as connections
-from tests.unit.manager.rollouts.analysis.test_analyse_requests import (
+from tests.unit.manager.rollouts.analysis import test_connection_loop as connections
+from tests.unit.manager.rollouts.analysis.test_request_loop import (
     http_spec,
     start_http_rollout,
     traffic,

@@ -4,11 +4,11 @@ import msgspec
 import pytest
 
 from manager.access.admission.core.hidden_values import restore_values
-from manager.services.core.image_registry import get_registry
 from manager.services.core.services import check_service_spec
+from manager.services.core.spec_diff import diff_specs
 from manager.services.create import create_service
-from manager.stacks.core.diff import diff_specs
 from manager.state.core.service_spec import normalize_spec
+from manager.state.queries.image_registry import get_registry
 from manager.upgrades.core.features import WriteRequest, find_missing_feature
 from skep.api.access.redactor import hide_values
 from skep.api.errors import InvalidArgument

@@ -8,7 +8,7 @@ from math import inf
 from typing import Final
 from zlib import crc32
 
-from manager.monitoring.stats.core.series import RETENTION_S, SeriesTable, TimedSample
+from manager.reporting.stats_series import RETENTION_S, SeriesTable, TimedSample
 from manager.state.core.query import View
 from skep.api.types.usage import UsageReport, UsageSample
 

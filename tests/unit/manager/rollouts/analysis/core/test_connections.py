@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from manager.rollouts.core.connections import ConnectionReports, ConnectionWindow, RolloutTaskIds
+from manager.rollouts.analysis.core.connections import (
+    ConnectionReports,
+    ConnectionWindow,
+    RolloutTaskIds,
+)
 from manager.rollouts.core.machine import Verdict
 from manager.state.objects.rollout import Analysis, ConnectionLimit
 from skep.api.cluster_errors import InvalidSpec

@@ -16,10 +16,10 @@ from manager.rollouts.analysis.core.criteria import ERRORS, LATENCY, STATUSES, r
 from manager.rollouts.analysis.core.histogram import count_responses
 from manager.rollouts.analysis.core.limits import RequestLimit, build_limits
 from manager.rollouts.analysis.core.request_counts import RequestCounter, RolloutRequestCounts
+from manager.rollouts.analysis.core.results import CheckResult, CheckState
 from manager.rollouts.analysis.core.statuses import StatusComparison
 from manager.rollouts.core.http_split import current_period, is_period_of, is_sticky
 from manager.rollouts.core.machine import Verdict
-from manager.rollouts.core.results import CheckResult, CheckState
 from manager.state.objects.rollout import Rollout
 from skep.api.types.gateway import SideRequestCount
 from skep.process.durations import SECOND_NS

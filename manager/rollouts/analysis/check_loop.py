@@ -14,16 +14,8 @@ import structlog
 
 from manager.loops.controller import NEVER, run_controller
 from manager.outbound.credentials import read_credentials
-from manager.rollouts.core.changes import apply_verdict, split_canary_and_stable
-from manager.rollouts.core.checks import substitute_task_names, uses_stable
-from manager.rollouts.core.connections import ConnectionReports
-from manager.rollouts.core.machine import (
-    Verdict,
-    is_monitored,
-    may_fail_on_checks,
-    needs_smoke_test,
-)
-from manager.rollouts.core.outcomes import (
+from manager.rollouts.analysis.core.connections import ConnectionReports
+from manager.rollouts.analysis.core.outcomes import (
     WEBHOOK,
     CheckOutcome,
     apply_failure_tolerance,
@@ -36,11 +28,19 @@ from manager.rollouts.core.outcomes import (
     result_name,
     result_names,
 )
-from manager.rollouts.core.results import CheckResultCache
-from manager.rollouts.core.smoke import (
+from manager.rollouts.analysis.core.results import CheckResultCache
+from manager.rollouts.analysis.core.smoke import (
     evaluate_smoke_test,
     has_smoke_test_started,
     start_smoke_test,
+)
+from manager.rollouts.core.changes import apply_verdict, split_canary_and_stable
+from manager.rollouts.core.checks import substitute_task_names, uses_stable
+from manager.rollouts.core.machine import (
+    Verdict,
+    is_monitored,
+    may_fail_on_checks,
+    needs_smoke_test,
 )
 from manager.rollouts.metrics_provider import MetricsProvider
 from manager.state.core.apply import StoreEvent

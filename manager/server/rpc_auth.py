@@ -14,7 +14,7 @@ from typing import Protocol
 import structlog
 
 from manager.raft.transport.interface import NodeRemoved
-from manager.rpc.roles import ROLES_BY_METHOD
+from manager.server.rpc_roles import ROLES_BY_METHOD
 from skep.api.errors import Forbidden
 from skep.pki.certificates import CertificateRole, Identity
 from skep.pki.errors import BadCertificate

@@ -9,7 +9,7 @@ import structlog
 from msgspec.structs import replace
 
 from manager.allocator.core.allocation import Allocation
-from manager.gateway.core.networks import GatewayNetworks
+from manager.allocator.core.gateway_networks import GatewayNetworks
 from manager.state.core.additions import FIELDS
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from manager.stacks.core.diff import diff_specs
+from manager.services.core.spec_diff import diff_specs
 from skep.api.errors import NotFound
 from skep.api.types.revisions import RevisionDiff
 from skep.api.types.services import ServiceSpec

@@ -18,7 +18,7 @@ from manager.raft.core.ready import Ready
 from manager.raft.core.status import RaftRole
 from manager.raft.driver import RaftDriver
 from manager.raft.inbound import PeerReceiver
-from manager.raft.leadership import LeaderState, LeaderTracker
+from manager.raft.leader_tracker import LeaderState, LeaderTracker
 from manager.raft.link_history import LinkHistory
 from manager.raft.log_cache import LogCache
 from manager.raft.member_table import MemberAddress, MemberTable, decode_member_table

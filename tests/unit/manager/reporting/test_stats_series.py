@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from manager.monitoring.stats.core.series import SeriesTable, TimedSample, Totals
+from manager.reporting.stats_series import SeriesTable, TimedSample, Totals
 from skep.api.types.usage import Usage, UsageSample
 
 

@@ -8,9 +8,9 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
+from manager.rollouts.analysis.core.results import CheckResult, CheckState
 from manager.rollouts.core.checks import evaluate_check
 from manager.rollouts.core.machine import Verdict
-from manager.rollouts.core.results import CheckResult, CheckState
 from manager.state.objects.rollout import Check, Rollout
 
 WEBHOOK: Final = "webhook"

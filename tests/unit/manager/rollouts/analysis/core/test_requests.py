@@ -7,7 +7,7 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
-from manager.rollouts.analysis.core.analyzer import RequestAnalyzer
+from manager.rollouts.analysis.core.requests import RequestAnalyzer
 from manager.rollouts.core.http_split import current_period
 from manager.rollouts.core.machine import Verdict
 from manager.state.objects.rollout import Rollout, RolloutState

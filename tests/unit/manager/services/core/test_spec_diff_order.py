@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from manager.stacks.core.diff import keep_equivalent_tasks
+from manager.services.core.spec_diff import keep_equivalent_tasks
 from skep.api.types.cluster_networks import EndpointSpec, PortConfig
 from skep.api.types.configs import ConfigReference
 from skep.api.types.container_spec import ContainerSpec

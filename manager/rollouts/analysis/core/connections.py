@@ -11,8 +11,8 @@ from typing import Final, NamedTuple
 
 from msgspec import Struct
 
+from manager.rollouts.analysis.core.results import CheckResult, CheckState
 from manager.rollouts.core.machine import Verdict
-from manager.rollouts.core.results import CheckResult, CheckState
 from manager.state.objects.rollout import Analysis, ConnectionLimit
 from skep.api.types.connections import ConnectionCount, ConnectionCounts
 

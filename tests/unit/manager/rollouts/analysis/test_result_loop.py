@@ -23,8 +23,8 @@ from tests.fakes.access import user
 from tests.fakes.gateway_traffic import BROKEN, FakeGateway
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.rollouts import test_loop
-from tests.unit.manager.rollouts.analysis import test_analyse_connections
-from tests.unit.manager.rollouts.analysis.test_analyse_requests import (
+from tests.unit.manager.rollouts.analysis import test_connection_loop
+from tests.unit.manager.rollouts.analysis.test_request_loop import (
     http_spec,
     start_http_rollout,
     traffic,
@@ -75,7 +75,7 @@ async def test_status_has_the_statistics_of_each_side_and_check() -> None:
 
 
 async def test_status_measures_connections_without_an_http_port() -> None:
-    async with service_cluster() as cluster, test_analyse_connections.traffic(cluster):
+    async with service_cluster() as cluster, test_connection_loop.traffic(cluster):
         await test_loop.start_rollout(
             cluster, strategy="canary", steps="25:pause,100", interval="1s"
         )

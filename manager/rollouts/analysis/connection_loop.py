@@ -8,15 +8,15 @@ from functools import partial
 import structlog
 
 from manager.loops.controller import NEVER, run_controller
-from manager.rollouts.core.changes import apply_verdict, split_canary_and_stable
-from manager.rollouts.core.connections import (
+from manager.rollouts.analysis.core.connections import (
     ConnectionReports,
     ConnectionTotals,
     ConnectionWindow,
     RolloutTaskIds,
 )
+from manager.rollouts.analysis.core.results import CheckResultCache
+from manager.rollouts.core.changes import apply_verdict, split_canary_and_stable
 from manager.rollouts.core.machine import is_monitored
-from manager.rollouts.core.results import CheckResultCache
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View
 from manager.state.core.tables import ROLLOUTS

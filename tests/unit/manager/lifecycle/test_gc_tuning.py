@@ -7,7 +7,7 @@ import gc
 
 import pytest
 
-from manager.startup import gc_tuning
+from manager.lifecycle import gc_tuning
 from manager.state.core.transaction import Transaction
 from manager.state.replicated_store import ReplicatedStore
 from tests.fakes.clock import FakeClock

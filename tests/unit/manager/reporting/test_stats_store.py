@@ -6,8 +6,8 @@ import math
 
 import pytest
 
-from manager.monitoring.stats.core.series import TimedSample
-from manager.monitoring.stats.core.store import StatsStore
+from manager.reporting.stats_series import TimedSample
+from manager.reporting.stats_store import StatsStore
 from skep.api.types.usage import Usage, UsageReport, UsageSample
 from tests.unit.manager.monitoring.stats.harness import StatsHarness, sample
 
@@ -59,7 +59,7 @@ async def test_many_tasks_lengthen_the_period_and_the_age_of_samples(
     harness: StatsHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     task_count = len(harness.cluster.store.view().tasks)
-    monkeypatch.setattr("manager.monitoring.stats.core.store.MAX_SAMPLES_PER_S", task_count / 100)
+    monkeypatch.setattr("manager.reporting.stats_store.MAX_SAMPLES_PER_S", task_count / 100)
 
     harness.record("w1", UsageReport())
 
@@ -73,9 +73,7 @@ async def test_busy_leader_asks_for_fewer_samples_and_returns_gradually(
     harness: StatsHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     view, stats, periods_s = harness.cluster.store.view(), StatsStore(0), []
-    monkeypatch.setattr(
-        "manager.monitoring.stats.core.store.MAX_SAMPLES_PER_S", len(view.tasks) / 100
-    )
+    monkeypatch.setattr("manager.reporting.stats_store.MAX_SAMPLES_PER_S", len(view.tasks) / 100)
 
     stats.slow_down(1000)
     for now_s in (1000, 1100, 2000):

@@ -13,7 +13,7 @@ from manager.loops.isolation import isolate
 from manager.orchestrator.core.actions import RejectTask
 from manager.orchestrator.core.apply_actions import apply_action
 from manager.orchestrator.core.enforcer import enforce_constraints
-from manager.orchestrator.orchestrate import is_equivalent_for_tasks
+from manager.orchestrator.loop import is_equivalent_for_tasks
 from manager.overload.core.cluster_size import get_return_time_s
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View

@@ -1,1 +1,0 @@
-"""Interfaces (Protocols) of the manager's dependencies: disk, network, keys and consensus."""
