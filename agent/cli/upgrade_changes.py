@@ -18,7 +18,8 @@ from skep.api.compatibility import (
     BehaviorChange,
     CompatibilityLevel,
 )
-from skep.api.labels.check import LabelScope, check_labels
+from skep.api.labels.check import check_labels
+from skep.api.labels.row import LabelScope
 from skep.api.types.services import Service, ServiceSpec
 
 _MAX_NAMES = 10

@@ -39,7 +39,8 @@ from skep.api.http.bodies import EmptyResponse, JsonResponse, StreamResponse, bo
 from skep.api.http.query import Arguments, Form, Query
 from skep.api.http.rendering import redact
 from skep.api.http.routing import Router
-from skep.api.labels.check import LabelScope, check_labels
+from skep.api.labels.check import check_labels
+from skep.api.labels.row import LabelScope
 from skep.api.types.containers import (
     ContainerCreateRequest,
     ContainerStorage,

@@ -23,8 +23,8 @@ from skep.api.filters import to_prune_filters
 from skep.api.http.bodies import EmptyResponse, JsonResponse, body, read_body
 from skep.api.http.query import Form, Query
 from skep.api.http.routing import Router
-from skep.api.labels.check import LabelScope
 from skep.api.labels.log import check_and_log_labels
+from skep.api.labels.row import LabelScope
 from skep.api.types.volumes import VolumeCreateRequest
 from skep.api.versions import get_api_version
 

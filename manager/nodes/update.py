@@ -20,8 +20,8 @@ from manager.state.refs import resolve
 from manager.state.versions import effective_version
 from skep.api.cluster_errors import LastManager, NodeWithoutEngine, QuorumLoss
 from skep.api.engineless import has_engine
-from skep.api.labels.check import LabelScope
 from skep.api.labels.log import check_and_log_labels
+from skep.api.labels.row import LabelScope
 from skep.api.types.nodes import NodeAvailability, NodeRole, NodeSpec
 
 

@@ -20,8 +20,8 @@ from skep.api.http.bodies import EmptyResponse, JsonResponse
 from skep.api.http.lists import PageResponse, describe_list, parse_page
 from skep.api.http.openapi import describe
 from skep.api.http.principals import get_principal
-from skep.api.labels.check import LabelScope
 from skep.api.labels.log import check_and_log_labels
+from skep.api.labels.row import LabelScope
 from skep.api.types.configs import Config
 from skep.api.types.contents import ContentVersion, RotateResponse
 from skep.api.types.secrets import Secret

@@ -30,7 +30,8 @@ from manager.state.queries.secret_versions import (
 from skep.api.errors import Conflict
 from skep.api.field_changes import diff_values
 from skep.api.ids import new_object_id
-from skep.api.labels.check import LabelScope, check_labels
+from skep.api.labels.check import check_labels
+from skep.api.labels.row import LabelScope
 from skep.api.types.contents import Cause
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.stacks import FieldChange

@@ -23,8 +23,8 @@ from manager.swarm.core.validate import (
     check_data_path_port,
     check_swarm_spec,
 )
-from skep.api.labels.check import LabelScope
 from skep.api.labels.log import check_and_log_labels
+from skep.api.labels.row import LabelScope
 from skep.api.types.nodes import (
     NodeAvailability,
     NodeDescription,

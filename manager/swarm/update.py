@@ -26,8 +26,8 @@ from manager.state.queries.compatibility import get_level
 from manager.swarm.core.validate import check_swarm_spec
 from manager.upgrades.core.features import NOTIFICATIONS, FeatureUnavailable
 from skep.api.cluster_errors import StaleVersion
-from skep.api.labels.check import LabelScope
 from skep.api.labels.log import check_and_log_labels
+from skep.api.labels.row import LabelScope
 from skep.api.types.swarm import SwarmSpec
 from skep.pki.tokens import new_unlock_key
 

@@ -19,8 +19,8 @@ from skep.api.access.rights import AdminRequired
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import NoSuchVolume, Unavailable
 from skep.api.http.bodies import EmptyResponse, JsonResponse, build_json_decoder, read_body
-from skep.api.labels.check import LabelScope
 from skep.api.labels.log import check_and_log_labels
+from skep.api.labels.row import LabelScope
 from skep.api.types.cluster_volumes import ClusterVolumeCreateRequest, ClusterVolumeUpdateRequest
 from skep.api.types.objects import Annotations, Driver
 from skep.api.types.volumes import VolumeListResponse

@@ -26,7 +26,8 @@ from manager.secrets.reload.core.admission import (
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.labels import change_mode, host_access, identity_token, limited_socket
-from skep.api.labels.check import LabelScope, check_labels
+from skep.api.labels.check import check_labels
+from skep.api.labels.row import LabelScope
 from skep.api.types.services import ServiceSpec
 
 _SKEP_PREFIX = "skep."

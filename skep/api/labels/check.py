@@ -6,27 +6,14 @@ import difflib
 import json
 import re
 from collections.abc import Mapping, Sequence
-from enum import StrEnum
 from typing import Final
 
 from msgspec import Struct
 
 from skep.api.compatibility import MISTYPED_LABELS, NEWEST_LEVEL, CompatibilityLevel
 from skep.api.errors import InvalidArgument
+from skep.api.labels.row import LabelScope
 from skep.api.types.networks import NetworkCreateRequest
-
-
-class LabelScope(StrEnum):
-    """The kind of object that carries a label. The values appear in messages."""
-
-    SERVICE = "a service (--label, or deploy.labels in a stack file)"
-    CONTAINER = "a container"
-    SECRET = "a secret or config"  # noqa: S105 - not a password
-    NETWORK = "a network's labels"
-    NETWORK_OPTIONS = "a network's options (--opt, or driver_opts in a stack file)"
-    VOLUME = "a volume"
-    NODE = "a node"
-    SWARM = "the swarm (skep cluster label)"
 
 
 class Label(Struct, frozen=True):

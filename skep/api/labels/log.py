@@ -7,7 +7,8 @@ from collections.abc import Mapping, Sequence
 import structlog
 
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
-from skep.api.labels.check import LabelScope, check_labels
+from skep.api.labels.check import check_labels
+from skep.api.labels.row import LabelScope
 
 log = structlog.get_logger(__name__)
 

@@ -34,7 +34,7 @@ from manager.state.queries.specs_in_use import task_specs_in_use
 from skep.api.access.fields.rules import HARMLESS, FieldRule, apply_rules, require_if
 from skep.api.access.operation import Resource
 from skep.api.access.rights import AdminRequired, MissingRight, Requirement
-from skep.api.labels.check import LabelScope
+from skep.api.labels.row import LabelScope
 from skep.api.types.access import Entitlement
 from skep.api.types.objects import Driver
 from skep.api.types.secrets import SecretSpec

@@ -24,7 +24,7 @@ from skep.api.access.fields.process import (
 )
 from skep.api.access.fields.rules import HARMLESS, FieldRule, apply_rules, require_if
 from skep.api.access.rights import Requirement
-from skep.api.labels.check import LabelScope
+from skep.api.labels.row import LabelScope
 from skep.api.labels.secret_variables import list_sources
 from skep.api.node_networks import find_predefined_network
 from skep.api.types.access import AccessScope, Entitlement

@@ -9,7 +9,8 @@ from manager.rollouts.notifications.core.labels import is_inactive_label
 from skep.api.access.fields.references import is_reserved_label
 from skep.api.access.rights import Requirement
 from skep.api.labels import host_access, limited_socket
-from skep.api.labels.check import LABELS, LabelScope, to_registry_key
+from skep.api.labels.check import LABELS, to_registry_key
+from skep.api.labels.row import LabelScope
 from skep.api.types.access import Entitlement
 from skep.api.types.stacks import NAMESPACE_LABEL
 

@@ -17,7 +17,7 @@ from manager.state.objects.owners import get_owner
 from skep.api.access.fields.networks import list_driver_requirements
 from skep.api.access.fields.rules import HARMLESS, FieldRule, apply_rules, require_if
 from skep.api.access.rights import AdminRequired, Requirement
-from skep.api.labels.check import LabelScope
+from skep.api.labels.row import LabelScope
 from skep.api.node_networks import PREDEFINED_NETWORK_IDS
 from skep.api.types.access import Entitlement
 from skep.api.types.cluster_networks import IPAMOptions

@@ -13,7 +13,8 @@ from hypothesis import strategies as st
 import manager
 from manager.rollouts.core import policy
 from skep.api.errors import InvalidArgument
-from skep.api.labels.check import LABELS, LabelScope, MistypedLabel, check_labels
+from skep.api.labels.check import LABELS, MistypedLabel, check_labels
+from skep.api.labels.row import LabelScope
 from tests.support.allocations import allocates_at_most
 
 

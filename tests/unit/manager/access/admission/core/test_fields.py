@@ -9,7 +9,8 @@ from manager.access.admission.core.labels import HARMLESS_LABELS, PRIVILEGE_LABE
 from manager.access.admission.core.networks import NETWORK_SPEC_RULES
 from manager.state.core.service_spec import with_defaults
 from skep.api.access.rights import Requirement
-from skep.api.labels.check import LABELS, LabelScope
+from skep.api.labels.check import LABELS
+from skep.api.labels.row import LabelScope
 from skep.api.types.access import Entitlement
 from skep.api.types.cluster_networks import NetworkSpec
 from skep.api.types.configs import ConfigSpec

@@ -1,0 +1,196 @@
+"""The definition of one label, through which code reads and validates its value."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from enum import StrEnum
+from functools import cached_property
+from typing import Any, Final, Generic, Literal, TypeAlias, TypeVar
+
+from msgspec import Struct
+
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.value_types import ValueType
+from skep.api.labels.values import unquote
+from skep.api.types.services import ServiceSpec
+
+T = TypeVar("T")
+Labels: TypeAlias = Mapping[str, str]
+Release: TypeAlias = Literal["0.1.0", "0.2.0", "0.3.0", "0.4.0"]
+
+PREFIX: Final = "skep."
+_MAX_QUOTED_LENGTH: Final = 100
+
+
+class LabelScope(StrEnum):
+    """The kind of object that carries a label. The values appear in messages."""
+
+    SERVICE = "a service (--label, or deploy.labels in a stack file)"
+    CONTAINER = "a container"
+    SECRET = "a secret or config"  # noqa: S105 - not a password
+    NETWORK = "a network's labels"
+    NETWORK_OPTIONS = "a network's options (--opt, or driver_opts in a stack file)"
+    VOLUME = "a volume"
+    NODE = "a node"
+    SWARM = "the swarm (skep cluster label)"
+
+
+class Topic(Struct, frozen=True):
+    """The feature that a label belongs to.
+
+    name:    a plural noun, for headings and messages.
+    page:    its guide, relative to docs/.
+    prefix:  if set, an unknown label with this prefix is refused.
+    """
+
+    name: str
+    page: str
+    prefix: str = ""
+
+
+class Need(Struct, frozen=True):
+    """A condition without which a label has no effect.
+
+    text:               completes the sentence "it needs …".
+    is_met:             tests the labels of the same object.
+    is_met_by_service:  tests the rest of a service's spec.
+    is_required:        without it, the label is refused; otherwise it causes a warning.
+    """
+
+    text: str
+    is_met: Callable[[Labels], object] = lambda _: True
+    is_met_by_service: Callable[[ServiceSpec], object] = lambda _: True
+    is_required: bool = True
+
+
+class Label(Struct, Generic[T], frozen=True, kw_only=True, eq=False, dict=True):
+    """A row of the table of labels.
+
+    name:            a last part `NAME` stands for a name that the user chooses.
+    since:           the first release that reads the label. All managers must run it.
+    default:         the value without the label, as a user would write it.
+    default_note:    describes a default that depends on something else.
+    replaces_tasks:  it counts as part of the task template (tasks.py).
+    may_be_empty:    an empty value counts as no label.
+    is_raw:          quotes and spaces around the value are part of it.
+    is_sensitive:    the value may contain a password, so errors do not quote it.
+    is_internal:     Skep sets the label itself.
+    """
+
+    name: str
+    type: ValueType[T]
+    topic: Topic
+    since: Release
+    help: str
+    scopes: tuple[LabelScope, ...] = (LabelScope.SERVICE,)
+    default: str = ""
+    default_note: str = ""
+    needs: tuple[Need, ...] = ()
+    max_length: int | None = None
+    replaces_tasks: bool = False
+    may_be_empty: bool = False
+    is_raw: bool = False
+    is_sensitive: bool = False
+    is_internal: bool = False
+
+    def __str__(self) -> str:
+        return self.name
+
+    @property
+    def prefix(self) -> str:
+        """The name without a part that the user chooses."""
+        return self.name.removesuffix("NAME")
+
+    @cached_property
+    def default_value(self) -> T:
+        """The parsed default."""
+        return self.type.parse(self.default) if self.default else self.type.zero
+
+    def read(self, labels: Labels) -> T:
+        """Return the value on a stored object, or the default if it is absent or invalid.
+
+        An older release may have stored any value.
+        """
+        try:
+            return self._parse_value(labels) if self.is_set(labels) else self.default_value
+        except InvalidSpec:
+            return self.default_value
+
+    def find(self, labels: Labels) -> T | None:
+        """Return the value on a stored object, or None if it is absent or invalid."""
+        try:
+            return self._parse_value(labels) if self.is_set(labels) else None
+        except InvalidSpec:
+            return None
+
+    def parse(self, labels: Labels) -> T:
+        """Return the value, or the default if it is absent.
+
+        Errors:  InvalidSpec, if the value is invalid, or a required label is missing.
+        """
+        if not self.is_set(labels):
+            return self.default_value
+        value = self._parse_value(labels)
+        for need in self.needs:
+            if need.is_required and not need.is_met(labels):
+                raise self.error(f"it needs {need.text}")
+        return value
+
+    def parse_service(self, spec: ServiceSpec) -> T:
+        """Like `parse`, but also check the label's requirements on a service's spec."""
+        value = self.parse(spec.Labels)
+        for need in self.needs if self.is_set(spec.Labels) else ():
+            if need.is_required and not need.is_met_by_service(spec):
+                raise self.error(f"it needs {need.text}")
+        return value
+
+    def parse_text(self, text: str) -> T:
+        """Parse one value. Errors: InvalidSpec."""
+        if self.max_length is not None and len(text) > self.max_length:
+            raise self.error(f"it has {len(text)} characters; the limit is {self.max_length}")
+        text = text if self.is_raw else unquote(text)
+        try:
+            return self.type.parse(text)
+        except ValueError as error:
+            quoted = "" if self.is_sensitive else f", not {text[:_MAX_QUOTED_LENGTH]!r}"
+            raise self.error(str(error) or f"write {self.type.hint}{quoted}") from None
+
+    def is_set(self, labels: Labels) -> bool:
+        """Return whether an object has the label, whatever its value."""
+        text = labels.get(self.name)
+        if text is None or not self.may_be_empty:
+            return text is not None
+        return bool(text if self.is_raw else unquote(text))
+
+    def select(self, labels: Labels) -> dict[str, str]:
+        """Return the values of a label that ends with `NAME` as written, by that name."""
+        prefix = self.prefix
+        return {key[len(prefix) :]: text for key, text in labels.items() if key.startswith(prefix)}
+
+    def normalize(self, text: str) -> str:
+        """Return a value in a spelling that every release reads. Other values stay as they are."""
+        if self.type.respell is None or self._is_readable(text):
+            return text
+        respelled = self.type.respell(unquote(text).lower())
+        return respelled if respelled and self._is_readable(respelled) else text
+
+    def error(self, reason: str) -> InvalidSpec:
+        """Return an error that names the label."""
+        return InvalidSpec(f"label {self.name}: {reason}")
+
+    def _parse_value(self, labels: Labels) -> T:
+        return self.parse_text(labels[self.name])
+
+    def _is_readable(self, text: str) -> bool:
+        try:
+            self.parse_text(text)
+        except InvalidSpec:
+            return False
+        return True
+
+
+def needs_label(label: Label[Any], reason: str = "", *, is_required: bool = True) -> Need:
+    """Return the need for another label on the same object."""
+    return Need(
+        f"{label}, {reason}" if reason else label.name, label.is_set, is_required=is_required
+    )

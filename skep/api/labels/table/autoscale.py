@@ -1,0 +1,272 @@
+"""The labels of autoscaling. All targets apply to one task."""
+
+from __future__ import annotations
+
+import re
+from typing import Any, Final
+
+from msgspec import Struct
+
+from skep.api.go_text import parse_size
+from skep.api.labels.row import Label, Need, Topic, needs_label
+from skep.api.labels.value_types import (
+    BOOLEAN,
+    MAX_COUNT,
+    SECRET_NAME,
+    URL,
+    ValueType,
+    duration,
+    integer,
+    match,
+    text,
+)
+
+AUTOSCALING: Final = Topic("autoscaling policies", "autoscaling.md", "skep.autoscale.")
+
+_MAX_LENGTH: Final = 4096
+_MIN_MEMORY_BYTES: Final = 2**20
+# A larger number without a unit is more likely a percentage than a number of cores.
+_MAX_PLAIN_CORES: Final = 8
+_CPU_UNITS: Final = {"m": 0.001, **dict.fromkeys(("", "cpu", "cpus", "core", "cores"), 1.0)}
+_RATE_UNITS: Final = {
+    **dict.fromkeys(("", "/s", "/sec", "/second", "rps"), 1.0),
+    **dict.fromkeys(("/m", "/min", "/minute", "rpm"), 1 / 60),
+}
+_REPLICAS: Final = integer(0, MAX_COUNT, "a number of replicas")
+_WINDOW: Final = duration(maximum="24h")
+
+
+class ResourceTarget(Struct, frozen=True):
+    """A task's target usage: cores or bytes, or else a fraction of its reservation."""
+
+    value: float
+    is_relative: bool = False
+
+
+def _split_quantity(value: str) -> tuple[float, str]:
+    """Split a text into its number, and its unit in lower case."""
+    quantity = match(r"([0-9]{1,15}(?:\.[0-9]{0,9})?|\.[0-9]{1,9})\s*+(.*)", value, re.DOTALL)
+    return float(quantity[1]), quantity[2].lower().replace(" ", "")
+
+
+def _parse_cpu(value: str) -> ResourceTarget:
+    number, unit = _split_quantity(value)
+    if number and unit == "%":
+        return ResourceTarget(number / 100, is_relative=True)
+    if not number or unit not in _CPU_UNITS or (not unit and number > _MAX_PLAIN_CORES):
+        raise ValueError
+    return ResourceTarget(number * _CPU_UNITS[unit])
+
+
+def _parse_memory(value: str) -> ResourceTarget:
+    number, unit = _split_quantity(value)
+    if number and unit == "%":
+        return ResourceTarget(number / 100, is_relative=True)
+    if unit:  # Kubernetes writes Mi and Gi
+        number *= (unit.isalpha() and parse_size(f"1{unit.removesuffix('i')}")) or 0
+    if number < _MIN_MEMORY_BYTES:
+        raise ValueError
+    return ResourceTarget(number)
+
+
+def _parse_rate(value: str) -> float:
+    number, unit = _split_quantity(value)
+    if not number or unit not in _RATE_UNITS:
+        raise ValueError
+    return number * _RATE_UNITS[unit]
+
+
+def _parse_positive(value: str) -> float:
+    number, unit = _split_quantity(value)
+    if not number or unit:
+        raise ValueError
+    return number
+
+
+def _parse_tolerance(value: str) -> float:
+    number, unit = _split_quantity(value)
+    fraction = number / 100 if unit == "%" else number
+    if unit not in ("", "%") or fraction >= 1:
+        raise ValueError
+    return fraction
+
+
+AUTOSCALE_MAX: Final = Label(
+    name="skep.autoscale.max",
+    type=integer(1, MAX_COUNT, "a number of replicas of at least 1"),
+    topic=AUTOSCALING,
+    since="0.3.0",
+    needs=(
+        Need(
+            "a target: skep.autoscale.cpu, .memory, .requests or .query",
+            lambda labels: any(label.is_set(labels) for label in _TARGETS),
+        ),
+        Need(
+            "the mode replicated: global services and jobs have no replica count",
+            is_met_by_service=lambda spec: (
+                not (spec.Mode.Global or spec.Mode.GlobalJob or spec.Mode.ReplicatedJob)
+            ),
+        ),
+    ),
+    max_length=_MAX_LENGTH,
+    help="The most replicas. This label turns autoscaling on.",
+)
+_NEEDS_MAX: Final[Need] = needs_label(AUTOSCALE_MAX, "the most replicas")
+AUTOSCALE_MIN: Final = Label(
+    name="skep.autoscale.min",
+    type=_REPLICAS,
+    topic=AUTOSCALING,
+    since="0.3.0",
+    default="1",
+    needs=(_NEEDS_MAX,),
+    max_length=_MAX_LENGTH,
+    help="The fewest replicas. With 0, a request or the query starts the first task.",
+)
+AUTOSCALE_CPU: Final = Label[ResourceTarget | None](
+    name="skep.autoscale.cpu",
+    type=ValueType("quantity", "70% of the reservation, 0.5 cores or 500m", _parse_cpu, None),
+    topic=AUTOSCALING,
+    since="0.3.0",
+    needs=(_NEEDS_MAX,),
+    max_length=_MAX_LENGTH,
+    help="The target for a task's CPU usage.",
+)
+AUTOSCALE_MEMORY: Final = Label[ResourceTarget | None](
+    name="skep.autoscale.memory",
+    type=ValueType("quantity", "80% of the reservation, or 512M", _parse_memory, None),
+    topic=AUTOSCALING,
+    since="0.3.0",
+    needs=(_NEEDS_MAX,),
+    max_length=_MAX_LENGTH,
+    help="The target for a task's memory usage.",
+)
+AUTOSCALE_REQUESTS: Final = Label(
+    name="skep.autoscale.requests",
+    type=ValueType("rate", "a rate for one task, such as 100/s or 30/m", _parse_rate, 0.0),
+    topic=AUTOSCALING,
+    since="0.3.0",
+    needs=(_NEEDS_MAX,),
+    max_length=_MAX_LENGTH,
+    help="The target for a task's rate of requests through the gateway.",
+)
+_NEEDS_QUERY: Final[Need] = Need(
+    "skep.autoscale.query, a PromQL query for the total load",
+    lambda labels: AUTOSCALE_QUERY.is_set(labels),  # noqa: PLW0108 - defined below
+)
+AUTOSCALE_PROMETHEUS: Final = Label(
+    name="skep.autoscale.prometheus",
+    type=URL,
+    topic=AUTOSCALING,
+    since="0.3.0",
+    needs=(_NEEDS_MAX, _NEEDS_QUERY),
+    max_length=_MAX_LENGTH,
+    is_sensitive=True,
+    help="The address of the Prometheus server that answers the query.",
+)
+_NEEDS_PROMETHEUS: Final = needs_label(AUTOSCALE_PROMETHEUS, "the server's address")
+AUTOSCALE_PROMETHEUS_SECRET: Final = Label(
+    name="skep.autoscale.prometheus.secret",
+    type=SECRET_NAME,
+    topic=AUTOSCALING,
+    since="0.3.0",
+    needs=(_NEEDS_MAX, _NEEDS_PROMETHEUS),
+    max_length=_MAX_LENGTH,
+    help="A secret with credentials or a CA for the Prometheus server.",
+)
+AUTOSCALE_QUERY_TARGET: Final = Label(
+    name="skep.autoscale.query.target",
+    type=ValueType("number", "a positive number", _parse_positive, 0.0),
+    topic=AUTOSCALING,
+    since="0.3.0",
+    needs=(_NEEDS_MAX, _NEEDS_QUERY),
+    max_length=_MAX_LENGTH,
+    help="The part of the query's result that one task can handle.",
+)
+AUTOSCALE_QUERY: Final[Label[str]] = Label(
+    name="skep.autoscale.query",
+    type=text("a PromQL query", "(?s).+"),
+    topic=AUTOSCALING,
+    since="0.3.0",
+    needs=(
+        _NEEDS_MAX,
+        _NEEDS_PROMETHEUS,
+        needs_label(AUTOSCALE_QUERY_TARGET, "the value that one task can handle"),
+    ),
+    max_length=_MAX_LENGTH,
+    help="A PromQL query for the total load, such as the length of a queue.",
+)
+_TARGETS: Final[tuple[Label[Any], ...]] = (
+    AUTOSCALE_CPU,
+    AUTOSCALE_MEMORY,
+    AUTOSCALE_REQUESTS,
+    AUTOSCALE_QUERY,
+)
+AUTOSCALE_TOLERANCE: Final = Label(
+    name="skep.autoscale.tolerance",
+    type=ValueType(
+        "percentage", "a tolerance below 100%, such as 10% or 0.1", _parse_tolerance, 0.0
+    ),
+    topic=AUTOSCALING,
+    since="0.3.0",
+    default="10%",
+    needs=(_NEEDS_MAX,),
+    max_length=_MAX_LENGTH,
+    help="The deviation from the target that causes no change.",
+)
+AUTOSCALE_UP_WINDOW: Final = Label(
+    name="skep.autoscale.up-window",
+    type=_WINDOW,
+    topic=AUTOSCALING,
+    since="0.3.0",
+    default="0",
+    needs=(_NEEDS_MAX,),
+    max_length=_MAX_LENGTH,
+    help="The replica count rises only to the lowest recommendation of this period.",
+)
+AUTOSCALE_DOWN_WINDOW: Final = Label(
+    name="skep.autoscale.down-window",
+    type=_WINDOW,
+    topic=AUTOSCALING,
+    since="0.3.0",
+    default="5m",
+    needs=(_NEEDS_MAX,),
+    max_length=_MAX_LENGTH,
+    help="The replica count falls only to the highest recommendation of this period.",
+)
+AUTOSCALE_WARM_UP: Final = Label(
+    name="skep.autoscale.warm-up",
+    type=_WINDOW,
+    topic=AUTOSCALING,
+    since="0.3.0",
+    default="10s",
+    needs=(
+        _NEEDS_MAX,
+        Need(
+            f"{AUTOSCALE_CPU} or {AUTOSCALE_MEMORY}",
+            lambda labels: AUTOSCALE_CPU.is_set(labels) or AUTOSCALE_MEMORY.is_set(labels),
+            is_required=False,
+        ),
+    ),
+    max_length=_MAX_LENGTH,
+    help="How long after its start a task's CPU and memory are ignored.",
+)
+AUTOSCALE_FALLBACK: Final = Label(
+    name="skep.autoscale.fallback",
+    type=_REPLICAS,
+    topic=AUTOSCALING,
+    since="0.3.0",
+    default="1",
+    needs=(_NEEDS_MAX,),
+    max_length=_MAX_LENGTH,
+    help="The fewest replicas while a metric cannot be read.",
+)
+AUTOSCALE_PAUSED: Final = Label(
+    name="skep.autoscale.paused",
+    type=BOOLEAN,
+    topic=AUTOSCALING,
+    since="0.3.0",
+    default="false",
+    needs=(_NEEDS_MAX,),
+    max_length=_MAX_LENGTH,
+    help="Keeps the policy, but lets it change nothing.",
+)

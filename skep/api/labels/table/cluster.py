@@ -1,0 +1,96 @@
+"""The labels of the swarm's certificates, keys and tokens, and those of nodes."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from skep.api.labels.row import Label, LabelScope, Topic
+from skep.api.labels.table.privileges import IDENTITY
+from skep.api.labels.value_types import CONTENT_NAME, duration, or_off, text
+
+ACME_SETTINGS: Final = Topic("ACME settings", "gateway.md#https", "skep.acme.")
+JOIN_TOKENS: Final = Topic("join tokens that expire", "swarm.md#join-tokens-that-expire")
+STANDALONE_MANAGERS: Final = Topic("standalone managers", "swarm.md")
+
+# An empty value counts as no label, because `skep cluster label` cannot remove labels.
+ACME_DIRECTORY: Final = Label(
+    name="skep.acme.directory",
+    type=text(
+        "the directory's address as https://HOST/PATH, without a user or password",
+        r"https://[A-Za-z0-9._:\[\]-]{1,260}(?:/[!-~]{0,500})?",
+        "URL",
+    ),
+    topic=ACME_SETTINGS,
+    since="0.3.0",
+    scopes=(LabelScope.SWARM,),
+    default="https://acme-v02.api.letsencrypt.org/directory",
+    may_be_empty=True,
+    is_sensitive=True,
+    help="The directory of the ACME CA. After a change, all certificates are ordered again.",
+)
+ACME_EMAIL: Final = Label(
+    name="skep.acme.email",
+    type=text(
+        "one address, such as admin@example.com", "[A-Za-z0-9._+'=-]{1,64}@[A-Za-z0-9.-]{1,253}"
+    ),
+    topic=ACME_SETTINGS,
+    since="0.3.0",
+    scopes=(LabelScope.SWARM,),
+    may_be_empty=True,
+    help="The contact of the ACME account.",
+)
+ACME_CA: Final = Label(
+    name="skep.acme.ca",
+    type=CONTENT_NAME,
+    topic=ACME_SETTINGS,
+    since="0.3.0",
+    scopes=(LabelScope.SWARM,),
+    may_be_empty=True,
+    is_sensitive=True,
+    help="A secret or config with further roots in PEM, for a directory with a private CA.",
+)
+IDENTITY_ISSUER: Final = Label(
+    name="skep.identity.issuer",
+    type=text(
+        "the URL under which the keys are published, as https://HOST/PATH",
+        r"https?://[A-Za-z0-9._:\[\]-]{1,260}(?:/[A-Za-z0-9._~/-]{0,200})?",
+        "URL",
+    ),
+    topic=IDENTITY,
+    since="0.3.0",
+    scopes=(LabelScope.SWARM,),
+    default_note="`urn:skep:` and the cluster's id",
+    may_be_empty=True,
+    is_sensitive=True,
+    help="The claim `iss` of the cluster's tokens.",
+)
+IDENTITY_KEY_ROTATION: Final = Label(
+    name="skep.identity.key-rotation",
+    type=or_off(duration("1d", example="90d"), None, "off never"),
+    topic=IDENTITY,
+    since="0.3.0",
+    scopes=(LabelScope.SWARM,),
+    default="30d",
+    may_be_empty=True,
+    help="How long a key signs tokens before the next key takes over.",
+)
+JOIN_TOKEN_TTL: Final = Label(
+    name="skep.join-token.ttl",
+    type=or_off(duration("1m", "3650d", "24h"), None, "off never"),
+    topic=JOIN_TOKENS,
+    since="0.3.0",
+    scopes=(LabelScope.SWARM,),
+    default="off",
+    may_be_empty=True,
+    help="How long a join token is valid. It is replaced halfway through this time.",
+)
+REPLACED_AT: Final = Label(
+    name="skep.replaced-at",
+    type=text("an address"),
+    topic=STANDALONE_MANAGERS,
+    since="0.2.0",
+    scopes=(LabelScope.NODE,),
+    is_raw=True,
+    is_internal=True,
+    help="On a standalone manager that another has replaced: the address that it had.",
+)

@@ -1,0 +1,185 @@
+"""The labels of HTTP routes through the gateway."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from functools import partial
+from ipaddress import ip_network
+from typing import Final, TypeVar
+
+from msgspec.structs import replace
+
+from skep.api.labels.row import Label, Need, Topic, needs_label
+from skep.api.labels.value_types import (
+    CONTENT_NAME,
+    MAX_PORT,
+    ValueType,
+    choice,
+    duration,
+    integer,
+    sequence,
+)
+from skep.api.types.gateway import MAX_HOSTS_PER_LABEL, HostRule, TaskProtocol
+
+T = TypeVar("T")
+
+HTTP: Final = Topic("HTTP routes", "gateway.md", "skep.http.")
+ACME: Final = "acme"
+
+_MAX_LENGTH: Final = 4096
+_MAX_PATH_LENGTH: Final = 200
+_MAX_NAME_LENGTH: Final = 253
+_DNS_LABEL: Final = re.compile(r"[a-z0-9_](?:[a-z0-9_-]{0,61}[a-z0-9_])?")
+_PATH: Final = re.compile(r"(?:/(?:[A-Za-z0-9._~@+=-]|%[0-9A-Fa-f]{2}|(?!))++|(?!))*+")
+_SCHEME: Final = re.compile(r"https?://", re.IGNORECASE)
+_PORT: Final = integer(1, MAX_PORT, f"a port from 1 to {MAX_PORT}")
+
+
+def _list_of(parse_entry: Callable[[str], T], hint: str) -> ValueType[tuple[T, ...]]:
+    def parse(text: str) -> tuple[T, ...]:
+        # An entry may stand between the line breaks of a YAML block.
+        entries = [entry for part in text.split(",") if (entry := part.strip())]
+        if not entries:
+            raise ValueError("it is empty: give it a value, or remove it")
+        if len(entries) > MAX_HOSTS_PER_LABEL:
+            raise ValueError(f"it has {len(entries)} entries; the limit is {MAX_HOSTS_PER_LABEL}")
+        return tuple(map(parse_entry, entries))
+
+    return sequence(f"{hint}, separated by commas", parse)
+
+
+def _parse_host_rule(entry: str, *, is_preview: bool = False) -> HostRule:
+    scheme = _SCHEME.match(entry)
+    name, slash, rest = entry[scheme.end() if scheme else 0 :].partition("/")
+    path = (slash + rest).removesuffix("/*").rstrip("/")
+    is_valid = _PATH.fullmatch(path) and not {".", ".."} & set(path.split("/"))
+    if not is_valid or len(path) > _MAX_PATH_LENGTH:
+        raise ValueError(
+            f"{entry!r} has an invalid path: use up to {_MAX_PATH_LENGTH} letters, digits, "
+            "%XX and /._~@+=-"
+        )
+    return HostRule(name=_parse_host_name(name), path=path, is_preview=is_preview)
+
+
+def _parse_host_name(text: str) -> str:
+    name = text.lower().removesuffix(".")
+    if not name.isascii():
+        raise ValueError(f"{text!r} is not ASCII: write the name in Punycode (xn--…)")
+    parts = name.removeprefix("*.").split(".")
+    if len(name) > _MAX_NAME_LENGTH or not all(map(_DNS_LABEL.fullmatch, parts)):
+        raise ValueError(
+            f"{text!r} is not a host name: write shop.example.com or shop.example.com/api, "
+            "without a port, and commas between several"
+        )
+    return name
+
+
+def _parse_subnet(text: str) -> str:
+    try:
+        if "%" not in text:  # reject IPv6 zone ids, which may contain arbitrary text
+            return str(ip_network(text, strict=False))
+    except ValueError:
+        pass
+    raise ValueError(f"{text!r} is not an address or a subnet such as 10.1.0.0/16")
+
+
+def _parse_certificate_secrets(text: str) -> tuple[str, ...]:
+    """Return the names of the secrets with the certificate and its key; none for ACME."""
+    if text.lower() == ACME:
+        return ()
+    names = tuple(dict.fromkeys(CONTENT_NAME.parse(name.strip()) for name in text.split(",")))
+    if len(names) > 2:
+        raise ValueError
+    return names
+
+
+HTTP_TARGET_PORT: Final = Label(
+    name="skep.http.port",
+    type=replace(_PORT, parse=lambda text: _PORT.parse(text.lower().removesuffix("/tcp"))),
+    topic=HTTP,
+    since="0.3.0",
+    max_length=_MAX_LENGTH,
+    help="The port on which the tasks speak HTTP/1.1, HTTP/2, gRPC or WebSocket, without TLS.",
+)
+_NEEDS_PORT: Final = needs_label(HTTP_TARGET_PORT, "the port on which the tasks speak HTTP")
+HTTP_HOST: Final = Label(
+    name="skep.http.host",
+    type=_list_of(_parse_host_rule, "host names, each with an optional path"),
+    topic=HTTP,
+    since="0.3.0",
+    needs=(_NEEDS_PORT,),
+    max_length=_MAX_LENGTH,
+    help="The host names under which every node serves the service, on ports 80 and 443.",
+)
+HTTP_PREVIEW_HOST: Final = Label(
+    name="skep.http.preview-host",
+    type=_list_of(partial(_parse_host_rule, is_preview=True), "host names with optional paths"),
+    topic=HTTP,
+    since="0.3.0",
+    needs=(_NEEDS_PORT,),
+    max_length=_MAX_LENGTH,
+    help="Host names that lead to the new tasks during a rollout, and otherwise to the service.",
+)
+HTTP_CERTIFICATE: Final = Label(
+    name="skep.http.certificate",
+    type=ValueType[tuple[str, ...]](
+        "text",
+        f"{ACME}, the name of a secret, or two names as CERT,KEY",
+        _parse_certificate_secrets,
+        (),
+        (ACME,),
+    ),
+    topic=HTTP,
+    since="0.3.0",
+    default_note="no HTTPS",
+    needs=(
+        _NEEDS_PORT,
+        Need(
+            f"{HTTP_HOST}, the names that the certificate is for",
+            lambda labels: HTTP_HOST.is_set(labels) or HTTP_PREVIEW_HOST.is_set(labels),
+        ),
+    ),
+    max_length=_MAX_LENGTH,
+    is_sensitive=True,  # a private key may be pasted by mistake
+    help="Serves the host names over HTTPS, with a certificate from an ACME CA or from secrets.",
+)
+HTTP_PROTOCOL: Final = Label(
+    name="skep.http.protocol",
+    type=choice(TaskProtocol),
+    topic=HTTP,
+    since="0.3.0",
+    default="auto",
+    needs=(_NEEDS_PORT,),
+    max_length=_MAX_LENGTH,
+    help="The protocol from the gateway to the tasks. `auto` uses HTTP/2 for gRPC calls only.",
+)
+HTTP_TRUSTED_PROXIES: Final = Label(
+    name="skep.http.trusted-proxies",
+    type=_list_of(_parse_subnet, "addresses and subnets"),
+    topic=HTTP,
+    since="0.3.0",
+    needs=(_NEEDS_PORT,),
+    max_length=_MAX_LENGTH,
+    help="The load balancers whose forwarding headers the gateway keeps.",
+)
+HTTP_DRAIN: Final = Label(
+    name="skep.http.drain",
+    type=duration(maximum="1h"),
+    topic=HTTP,
+    since="0.3.0",
+    default="30s",
+    needs=(_NEEDS_PORT,),
+    max_length=_MAX_LENGTH,
+    help="How long a stopping task may take to finish its requests.",
+)
+HTTP_RETRY: Final = Label(
+    name="skep.http.retry",
+    type=choice(("idempotent", "never")),
+    topic=HTTP,
+    since="0.4.0",
+    default_note="`idempotent` from the compatibility level 0.4.0, and `never` below it",
+    needs=(_NEEDS_PORT,),
+    max_length=_MAX_LENGTH,
+    help="Whether the gateway sends an idempotent request again if its task is lost.",
+)

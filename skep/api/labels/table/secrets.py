@@ -1,0 +1,232 @@
+"""The labels of secrets and configs, and the labels by which a service consumes them."""
+
+from __future__ import annotations
+
+import sys
+from datetime import UTC, datetime
+from enum import StrEnum
+from typing import Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from skep.api.errors import InvalidArgument
+from skep.api.labels.row import Label, LabelScope, Need, Topic
+from skep.api.labels.value_types import AUTO, ValueType, choice, integer, or_off, sequence, text
+from skep.api.labels.values import parse_duration
+from skep.api.signals import parse_signal
+from skep.api.types.services import ServiceSpec
+
+VERSIONS: Final = Topic("new versions of secrets and configs", "secrets.md#versions")
+EXPIRY: Final = Topic("expiry dates", "secrets.md#expiry")
+GENERATED: Final = Topic("generated secrets", "secrets.md#generated-secrets", "skep.generate.")
+RELOADS: Final = Topic(
+    "changes without a restart", "secrets.md#change-without-a-restart", "skep.secrets."
+)
+VARIABLES: Final = Topic("secret variables", "secrets.md#environment-variables", "skep.secrets.")
+
+KEEP_ALL: Final = sys.maxsize
+
+_YEARS: Final = range(1971, 9999)
+_MAX_LENGTH: Final = 64
+_KEPT_COUNT: Final = integer(1, 1000)
+_LENGTH: Final = integer(16, 4096)
+
+
+class ChangeMode(StrEnum):
+    """How a task gets a new version: by its replacement, or by a switch of its files."""
+
+    RESTART = "restart"
+    SIGNAL = "signal"
+    NONE = "none"
+
+
+class Expiry(Struct, frozen=True, kw_only=True):
+    """The value of `skep.expires`. For `never`, both fields are 0."""
+
+    date_ns: int = 0
+    duration_ns: int = 0
+
+    def compute_end_ns(self, created_ns: int) -> int:
+        """Return when a version expires; 0 for never."""
+        return created_ns + self.duration_ns if self.duration_ns else self.date_ns
+
+
+def _parse_expiry(value: str) -> Expiry:
+    """Parse a duration, or an ISO 8601 time, which is in UTC unless it has an offset."""
+    if len(value) > _MAX_LENGTH:
+        raise ValueError
+    if duration_ns := parse_duration(value):
+        return Expiry(duration_ns=duration_ns)
+    try:
+        date = datetime.fromisoformat(value.upper())
+    except ValueError:
+        raise ValueError from None
+    if date.year not in _YEARS:
+        raise ValueError
+    return Expiry(date_ns=int(date.replace(tzinfo=date.tzinfo or UTC).timestamp()) * 10**9)
+
+
+def _parse_length(value: str) -> int:
+    is_number = value.isdecimal() and len(value) < _MAX_LENGTH
+    return _LENGTH.parse(str(int(value)) if is_number else "")
+
+
+def _parse_catchable_signal(value: str) -> str:
+    try:
+        if parse_signal(value) not in map(parse_signal, ("KILL", "STOP")):
+            return value
+    except InvalidArgument:
+        pass
+    raise ValueError
+
+
+def _has_secret_or_config(spec: ServiceSpec) -> bool:
+    container = spec.TaskTemplate.ContainerSpec
+    return container is not None and bool(container.Secrets or container.Configs)
+
+
+ROTATE: Final = Label(
+    name="skep.rotate",
+    type=AUTO,
+    topic=VERSIONS,
+    since="0.2.0",
+    scopes=(LabelScope.SECRET,),
+    default_note="`auto` in `skep stack deploy`, and `off` in an update through Docker's API",
+    is_raw=True,
+    help="Whether an update with new data creates a new version.",
+)
+KEEP_VERSIONS: Final = Label(
+    name="skep.keep-versions",
+    type=replace(
+        _KEPT_COUNT,
+        hint=f"{_KEPT_COUNT.hint}, which includes the current version, or all",
+        parse=lambda value: KEEP_ALL if value.lower() == "all" else _KEPT_COUNT.parse(value),
+        words=("all",),
+    ),
+    topic=VERSIONS,
+    since="0.3.0",
+    scopes=(LabelScope.SECRET, LabelScope.SWARM),
+    default_note="on a secret or config, the swarm's",
+    help="How many versions are kept. Versions that are in use are never removed.",
+)
+VERSION_OF: Final = Label(
+    name="skep.version-of",
+    type=text("the name of a secret or config"),
+    topic=VERSIONS,
+    since="0.2.0",
+    scopes=(LabelScope.SECRET,),
+    is_raw=True,
+    is_internal=True,
+    help="On an older version: the name of its secret or config.",
+)
+EXPIRES: Final = Label(
+    name="skep.expires",
+    type=or_off(
+        ValueType(
+            "date",
+            "a date (2030-01-31, 2030-01-31T12:00:00Z), a duration (90d)",
+            _parse_expiry,
+            Expiry(),
+        ),
+        Expiry(),
+        "never off",
+    ),
+    topic=EXPIRY,
+    since="0.3.0",
+    scopes=(LabelScope.SECRET,),
+    default_note="the end of a certificate in the content",
+    help="When a version expires: at a date, or some time after its creation.",
+)
+
+GENERATE_FORMAT: Final = Label(
+    name="skep.generate",
+    type=choice(("password", "hex", "base64", "base64url", "uuid", "bytes")),
+    topic=GENERATED,
+    since="0.3.0",
+    scopes=(LabelScope.SECRET,),
+    default="password",
+    may_be_empty=True,
+    help="The format of the value that the driver `generate` creates.",
+)
+GENERATE_LENGTH: Final = Label(
+    name="skep.generate.length",
+    type=replace(_LENGTH, parse=_parse_length),
+    topic=GENERATED,
+    since="0.3.0",
+    scopes=(LabelScope.SECRET,),
+    default="32",
+    help="The characters of a password, or the random bytes of another format. A UUID has none.",
+)
+# The managers check cron expressions and time zones, with libraries that the client lacks.
+GENERATE_RENEW: Final = Label(
+    name="skep.generate.renew",
+    type=text("an interval of 5s or more (30d), a cron expression (0 3 * * sun) or never"),
+    topic=GENERATED,
+    since="0.3.0",
+    scopes=(LabelScope.SECRET,),
+    default="never",
+    help="When the cluster generates a new version.",
+)
+GENERATE_TIMEZONE: Final = Label(
+    name="skep.generate.timezone",
+    type=text("a time zone, such as Europe/Berlin"),
+    topic=GENERATED,
+    since="0.3.0",
+    scopes=(LabelScope.SECRET,),
+    default="UTC",
+    help=f"The time zone of a cron expression in `{GENERATE_RENEW}`.",
+)
+
+CHANGE_MODE: Final = Label(
+    name="skep.secrets.change-mode",
+    type=choice(ChangeMode),
+    topic=RELOADS,
+    since="0.3.0",
+    default="restart",
+    needs=(
+        Need("a secret or a config", is_met_by_service=_has_secret_or_config, is_required=False),
+    ),
+    replaces_tasks=True,
+    help="How tasks get a new version of a secret or config: they are replaced, or their files "
+    "change, with or without a signal.",
+)
+CHANGE_SIGNAL: Final = Label(
+    name="skep.secrets.change-signal",
+    type=ValueType(
+        "signal",
+        "a signal that a process can handle, such as SIGHUP or SIGUSR1",
+        _parse_catchable_signal,
+        "",
+        ("SIGHUP", "SIGUSR1", "SIGUSR2"),
+    ),
+    topic=RELOADS,
+    since="0.3.0",
+    default="SIGHUP",
+    needs=(
+        Need(f"{CHANGE_MODE}=signal", lambda labels: CHANGE_MODE.read(labels) is ChangeMode.SIGNAL),
+    ),
+    replaces_tasks=True,
+    help="The signal that a task gets after its files have changed.",
+)
+SECRET_VARIABLE: Final = Label(
+    name="skep.secrets.env.NAME",
+    type=text("the target of one of the service's secrets or configs"),
+    topic=VARIABLES,
+    since="0.3.0",
+    replaces_tasks=True,
+    is_sensitive=True,  # a user may write the value there
+    help="Sets the environment variable NAME to the content of a secret or config.",
+)
+SECRET_ENV_FILES: Final = Label(
+    name="skep.secrets.env-file",
+    type=sequence(
+        "targets of the service's secrets or configs, separated by commas",
+        lambda value: tuple(target.strip() for target in value.split(",")),
+    ),
+    topic=VARIABLES,
+    since="0.4.0",
+    replaces_tasks=True,
+    is_sensitive=True,
+    help="Secrets or configs in the form of a `.env` file, whose lines become variables.",
+)

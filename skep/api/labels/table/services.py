@@ -1,0 +1,250 @@
+"""The labels of a service's life cycle: schedules, dependencies, maintenance and data."""
+
+from __future__ import annotations
+
+import re
+from enum import StrEnum
+from typing import Final
+
+from msgspec import Struct
+
+from skep.api.labels.row import Label, LabelScope, Need, Topic, needs_label
+from skep.api.labels.value_types import (
+    AUTO,
+    BOOLEAN,
+    ValueType,
+    choice,
+    duration,
+    match,
+    sequence,
+    text,
+)
+from skep.api.types.claims import VolumeUse
+from skep.api.types.services import UpdateOrder
+
+SCHEDULES: Final = Topic("scheduled jobs", "services.md#jobs", "skep.schedule.")
+DEPENDENCIES: Final = Topic("dependencies between services", "services.md#dependencies")
+LIFE_CYCLE: Final = Topic("services that may end", "compose-files.md#life-cycle")
+STOP_DELAYS: Final = Topic("delayed stops", "proxies.md")
+MAINTENANCE: Final = Topic("drain settings", "maintenance.md")
+REBALANCING: Final = Topic("moves of tasks", "services.md#moving-tasks-to-empty-and-new-nodes")
+DATA: Final = Topic("stateful services", "stateful.md")
+
+_MAX_DEPENDENCIES_LENGTH: Final = 4096
+
+
+class OverlapPolicy(StrEnum):
+    """The policy for a run that is due while the previous run is still active."""
+
+    SKIP = "skip"
+    WAIT = "wait"
+    REPLACE = "replace"
+
+
+class Condition(StrEnum):
+    """The state that another service must reach before tasks start."""
+
+    STARTED = "started"
+    HEALTHY = "healthy"
+    COMPLETE = "complete"
+
+
+class Dependency(Struct, frozen=True):
+    """A dependency: the service name as written in the label, and the required condition."""
+
+    name: str
+    condition: Condition
+
+
+# Compose's names for the conditions are accepted too.
+_CONDITIONS: Final = {
+    "": Condition.HEALTHY,
+    **{condition.value: condition for condition in Condition},
+    "completed": Condition.COMPLETE,
+    "service_started": Condition.STARTED,
+    "service_healthy": Condition.HEALTHY,
+    "service_completed_successfully": Condition.COMPLETE,
+}
+
+
+def split_dependencies(value: str) -> list[str]:
+    """Split a list at commas and whitespace; it may be quoted, or in brackets."""
+    if len(value) > _MAX_DEPENDENCIES_LENGTH:  # older releases split at commas only
+        return [item.strip() for item in value.split(",")]
+    return re.findall(r"""[^\s,"'\[\]]+""", ":".join(part.strip() for part in value.split(":")))
+
+
+def parse_dependency(item: str) -> Dependency | None:
+    """Parse `NAME[:CONDITION]`; return None if it is invalid."""
+    name, _, condition_name = item.partition(":")
+    condition = _CONDITIONS.get(condition_name.lower())
+    is_name = re.fullmatch("[a-zA-Z0-9][-_a-zA-Z0-9]*", name)
+    return Dependency(name, condition) if condition and is_name else None
+
+
+def _parse_dependencies(value: str) -> tuple[Dependency, ...]:
+    dependencies = []
+    for item in split_dependencies(value):
+        if (dependency := parse_dependency(item)) is None:
+            raise ValueError(f"{item!r} is not a dependency: write db:healthy")
+        dependencies.append(dependency)
+    if condition := re.search(r"[^\s,:]\s++(started|healthy|complete)(?![-\w:])", value):
+        raise ValueError(f"put a colon before {condition[1]}: write db:{condition[1]}")
+    return tuple(dependencies)
+
+
+def _parse_budget(value: str) -> tuple[int, bool]:
+    """Return a number, and whether it is a percentage."""
+    budget = match("([0-9]{1,9})|(100|[0-9]{1,2}) ?%", value)
+    return int(budget[1] or budget[2]), budget[1] is None
+
+
+def _needs_replicated(reason: str, *, is_required: bool = True) -> Need:
+    return Need(
+        f"the mode replicated: {reason}",
+        is_met_by_service=lambda spec: spec.Mode.Replicated is not None,
+        is_required=is_required,
+    )
+
+
+# The managers check cron expressions and time zones, with libraries that the client lacks.
+SCHEDULE: Final = Label(
+    name="skep.schedule",
+    type=text("minute, hour, day, month and weekday, such as 0 3 * * *", kind="cron"),
+    topic=SCHEDULES,
+    since="0.2.0",
+    needs=(
+        Need(
+            "a job: only jobs have one (--mode replicated-job)",
+            is_met_by_service=lambda spec: spec.Mode.ReplicatedJob or spec.Mode.GlobalJob,
+        ),
+    ),
+    help="Runs a job at the times of a cron expression.",
+)
+SCHEDULE_TIMEZONE: Final = Label(
+    name="skep.schedule.timezone",
+    type=text("a time zone, such as Europe/Berlin"),
+    topic=SCHEDULES,
+    since="0.2.0",
+    default="UTC",
+    needs=(needs_label(SCHEDULE),),
+    help="The time zone of the schedule.",
+)
+SCHEDULE_OVERLAP: Final = Label(
+    name="skep.schedule.overlap",
+    type=choice(OverlapPolicy),
+    topic=SCHEDULES,
+    since="0.2.0",
+    default="skip",
+    needs=(needs_label(SCHEDULE),),
+    help="The policy for a run that is due while the previous run is still active.",
+)
+SCHEDULE_MISSED: Final = Label(
+    name="skep.schedule.missed",
+    type=choice(("run", "skip")),
+    topic=SCHEDULES,
+    since="0.2.0",
+    default="run",
+    needs=(needs_label(SCHEDULE),),
+    help="Whether one run starts late if runs were due while the cluster had no leader.",
+)
+DEPENDS_ON: Final = Label(
+    name="skep.depends_on",
+    type=sequence("dependencies such as db:healthy,setup:complete", _parse_dependencies),
+    topic=DEPENDENCIES,
+    since="0.2.0",
+    max_length=_MAX_DEPENDENCIES_LENGTH,
+    is_raw=True,
+    help="The services that must be `started`, `healthy` (the default) or `complete` before new "
+    "tasks start.",
+)
+MAY_EXIT: Final = Label(
+    name="skep.may-exit",
+    type=AUTO,
+    topic=LIFE_CYCLE,
+    since="0.4.0",
+    default="off",
+    is_raw=True,
+    help="A task that exits with 0, and that its restart policy does not restart, has done its "
+    "work, as under Compose.",
+)
+STOP_DELAY: Final = Label(
+    name="skep.stop-delay",
+    type=duration(maximum="1h", example="20s or 0"),
+    topic=STOP_DELAYS,
+    since="0.3.0",
+    default="0",
+    default_note="`18s` if Traefik routes to the tasks",
+    max_length=100,
+    help="How long a stopping task keeps running, so that proxies that poll for tasks can remove "
+    "it from their backends.",
+)
+MAX_UNAVAILABLE: Final = Label(
+    name="skep.max-unavailable",
+    type=ValueType(
+        "quantity", "a number or a percentage, such as 1 or 25%", _parse_budget, (0, False)
+    ),
+    topic=MAINTENANCE,
+    since="0.3.0",
+    default_note="`25%` in a drain, and no limit in an update",
+    needs=(_needs_replicated("only replicated services have a budget"),),
+    help="How many replicas a drain or a stop-first update may leave without a healthy task.",
+)
+DRAIN_ORDER: Final = Label(
+    name="skep.drain.order",
+    type=choice((UpdateOrder.START_FIRST, UpdateOrder.STOP_FIRST)),
+    topic=MAINTENANCE,
+    since="0.3.0",
+    default_note="by the service's update order, ports and mounts",
+    needs=(_needs_replicated("a drain moves only the tasks of replicated services"),),
+    help="Whether a drain starts a task's replacement first, or stops the task first.",
+)
+STATEFUL: Final = Label(
+    name="skep.stateful",
+    type=BOOLEAN,
+    topic=DATA,
+    since="0.3.0",
+    default_note="by the service's mounts",
+    help="`true` binds each replica to its node and its volumes. With `false`, the service runs "
+    "anywhere, whatever it mounts.",
+)
+VOLUME_USE: Final = Label(
+    name="skep.volume",
+    type=choice(VolumeUse, ignores_case=False),
+    topic=DATA,
+    since="0.4.0",
+    scopes=(LabelScope.VOLUME,),
+    default_note="the volume stays on one node, and has one writer",
+    is_raw=True,
+    help="On a volume that a service mounts: every node may have its own (`cache`), all nodes "
+    "reach the same data (`remote`), or two tasks may write to it in an update (`shared`).",
+)
+VOLUME_CLAIM: Final = Label(
+    name="skep.claim",
+    type=text("the name of a claim"),
+    topic=DATA,
+    since="0.3.0",
+    scopes=(LabelScope.VOLUME,),
+    is_raw=True,
+    is_internal=True,
+    help="The volume's claim. `docker volume prune` keeps a volume that has one.",
+)
+REBALANCE: Final = Label(
+    name="skep.rebalance",
+    type=AUTO,
+    topic=REBALANCING,
+    since="0.1.0",
+    scopes=(LabelScope.SERVICE, LabelScope.SWARM),
+    default="off",
+    default_note="on a service, the swarm's",
+    needs=(
+        _needs_replicated("only the tasks of replicated services move", is_required=False),
+        Need(
+            f"tasks that may move, and {STATEFUL} binds them to their nodes",
+            is_met_by_service=lambda spec: not STATEFUL.read(spec.Labels),
+            is_required=False,
+        ),
+    ),
+    is_raw=True,
+    help="Moves tasks from busy nodes to idle ones, one at a time.",
+)

@@ -1,0 +1,164 @@
+"""The labels of Vault: the swarm's say where it is, and a secret's say where its value is."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from skep.api.labels.row import Label, LabelScope, Topic, needs_label
+from skep.api.labels.value_types import CONTENT_NAME, choice, duration, text
+
+VAULT: Final = Topic("secrets from Vault", "vault.md", "skep.vault.")
+
+_NAME: Final = r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}"
+_PATH: Final = rf"/?{_NAME}(?:/{_NAME}){{0,15}}/?"
+_SEGMENT: Final = r"(?!\.\.?(?:/|$))[^/?#%\\\x00-\x1f\x7f-\x9f]{1,255}"
+_ROLE: Final = text("the name of a role of the JWT method", _NAME)
+_MAX_VALUE_LENGTH: Final = 16_384
+
+VAULT_ADDRESS: Final = Label(
+    name="skep.vault.address",
+    type=text(
+        "Vault's address as https://HOST:PORT, without a user, a password or /v1",
+        r"https?://(?:[A-Za-z0-9._-]{1,253}|\[[0-9A-Fa-f:.]{2,45}\])(?::[0-9]{1,5})?"
+        rf"(?:/(?!v1/?$){_NAME}){{0,8}}/?",
+        "URL",
+    ),
+    topic=VAULT,
+    since="0.3.0",
+    scopes=(LabelScope.SWARM,),
+    may_be_empty=True,
+    is_sensitive=True,
+    help="Vault's URL. With `http://`, secrets travel unencrypted.",
+)
+_NEEDS_ADDRESS: Final = needs_label(VAULT_ADDRESS, is_required=False)
+VAULT_CA: Final = Label(
+    name="skep.vault.ca",
+    type=CONTENT_NAME,
+    topic=VAULT,
+    since="0.3.0",
+    scopes=(LabelScope.SWARM,),
+    default_note="the system's CAs",
+    needs=(_NEEDS_ADDRESS,),
+    may_be_empty=True,
+    is_sensitive=True,
+    help="A config or secret with the CAs of Vault's certificate, in PEM.",
+)
+VAULT_NAMESPACE: Final = Label(
+    name="skep.vault.namespace",
+    type=text("a namespace, such as admin/shop", _PATH),
+    topic=VAULT,
+    since="0.3.0",
+    scopes=(LabelScope.SWARM,),
+    needs=(_NEEDS_ADDRESS,),
+    may_be_empty=True,
+    help="A namespace of Vault Enterprise or OpenBao.",
+)
+VAULT_AUTH_PATH: Final = Label(
+    name="skep.vault.auth-path",
+    type=text("the path of the JWT method, such as jwt", _PATH),
+    topic=VAULT,
+    since="0.3.0",
+    scopes=(LabelScope.SWARM,),
+    default="jwt",
+    needs=(_NEEDS_ADDRESS,),
+    may_be_empty=True,
+    help="The path at which Vault's JWT method is enabled.",
+)
+VAULT_SYNC_ROLE: Final = Label(
+    name="skep.vault.sync-role",
+    type=_ROLE,
+    topic=VAULT,
+    since="0.3.0",
+    scopes=(LabelScope.SWARM,),
+    default="skep-sync",
+    needs=(_NEEDS_ADDRESS,),
+    may_be_empty=True,
+    help="The role in which the leader logs in, for synced secrets.",
+)
+VAULT_ROLE: Final = Label(
+    name="skep.vault.role",
+    type=_ROLE,
+    topic=VAULT,
+    since="0.3.0",
+    scopes=(LabelScope.SECRET, LabelScope.SWARM),
+    default_note="on the swarm `skep-task`; on a secret, the swarm's",
+    may_be_empty=True,
+    help="On the swarm, the role in which tasks log in for leased secrets. On a secret, its own.",
+)
+VAULT_PATH: Final = Label(
+    name="skep.vault.path",
+    type=text(
+        "a path of Vault's API without /v1, such as secret/data/shop/db",
+        rf"(?=.{{1,1024}}$)/?{_SEGMENT}(?:/{_SEGMENT})+(?:\?version=[1-9][0-9]{{0,8}})?",
+    ),
+    topic=VAULT,
+    since="0.3.0",
+    scopes=(LabelScope.SECRET,),
+    may_be_empty=True,
+    is_sensitive=True,
+    help="The value's path in Vault's API. `?version=3` at its end pins a version of KV.",
+)
+VAULT_MODE: Final = Label(
+    name="skep.vault.mode",
+    type=choice(("synced", "leased")),
+    topic=VAULT,
+    since="0.3.0",
+    scopes=(LabelScope.SECRET,),
+    default="synced",
+    may_be_empty=True,
+    help="The leader copies a synced secret; a node fetches a leased secret for each task.",
+)
+VAULT_FIELD: Final = Label(
+    name="skep.vault.field",
+    type=text("the name of one field, such as password", r"[^\x00-\x1f\x7f-\x9f]{1,255}"),
+    topic=VAULT,
+    since="0.3.0",
+    scopes=(LabelScope.SECRET,),
+    default_note="all fields, as JSON",
+    may_be_empty=True,
+    is_sensitive=True,
+    help="The field whose value is the secret's content.",
+)
+VAULT_TEMPLATE: Final = Label(
+    name="skep.vault.template",
+    type=text("a template"),
+    topic=VAULT,
+    since="0.3.0",
+    scopes=(LabelScope.SECRET,),
+    max_length=_MAX_VALUE_LENGTH,
+    may_be_empty=True,
+    is_raw=True,
+    help="A template that makes the secret's content from Vault's response, instead of a field.",
+)
+VAULT_INTERVAL: Final = Label(
+    name="skep.vault.interval",
+    type=duration("1s", "30d"),
+    topic=VAULT,
+    since="0.3.0",
+    scopes=(LabelScope.SECRET,),
+    default="1m",
+    default_note="for a leased secret none",
+    may_be_empty=True,
+    help="The time after which the value is read again at the latest.",
+)
+VAULT_GRACE: Final = Label(
+    name="skep.vault.grace",
+    type=duration("0s", "30d"),
+    topic=VAULT,
+    since="0.3.0",
+    scopes=(LabelScope.SECRET,),
+    default="30s",
+    may_be_empty=True,
+    help="How long the old lease of a leased secret stays valid after its replacement.",
+)
+VAULT_PARAM: Final = Label(
+    name="skep.vault.param.NAME",
+    type=text("the value of a field"),
+    topic=VAULT,
+    since="0.3.0",
+    scopes=(LabelScope.SECRET,),
+    max_length=_MAX_VALUE_LENGTH,
+    is_raw=True,
+    is_sensitive=True,
+    help="A field of the request for a leased secret, which makes the request a write.",
+)

@@ -1,0 +1,170 @@
+"""The types of label values: switches, durations, numbers, choices, and text with a syntax.
+
+`parse` reads only the spellings that a label has had since its first release, so that a stored
+value means the same to all releases. `respell` converts the other accepted spellings to one of
+these before a new value is stored (decision 0079).
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable
+from typing import Final, Generic, TypeVar
+
+from msgspec import Struct
+
+from skep.api.labels.values import parse_duration
+
+T = TypeVar("T")
+T_co = TypeVar("T_co", covariant=True)
+U = TypeVar("U")
+S = TypeVar("S", bound=str)
+
+ON_WORDS: Final = ("true", "auto", "on", "yes", "1", "enabled")
+OFF_WORDS: Final = ("false", "off", "no", "0", "never", "none", "manual", "disabled")
+MAX_COUNT: Final = 999_999_999
+MAX_PORT: Final = 65535
+
+
+class ValueType(Struct, Generic[T_co], frozen=True):
+    """The syntax of a label's value.
+
+    kind:     a noun for the reference: switch, duration, integer, choice, list, text, ...
+    hint:     the valid values; completes the sentence "write …".
+    parse:    raises a ValueError for an invalid text. Its message, if any, replaces the hint.
+    zero:     the value of an absent label without a default.
+    words:    the keywords that completion offers.
+    respell:  converts another accepted spelling, in lower case, to a text for `parse`.
+    """
+
+    kind: str
+    hint: str
+    parse: Callable[[str], T_co]
+    zero: T_co
+    words: tuple[str, ...] = ()
+    minimum: str = ""
+    maximum: str = ""
+    respell: Callable[[str], str] | None = None
+
+
+def match(pattern: str, text: str, flags: int = 0) -> re.Match[str]:
+    """Match a whole text. Errors: ValueError, without a message."""
+    result = re.fullmatch(pattern, text, flags)
+    if result is None:
+        raise ValueError
+    return result
+
+
+def text(hint: str, pattern: str = "(?s).*", kind: str = "text") -> ValueType[str]:
+    """Return the type of a text that matches a regular expression."""
+    return ValueType(kind, hint, lambda value: match(pattern, value)[0], "")
+
+
+def sequence(
+    hint: str, parse: Callable[[str], tuple[T, ...]], words: tuple[str, ...] = ()
+) -> ValueType[tuple[T, ...]]:
+    """Return the type of a list."""
+    return ValueType("list", hint, parse, (), words)
+
+
+def integer(minimum: int, maximum: int, hint: str = "") -> ValueType[int]:
+    """Return the type of a whole number within bounds."""
+
+    def parse(value: str) -> int:
+        number = int(match(f"[0-9]{{1,{len(str(maximum))}}}", value)[0])
+        if not minimum <= number <= maximum:
+            raise ValueError
+        return number
+
+    hint = hint or f"a number from {minimum} to {maximum}"
+    return ValueType("integer", hint, parse, 0, minimum=str(minimum), maximum=str(maximum))
+
+
+def duration(minimum: str = "", maximum: str = "", example: str = "30s or 5m") -> ValueType[int]:
+    """Return the type of a duration within bounds. Its value is in nanoseconds."""
+
+    def parse(value: str) -> int:
+        value_ns = parse_duration(value)
+        if value_ns is None or value_ns < min_ns or (max_ns and value_ns > max_ns):
+            raise ValueError
+        return value_ns
+
+    min_ns, max_ns = parse_duration(minimum) or 0, parse_duration(maximum) or 0
+    if minimum:
+        bounds = f" from {minimum} to {maximum}" if maximum else f" of at least {minimum}"
+    else:
+        bounds = f" of at most {maximum}" if maximum else ""
+    hint = f"a duration{bounds}, such as {example}"
+    return ValueType("duration", hint, parse, 0, minimum=minimum, maximum=maximum)
+
+
+def choice(choices: Iterable[S], *, ignores: str = "", ignores_case: bool = True) -> ValueType[S]:
+    """Return the type of one of some words. `ignores` lists the separators that do not matter."""
+    without_separators = str.maketrans("", "", ignores)
+    words = tuple(choices)
+    by_text = {word.translate(without_separators): word for word in words}
+
+    def parse(value: str) -> S:
+        key = (value.lower() if ignores_case else value).translate(without_separators)
+        if key not in by_text:
+            raise ValueError
+        return by_text[key]
+
+    hint = f"{', '.join(words[:-1])} or {words[-1]}"
+    return ValueType("choice", hint, parse, words[0], tuple(map(str, words)), respell=str)
+
+
+def switch(on: str, off: str, parse: Callable[[str], bool]) -> ValueType[bool]:
+    """Return the type of a switch. It accepts all `ON_WORDS` and `OFF_WORDS`, in any case."""
+    return ValueType(
+        "switch",
+        f"{on} or {off}",
+        parse,
+        zero=False,
+        words=(on, off),
+        respell=respell_switch(on, off),
+    )
+
+
+def respell_switch(on: str, off: str) -> Callable[[str], str]:
+    """Return a function that converts all `ON_WORDS` to `on`, and all `OFF_WORDS` to `off`."""
+    return lambda word: on if word in ON_WORDS else off if word in OFF_WORDS else ""
+
+
+def or_off(base: ValueType[T], off: U, words: str = "off") -> ValueType[T | U]:
+    """Return a type that also accepts `OFF_WORDS`, as the value `off`.
+
+    words: those that are stored as written, separated by spaces. The first replaces the others.
+    """
+    stored_words = words.split()
+    return ValueType(
+        base.kind,
+        f"{base.hint}, or {stored_words[0]}",
+        lambda value: off if value.lower() in stored_words else base.parse(value),
+        off,
+        (*base.words, stored_words[0]),
+        base.minimum,
+        base.maximum,
+        # Beside durations and numbers, 0 could also mean "at once".
+        lambda word: stored_words[0] if word in OFF_WORDS and word != "0" else "",
+    )
+
+
+def _parse_boolean(value: str) -> bool:
+    return match("(true|yes|on|1)|false|no|off|0", value.lower())[1] is not None
+
+
+def _parse_auto(value: str) -> bool:
+    if value not in ("auto", "") and value.lower() not in OFF_WORDS:
+        raise ValueError
+    return value == "auto"
+
+
+BOOLEAN: Final = switch("true", "false", _parse_boolean)
+AUTO: Final = switch("auto", "off", _parse_auto)
+"""The switch of labels that `is_raw`: only a stored `auto` is on."""
+
+URL_PATTERN: Final = r"(?i)https?://[^\s/?#]+(?:[/?]\S*)?"
+URL: Final = text("an address such as http://host:port", URL_PATTERN, "URL")
+SECRET_NAME: Final = text("the name of one secret", "[^,]+", "secret")
+CONTENT_NAME: Final = text("the name of a secret or config", "[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
