@@ -22,12 +22,11 @@ from agent.access.audit_states import describe_object
 from agent.access.targets import find_owner
 from agent.core.swarm_status import ManagerPhase
 from agent.startup.config import DaemonConfig, apply_reload
-from agent.startup.notify import notify, notify_reloading
 from agent.startup.origin import write_origin
 from agent.startup.ownership import DataRoot, PidFile, RemappedRoot
 from agent.startup.remapping import apply_userns_remap
 from agent.startup.root_cgroup import leave_root_cgroup
-from agent.startup.system_stop import should_stop_containers
+from agent.startup.systemd import notify, notify_reloading, should_stop_containers
 from agent.swarm.address_follower import follow_addresses
 from agent.swarm.resume import resume
 from engine.containers.restore import wait_for_boot_starts

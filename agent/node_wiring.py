@@ -21,10 +21,9 @@ from agent.adapters.ca_client import GrpcCaClient
 from agent.adapters.certificate_files import DiskCertificates
 from agent.adapters.credential_tmpfs import TmpfsCredentialFiles
 from agent.adapters.dispatcher_client import GrpcDispatchers
-from agent.adapters.engine_attachments import ManagerAttachments
 from agent.adapters.engine_executor import EngineExecutor
 from agent.adapters.engine_logs import EngineLogs
-from agent.adapters.engine_overlay import EngineOverlay
+from agent.adapters.engine_overlay import EngineOverlay, ManagerAttachments
 from agent.adapters.engine_volumes import list_named_volumes
 from agent.adapters.host_firewall import check_host_firewall
 from agent.adapters.interfaces import list_interfaces
@@ -35,13 +34,11 @@ from agent.adapters.task_database import TaskDatabase
 from agent.adapters.task_tmpfs import TmpfsTaskFiles
 from agent.core.node_state import SavedNodeState
 from agent.core.task_to_container import LABEL_PREFIX, TemplateNodeInfo
-from agent.health.disconnected_tasks import check_disconnected_tasks
 from agent.health.disks import DiskWatch
 from agent.health.monitor import HealthMonitor
-from agent.health.paused_tasks import check_paused_tasks
-from agent.health.silent_gateway import check_gateway
-from agent.health.stopped_processes import check_stopped_processes
+from agent.health.tasks import check_disconnected_tasks, check_paused_tasks, check_stopped_processes
 from agent.overlay.bridge_subnets import BridgeSubnets
+from agent.overlay.gateway import check_gateway
 from agent.overlay.mtu import MtuFollower
 from agent.overlay.sync import OverlaySync
 from agent.plugins import controller as plugin_controller

@@ -28,7 +28,7 @@ from agent.core.addresses import HostInterfaces
 from agent.core.description import build_node_description
 from agent.core.node_state import SavedNodeState
 from agent.core.swarm_status import get_manager_unavailable_error, is_control_available
-from agent.ports.ca import SourceAddress
+from agent.ports.certificates import SourceAddress
 from agent.routes import audit as audit_routes
 from agent.routes import cluster_volumes
 from agent.routes import compatibility as compatibility_routes

@@ -21,8 +21,14 @@ from engine.adapters.overlay.tracked_flows import KernelFlows
 from engine.events.bus import EventBus
 from engine.gateway import gateway
 from engine.gateway.haproxy import proxy
-from engine.networks.built_in import add_builtin_drivers
+from engine.networks.bridge import BridgeDriver
 from engine.networks.env import NetworksEnv
+from engine.networks.host_and_none import (
+    HostNetworkChangeRefused,
+    NoEndpointDriver,
+    NoneNetworkConflict,
+)
+from engine.networks.macvlan import SubinterfaceDriver
 from engine.networks.sandbox import HOST_NETNS
 from engine.networks.store import NetworkStore
 from engine.overlay.driver import OverlayDriver
@@ -32,6 +38,7 @@ from engine.overlay.state import OverlayState
 from engine.paths import prober
 from engine.plugins.catalog import PluginCatalog
 from engine.plugins.networks import driver as remote_driver
+from engine.ports.flows import TrackedFlows
 from engine.ports.gateway import NodeGateway
 from engine.ports.records import Records
 from engine.rootless import host_ports
@@ -143,3 +150,12 @@ def _create_gateway(env: OverlayEnv) -> NodeGateway:
     clock, settings = SystemClock(), env.networks.settings.current
     haproxy = proxy.HaProxy(settings.exec_root / _GATEWAY_DIRECTORY, clock, settings.monitor_cgroup)
     return gateway.Gateway(env, haproxy, clock)
+
+
+def add_builtin_drivers(env: NetworksEnv, flows: TrackedFlows) -> None:
+    """Register the bridge, macvlan, ipvlan, host and null drivers."""
+    env.drivers.add("bridge", BridgeDriver(env, flows))
+    env.drivers.add("macvlan", SubinterfaceDriver(env, "macvlan"))
+    env.drivers.add("ipvlan", SubinterfaceDriver(env, "ipvlan"))
+    env.drivers.add("host", NoEndpointDriver(HostNetworkChangeRefused))
+    env.drivers.add("null", NoEndpointDriver(NoneNetworkConflict))

@@ -12,11 +12,10 @@ from engine.containers.env import ContainersEnv
 from engine.containers.list import list_containers
 from engine.core.containers.container_state import Status
 from engine.images.env import ImagesEnv
-from engine.images.layer_sizes import sum_layer_sizes
 from engine.images.list import list_images
 from engine.system.env import DiskUsage, ObjectCounts, UsageKind, Version
 from engine.system.totals import sum_build_cache, sum_containers, sum_images, sum_volumes
-from engine.volumes.usage import usage as volume_usage
+from engine.volumes.list import usage as volume_usage
 from skep.api.types.system import BuildCache
 from skep.process.times import to_api_time
 
@@ -85,4 +84,19 @@ def _to_build_cache(entry: CacheUsage) -> BuildCache:
         CreatedAt=to_api_time(entry.created_ns),
         LastUsedAt=to_api_time(entry.used_ns),
         UsageCount=entry.uses,
+    )
+
+
+def sum_layer_sizes(env: ImagesEnv) -> tuple[int, int]:
+    """Return the total bytes of all layers, and the bytes of the layers that containers use."""
+    used_image_ids = {ref.image_id for ref in env.container_image_refs()}
+    used_chain_ids = {
+        chain
+        for image in env.store.all()
+        if image.id in used_image_ids
+        for chain in image.chain_ids
+    }
+    sizes = {layer.chain_id: layer.size for layer in env.store.layer_records()}
+    return sum(sizes.values()), sum(
+        size for chain, size in sizes.items() if chain in used_chain_ids
     )

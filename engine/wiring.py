@@ -49,7 +49,7 @@ from engine.images.transfers import Transfers, get_upload_limit
 from engine.keeper.wiring import HostKeeper
 from engine.network_wiring import create_networks_env, create_overlay_env, create_standby
 from engine.networks.env import NetworksEnv
-from engine.networks.shut_down import shut_down as shut_down_networks
+from engine.networks.restore import shut_down as shut_down_networks
 from engine.overlay.env import OverlayEnv
 from engine.overlay.gateway import adopt_gateway
 from engine.plugins import wiring as plugins_wiring

@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from agent.ports.ca import CertificateResponse, SourceAddress
+from agent.ports.certificates import CertificateResponse, SourceAddress
 from protos.errors import translate_rpc_errors
 from protos.skep.v1.ca_pb2 import GetSourceAddressRequest, IssueNodeCertificateRequest
 from skep.api.errors import Unavailable
 from skep.pki.channels import Credentials, open_channel
-from skep.pki.join_channel import open_join_channel
+from skep.pki.root import open_join_channel
 from skep.pki.tokens import JoinToken, parse_join_token
 from skep.transport.any_stub import AnyStub
 

@@ -9,7 +9,7 @@ from typing import TypeVar
 from skep.api.errors import Internal
 from skep.pki.certificate_files import CertificateFiles
 from skep.pki.channels import Credentials
-from skep.pki.join_csr import delete_join_csr, load_or_create_join_csr
+from skep.pki.join import delete_join_csr, load_or_create_join_csr
 from skep.pki.keyring import KEY_FILE, KeyFile, read_key_file
 from skep.process.tasks import finish_in_thread
 

@@ -35,9 +35,9 @@ from engine.images.pull import pull
 from engine.images.refresh import refresh_tag
 from engine.overlay.state import OverlayState
 from engine.rootless import task_ports
-from engine.volumes.add_labels import add_labels
+from engine.volumes.create import add_labels
 from engine.volumes.inspect import has_volume
-from engine.volumes.unmount import has_plugin_mounts
+from engine.volumes.mount import has_plugin_mounts
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import Internal, NoSuchContainer, NotFound, NotModified, SkepError
 from skep.api.references import parse_normalized

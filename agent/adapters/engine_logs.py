@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import aclosing
 
-from agent.ports.task_logs import END_OF_BACKLOG, ContainerLogChunk
+from agent.ports.executor import END_OF_BACKLOG, ContainerLogChunk
 from engine.containers.env import ContainersEnv
 from engine.containers.logs import build_details_prefix, check_readable, open_log
 from engine.core.logs.log_renderer import LogQuery, LogRenderer

@@ -1,4 +1,4 @@
-"""Apply overlay network state to the engine that runs in the daemon's process.
+"""Apply overlay network state to the engine, and reserve addresses for its containers.
 
 A target is a task that a service's load balancer forwards to. A retired target gets no new
 connections, but keeps its established ones. Flows are conntrack entries.
@@ -12,6 +12,7 @@ import structlog
 
 from agent.core.addresses import Interface
 from agent.overlay.mtu import diagnose_mtu
+from agent.overlay.sync import OverlaySync
 from engine.networks import swarm_scope
 from engine.networks.record import SWARM, NetworkRecord
 from engine.networks.sandbox import INGRESS_SANDBOX
@@ -26,7 +27,9 @@ from engine.overlay.networks import put_overlay, remove_overlay
 from engine.overlay.record import build_overlay_record
 from engine.overlay.update import apply_update
 from engine.overlay.zero_weight import reset_zero_weight_connections
+from engine.ports.attachments import AssignedAddresses
 from skep.api.addresses import overlaps
+from skep.api.errors import NotFound, Unsupported
 from skep.api.node_networks import is_node_local
 from skep.api.types.cluster_networks import ClusterNetwork
 from skep.api.types.connections import ConnectionCounts
@@ -183,3 +186,41 @@ def _log_misfits(network: NetworkRecord, interfaces: Sequence[Interface]) -> Non
             log.warning(
                 "overlay.subnet_overlaps", network=network.name, subnet=subnet.subnet, reason=reason
             )
+
+
+class StaticAddressUnsupported(Unsupported):
+    """The managers are too old to assign a static IP address."""
+
+    def __init__(self) -> None:
+        super().__init__(
+            "the managers cannot assign a requested address: upgrade them, or request none"
+        )
+
+
+class ManagerAttachments:
+    """Implements the engine's `Attachments` through the node's session."""
+
+    def __init__(self, overlays: OverlaySync) -> None:
+        self._overlays = overlays
+
+    async def attach(
+        self, container_id: str, network: str, names: Sequence[str], addresses: Sequence[str]
+    ) -> AssignedAddresses | None:
+        """Return a container's addresses on a network; None if the cluster has no such network."""
+        try:
+            attachment = await self._overlays.attach(container_id, network, names, addresses)
+        except NotFound:
+            return None
+        ips = tuple(address.partition("/")[0] for address in attachment.addresses)
+        # Without addresses from the managers, this node assigns them.
+        if ips and not set(addresses) <= set(ips):
+            raise StaticAddressUnsupported
+        return AssignedAddresses(attachment.network.ID, ips)
+
+    def release_unused(self, container_id: str) -> None:
+        """Notify the overlay sync that a container left a network, so its address is released."""
+        self._overlays.on_detached(container_id)
+
+    async def wait_for_release(self, container_id: str | None) -> None:
+        """Wait for the requested releases of a container, or of all."""
+        await self._overlays.wait_for_release(container_id)

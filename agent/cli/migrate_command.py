@@ -14,12 +14,10 @@ from agent.core.migration.inventory import Json, get_name, get_restart_policy, i
 from agent.core.migration.plan import KINDS, MigrationPlan, plan_migration
 from agent.core.migration.requests import keeps_subnets
 from agent.migration.daemon import DaemonClient
-from agent.migration.env import MigrationEnv
+from agent.migration.env import MigrationEnv, ProgressPrinter
 from agent.migration.journal_file import open_journal
 from agent.migration.move import execute_plan
-from agent.migration.progress import ProgressPrinter
-from agent.migration.stack import write_stack
-from agent.migration.swarm import load_swarm, save_swarm
+from agent.migration.swarm import load_swarm, save_swarm, write_stack
 from agent.migration.switch import finish_switchover
 from agent.startup.config import DEFAULT_HOST
 from skep.api.errors import InvalidArgument, SkepError

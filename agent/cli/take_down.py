@@ -16,7 +16,7 @@ from typing import Any
 from agent.adapters.unix_http import send_request
 from agent.cli import take_over
 from agent.startup.config import read_file
-from agent.startup.system_stop import STOP_MARKER
+from agent.startup.systemd import STOP_MARKER
 from engine.adapters.network.links import KernelLinks
 from engine.adapters.network.nftables import Nftables
 from engine.core.networks.firewall import NetworkRules

@@ -1,12 +1,14 @@
-"""Merge updates of overlay networks that arrive faster than they can be applied."""
+"""Merge waiting updates of overlay networks, and decide which failed updates to report."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Generic, TypeVar
 
 from msgspec import Struct
 from msgspec.structs import replace
 
+from skep.api.types.node_health import NodeProblem
 from skep.api.types.overlay import (
     Member,
     NetworkUpdate,
@@ -89,3 +91,32 @@ class _Delta(Struct, Generic[T], frozen=True):
             changed=(*remaining, *later.changed),
             removed_ids=tuple(id_ for id_ in removed_ids if id_ not in changed_ids),
         )
+
+
+class UpdateFailures:
+    """The parts of overlay updates that have failed, since the last complete update and before it.
+
+    A failure makes the node ask for a complete update. It is a problem only if that fails too.
+    """
+
+    def __init__(self) -> None:
+        self._reasons: dict[str, str] = {}
+        self._earlier_subjects: frozenset[str] = frozenset()
+
+    def record(self, reasons: Mapping[str, str], *, is_complete: bool) -> None:
+        """Record an update, with the reason for each failed subject, such as "the network a"."""
+        if is_complete:
+            self._earlier_subjects, self._reasons = frozenset(self._reasons), {}
+        self._reasons.update(reasons)
+
+    def list_problems(self) -> list[NodeProblem]:
+        """Return a problem for each subject that has failed again."""
+        return [
+            NodeProblem(
+                reason="network-state-lost",
+                message=f"Skep cannot set up {subject}: {reason}. It keeps trying; until then, "
+                "drain the node",
+            )
+            for subject, reason in self._reasons.items()
+            if subject in self._earlier_subjects
+        ]

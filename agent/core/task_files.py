@@ -6,7 +6,7 @@ Source:  docker service create, `--secret` and `--config`: targets, owners and m
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from agent.core.task_to_container import (
@@ -16,8 +16,14 @@ from agent.core.task_to_container import (
 )
 from skep.api.compatibility import FILE_MODE_ZERO, NEWEST_LEVEL, CompatibilityLevel
 from skep.api.container_templates import TEMPLATE_NAME
+from skep.api.env_files import parse_env_secret
 from skep.api.errors import InvalidArgument, NotFound
-from skep.api.labels.secret_variables import to_config_path, to_secret_path
+from skep.api.labels.secret_variables import (
+    find_env_files,
+    parse_variables,
+    to_config_path,
+    to_secret_path,
+)
 from skep.api.templates.errors import CallError, TemplateError, excerpt
 from skep.api.templates.execute import render
 from skep.api.templates.limits import Budget
@@ -174,3 +180,24 @@ def _make_lookup(kind: str, values: Mapping[str, bytes], public_text: bytes) -> 
         return by_name[name]
 
     return lookup
+
+
+def find_env_file_targets(task: AssignedTask, files: Sequence[TaskFile]) -> dict[str, str]:
+    """Return the target of the file that supplies each variable. Errors: InvalidArgument.
+
+    As with Compose's `env_file`, a later file overrides an earlier one, and the service's own
+    variables override both.
+    """
+    contents = {file.target: file.content for file in files}
+    targets: dict[str, str] = {}
+    for source in find_env_files(task.Spec, task.ServiceLabels):
+        try:
+            targets |= dict.fromkeys(parse_env_secret(contents[source.path]), source.path)
+        except InvalidArgument as error:
+            raise InvalidArgument(
+                f"{source.kind} {source.name} is no file of variables: {error.message}"
+            ) from None
+    container = task.Spec.ContainerSpec
+    own = {variable.partition("=")[0] for variable in container.Env} if container else set()
+    own.update(parse_variables(task.ServiceLabels))
+    return {name: target for name, target in targets.items() if name not in own}

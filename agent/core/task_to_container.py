@@ -29,7 +29,7 @@ from skep.api.types.resources import GenericResource, ResourceRequirements
 from skep.api.types.runs import ONE_OFF_LABEL
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import READY_PORT_LABEL
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 LABEL_PREFIX = "com.docker.swarm."
 # Marks swarm networks that represent a node's predefined network: host, none or bridge.

@@ -1,4 +1,4 @@
-"""`skep migrate --save-swarm` and `--load-swarm`: copy a swarm's objects through a file."""
+"""`skep migrate --save-swarm`, `--load-swarm` and `--stack-file`: export or import a swarm."""
 
 from __future__ import annotations
 
@@ -12,6 +12,8 @@ from pathlib import Path
 import msgspec
 
 from agent.core.migration.inventory import PREDEFINED_NETWORKS, Json
+from agent.core.migration.stack_file import build_stack, render_stack
+from agent.core.migration.stack_losses import list_unexported_settings
 from agent.core.migration.swarm import (
     MissingObject,
     SavedSwarm,
@@ -237,3 +239,21 @@ def _create_service(skep_api: DaemonClient, saved_spec: Json, saved: SavedSwarm)
         ),
     ]
     return "; ".join(("created", *notes))
+
+
+def write_stack(docker_api: DaemonClient, file: Path) -> list[str]:
+    """Write the stack file and its data files, with mode 0600; return notes for the user.
+
+    Errors:  DaemonError, OSError.
+    """
+    directory = file.with_name(f"{file.name}.files")
+    swarm = read_swarm(docker_api)
+    stack, files, notes = build_stack(swarm, directory.name)
+    notes += describe_unsaved_objects(docker_api)
+    for name, content in files.items():
+        directory.mkdir(mode=0o700, exist_ok=True)
+        replace_file(directory / name, content)
+    replace_file(file, render_stack(stack).encode())
+    if unexported_settings := list(list_unexported_settings(swarm)):
+        unexported_settings.append("a stack file cannot hold these; --save-swarm keeps them")
+    return [*notes, *unexported_settings]

@@ -1,4 +1,4 @@
-"""Report the state of this node's HTTP gateway to the managers.
+"""Report the state of this node's HTTP gateway to the managers, and detect if it hangs.
 
 Reports carry request counts and problems. Acknowledgements of overlay updates list the draining
 tasks: tasks that were removed from the gateway but still have requests in flight.
@@ -7,20 +7,31 @@ tasks: tasks that were removed from the gateway but still have requests in fligh
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Final
 
 import structlog
 
+from agent.health.diagnosis import NoAnswer, expire
 from agent.ports.dispatcher import DispatcherClient
 from agent.ports.overlay import OverlayDataPlane
 from skep.api.errors import SkepError, Unsupported
 from skep.api.types.gateway import GatewayReport
+from skep.api.types.node_health import NodeProblem
 from skep.process.clock import Clock
+from skep.process.tasks import wait_first
 
 log = structlog.get_logger(__name__)
 
 _DRAIN_POLL_S = 0.1
 _REPORT_INTERVAL_S = 0.5
 _REPAIR_INTERVAL_S = 2.0
+
+_HANG_TIMEOUT_S: Final = 5.0
+_GATEWAY_HANGS: Final = NodeProblem(
+    reason="gateway-silent",
+    message="its HTTP gateway (HAProxy) hangs: `kill -9` its processes, and it starts again",
+)
 
 
 class UpdateAcknowledger:
@@ -126,3 +137,12 @@ async def _send_report(
         log.debug("gateway.report_failed", error=error.message)
         return False
     return True
+
+
+async def check_gateway(ask: Callable[[], Awaitable[object]], clock: Clock) -> list[NodeProblem]:
+    """Return a problem if `ask`, a call to the gateway, does not return."""
+    try:
+        await wait_first(ask(), expire(clock, _HANG_TIMEOUT_S))
+    except NoAnswer:
+        return [_GATEWAY_HANGS]
+    return []

@@ -17,7 +17,7 @@ import structlog
 from msgspec.structs import replace
 
 from agent.core.addresses import Interface
-from engine.core.overlay.path_mtu import compute_inner_mtu, fit_to_family
+from engine.core.overlay.overlay import compute_inner_mtu, fit_to_family
 from engine.networks.record import NetworkRecord
 from engine.overlay.encryption import is_encrypted
 from engine.overlay.env import OverlayEnv

@@ -18,8 +18,8 @@ from typing import Any
 import structlog
 from msgspec.structs import replace
 
-from agent.core.overlay_failures import UpdateFailures
 from agent.core.overlay_state import add_certificates
+from agent.core.overlay_updates import UpdateFailures
 from agent.overlay.connections import ConnectionCounter
 from agent.overlay.gateway import GatewayMonitor, UpdateAcknowledger
 from agent.overlay.inbox import UpdateInbox

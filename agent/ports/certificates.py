@@ -1,12 +1,15 @@
-"""Interface to the node's TLS certificate, its trusted root CAs, and certificate renewal."""
+"""Interfaces to the node's TLS certificate: its storage, its renewal, and the cluster's CA."""
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
 from typing import Protocol
 
 from skep.api.types.nodes import NodeRole, TLSInfo
 from skep.pki.channels import Credentials
+from skep.pki.keyring import KeyFile
+from skep.pki.tokens import JoinToken
 
 # Returns the managers' current addresses, in order of preference.
 ManagerAddresses = Callable[[], Sequence[str]]
@@ -79,5 +82,89 @@ class Certificates(Protocol):
         """On demotion, store the node's key unencrypted, and then call `delete_manager_keys`.
 
         The order matters, because the manager's keys contain the passphrase of the node's key.
+        """
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class SourceAddress:
+    """The address from which a manager sees a connection come.
+
+    direct_addresses:  the manager's own, as host:port, at which nodes and their tunnels reach it.
+    """
+
+    source: str
+    direct_addresses: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class CertificateResponse:
+    """The CA's unverified response: the certificate chain and the root CAs, in PEM."""
+
+    chain: bytes
+    roots: bytes
+
+
+class CaClient(Protocol):
+    """Requests certificates from a manager's CA.
+
+    All calls raise Unavailable if the manager does not respond, or the error that the CA returns.
+    """
+
+    async def issue_with_token(
+        self, address: str, token: JoinToken, csr: bytes, availability: str
+    ) -> CertificateResponse:
+        """Request a joining node's first certificate, authenticating with the join token.
+
+        Errors:  FingerprintMismatch, InvalidJoinToken, BadCertificate if this machine's clock is
+                 wrong.
+        """
+        ...
+
+    async def renew(
+        self, address: str, credentials: Credentials, csr: bytes
+    ) -> CertificateResponse:
+        """Request a renewed certificate, authenticating with the node's current credentials."""
+        ...
+
+
+class NodeCertificateStore(Protocol):
+    """The node's certificate and key on disk. On a manager, node.key is encrypted.
+
+    All calls raise Internal for a disk failure, BadCertificate or UnusableKey for corrupt files.
+    """
+
+    async def read_certificates(self) -> tuple[bytes, bytes] | None:
+        """Return the trusted roots and the chain in PEM; None if there is no certificate."""
+        ...
+
+    async def load(self, passphrase: bytes | None) -> Credentials:
+        """Return the node's credentials. An encrypted key needs the passphrase."""
+        ...
+
+    async def is_key_encrypted(self) -> bool:
+        """Return whether the key is encrypted."""
+        ...
+
+    async def replace(self, credentials: Credentials, passphrase: bytes | None) -> None:
+        """Replace all stored credentials atomically."""
+        ...
+
+    async def replace_roots(self, roots: bytes) -> None:
+        """Replace the trusted roots."""
+        ...
+
+    async def change_passphrase(self, old: bytes | None, new: bytes | None) -> None:
+        """Re-encrypt the key with the `new` passphrase; None means unencrypted."""
+        ...
+
+    async def read_manager_keys(self) -> KeyFile | None:
+        """Return the local manager's keys, still encrypted; None if there are none."""
+        ...
+
+    async def load_or_create_join_csr(self) -> tuple[bytes, bytes]:
+        """Return the key and the signing request (CSR) for a join, in PEM.
+
+        They stay on disk until the join is complete.
         """
         ...

@@ -1,9 +1,9 @@
-"""Interface through which the agent runs the containers of tasks on the engine."""
+"""Interfaces through which the agent runs the containers of tasks, and reads their logs."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
-from typing import Protocol
+from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
+from typing import Final, Protocol
 
 from msgspec import Struct
 
@@ -11,6 +11,7 @@ from agent.core.task_files import TaskFileMount
 from agent.core.task_to_container import TaskContainer
 from skep.api.types.assignments import Confinement
 from skep.api.types.cluster_networks import PortConfig
+from skep.api.types.logs import LogOptions, LogPosition
 
 
 class ExitStatus(Struct, frozen=True):
@@ -145,4 +146,31 @@ class Executor(Protocol):
 
     async def remove(self, container_id: str) -> None:
         """Force-remove the container and its anonymous volumes; a missing container is ignored."""
+        ...
+
+
+class ContainerLogChunk(Struct, frozen=True):
+    """A chunk of a log, and the position after it, if that is known."""
+
+    data: bytes
+    position: LogPosition | None = None
+
+
+END_OF_BACKLOG: Final = ContainerLogChunk(b"")
+"""Follows the part of a followed log that was written before the request."""
+
+
+class TaskLogReader(Protocol):
+    """Reads logs by container id."""
+
+    def read(
+        self, container_id: str, options: LogOptions, context: str
+    ) -> AsyncIterator[ContainerLogChunk]:
+        """Yield whole multiplexed frames, or raw text for a TTY container, until the log ends.
+
+        A followed log includes END_OF_BACKLOG, and ends when the container exits. `context` is
+        `key=value,...`, and prefixes each line if details are requested.
+
+        Errors:  NoSuchContainer; LogsUnreadable if the log driver stores nothing locally.
+        """
         ...

@@ -1,4 +1,4 @@
-"""Interface to the storage of tasks' secret and config files, which are never written to disk."""
+"""Interfaces to the files that tasks mount: secrets, configs, credentials and API sockets."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Protocol
 
 from agent.core.task_files import TaskFile, TaskFileMount
+from skep.api.access.principal import Principal
 
 
 class TaskFiles(Protocol):
@@ -48,4 +49,47 @@ class TaskFiles(Protocol):
 
     async def list_task_ids(self) -> set[str]:
         """Return the ids of the tasks that have files."""
+        ...
+
+
+class CredentialFiles(Protocol):
+    """Files in memory that survive a restart of the daemon. Errors of all calls: Internal.
+
+    A path is `ENTRY` or `ENTRY/NAME`. Only root reads an entry, unless a container mounts it.
+    """
+
+    async def write(self, path: str, content: bytes) -> None:
+        """Replace a file at one moment."""
+        ...
+
+    async def read(self, path: str) -> bytes | None:
+        """Return a file's content; None if it does not exist."""
+        ...
+
+    async def remove(self, entry: str) -> None:
+        """Delete a file or directory, if it exists."""
+        ...
+
+    async def list_entries(self) -> list[str]:
+        """Return the names of all entries."""
+        ...
+
+    def locate(self, entry: str) -> str:
+        """Return an entry's path on the host."""
+        ...
+
+
+class TaskSockets(Protocol):
+    """Serves the daemon's API on one Unix socket for each task that asks for it."""
+
+    async def open(self, task_id: str, principal: Principal) -> str:
+        """Serve a task's socket, unless that is being done; return its path. Errors: Internal."""
+        ...
+
+    async def close(self, task_id: str) -> None:
+        """End the connections of a task's socket and delete it, if there is one."""
+        ...
+
+    async def close_all(self) -> None:
+        """Close all sockets, and delete those that an earlier daemon has left."""
         ...

@@ -26,9 +26,9 @@ from typing import Any
 import msgspec
 
 from agent.own_program import build_command
-from agent.rootless.cgroup import acquire_cgroup
 from agent.rootless.config import SOURCE_VARIABLE, ConfigSource, locate_config, read_rootless_config
-from agent.rootless.host import ROOTLESSKIT, check_file_system, check_host, reject_root
+from agent.rootless.host import ROOTLESSKIT, check_file_system, check_host, reject_root, try_command
+from engine.adapters.runtime.cgroup import MOUNT, is_unified
 from engine.builder.executor.cgroup_limits import CgroupLimits
 from engine.rootless.core.limits import NoCgroups
 from engine.rootless.host_sockets import serve_request
@@ -49,6 +49,14 @@ _NAMESPACE_FLAGS = (
 )
 _CGROUP_FLAGS = ("--cgroupns", "--evacuate-cgroup2=daemon")
 
+_IN_SCOPE_VARIABLE = "_SKEP_ROOTLESS_SCOPE"
+_SYSTEMD_RUN = (
+    *("systemd-run", "--user", "--scope", "--quiet", "--collect"),
+    "--description=Skep container engine (rootless)",
+    "--property=Delegate=yes",
+    "--property=TasksMax=infinity",
+)
+
 
 def run(file: Path | None, flags: dict[str, Any], *, only_validate: bool) -> int:
     """Run the daemon until it stops, and return the exit code. Errors: SkepError."""
@@ -61,7 +69,7 @@ def run(file: Path | None, flags: dict[str, Any], *, only_validate: bool) -> int
         sys.stderr.writelines(f"warning: {warning}\n" for warning in config.warnings)
         sys.stdout.write("configuration OK\n")
         return 0
-    has_cgroups = acquire_cgroup()
+    has_cgroups = _acquire_cgroup()
     if not has_cgroups and config.settings.builder.build_limits != CgroupLimits():
         raise NoCgroups("a limit for whole builds")
     if not has_cgroups and config.settings.cgroup_parent:
@@ -156,3 +164,30 @@ def _open_slirp4netns(parent_pid: int) -> list[int]:
             if fields[1] == b"(slirp4netns)" and fields[3] == b"%d" % parent_pid:
                 pidfds.append(linux.pidfd_open(int(file.name)))
     return pidfds
+
+
+def _acquire_cgroup() -> bool:
+    """Return whether this process has a cgroup to itself, in which it may create others.
+
+    If it has none but systemd can provide one, the command is executed again in a new scope.
+    """
+    is_in_scope = bool(os.environ.pop(_IN_SCOPE_VARIABLE, ""))
+    if not is_unified():
+        return False
+    if _owns_cgroup():
+        return True
+    if not is_in_scope and try_command(*_SYSTEMD_RUN, "true") == "":
+        os.environ[_IN_SCOPE_VARIABLE] = "1"
+        command = [*_SYSTEMD_RUN, sys.executable, *sys.orig_argv[1:]]
+        os.execvp(command[0], command)  # noqa: S606 - the user's own command line
+    return False
+
+
+def _owns_cgroup() -> bool:
+    path = Path("/proc/self/cgroup").read_text().partition("0::/")[2].strip()
+    directory = MOUNT / path
+    files = (directory, directory / "cgroup.procs", directory / "cgroup.subtree_control")
+    if not all(os.access(file, os.W_OK) for file in files):
+        return False
+    # The user may also write a terminal's cgroup, but its other processes must not be moved.
+    return (directory / "cgroup.procs").read_text().split() == [str(os.getpid())]

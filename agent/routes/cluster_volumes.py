@@ -15,7 +15,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
-from engine.core.volume_filters import matches_name
+from engine.core.volume import matches_name
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import Unavailable
 from skep.api.filters import Filters, passes_label_filters

@@ -12,21 +12,18 @@ import structlog
 
 from agent.core.task_files import TaskFileMount
 from agent.core.task_to_container import TemplateNodeInfo, build_template_context
-from agent.ports.credential_files import CredentialFiles
-from agent.ports.random_source import RandomSource
+from agent.ports.task_files import CredentialFiles
 from agent.secrets.env import IDENTITY_SUFFIX, LEASES_SUFFIX, CredentialsEnv
-from agent.secrets.identity.issuer import TokenIssuer
-from agent.secrets.identity.token_file import TokenFile
+from agent.secrets.identity.token_file import TokenFile, TokenIssuer
 from agent.secrets.leases import delivery
-from agent.secrets.leases.leave import revoke_all
-from agent.secrets.leases.task_leases import TaskLeases
-from agent.secrets.leases.vault_pool import VaultPool
+from agent.secrets.leases.task_leases import TaskLeases, VaultPool, revoke_all
 from agent.secrets.notices import TaskNotices
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import Internal, SkepError
 from skep.api.labels.identity_token import AUDIENCE, parse_token_settings
 from skep.api.types.assignments import AssignedSecret, AssignedTask
 from skep.api.types.tasks import TaskState, TaskStatus
+from skep.process.backoff import RandomSource
 from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)

@@ -7,10 +7,10 @@ from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass
 from typing import Any, Final
 
-from agent.ports.credential_files import CredentialFiles
 from agent.ports.dispatcher import IdentityToken
-from agent.ports.random_source import RandomSource
+from agent.ports.task_files import CredentialFiles
 from skep.api.errors import SkepError
+from skep.process.backoff import RandomSource
 from skep.process.clock import Clock
 
 # A task's entries in `CredentialFiles` are its id with these suffixes.

@@ -9,10 +9,9 @@ from typing import Final, TypeVar
 import structlog
 from msgspec.structs import replace
 
-from agent.ports.random_source import RandomSource
 from skep.api.errors import Expired, SkepError, Unavailable
 from skep.api.types.tasks import LEASE_ENDING, TaskState, TaskStatus
-from skep.process.backoff import Backoff
+from skep.process.backoff import Backoff, RandomSource
 from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)

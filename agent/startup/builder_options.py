@@ -12,7 +12,7 @@ from engine.builder.cache.core.usage import PruneRule, check_filters
 from engine.builder.executor.cgroup_limits import CgroupLimits
 from engine.settings import BuilderSettings
 from skep.api.errors import InvalidArgument
-from skep.process.durations import SECOND_NS, parse_duration_ns
+from skep.process.times import SECOND_NS, parse_duration_ns
 
 _SIZE = re.compile(r"([0-9]{1,15})\s*([kmgt]?)(?:i?b)?", re.IGNORECASE)
 _UNIT_SHIFTS = {"": 0, "k": 10, "m": 20, "g": 30, "t": 40}

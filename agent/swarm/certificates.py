@@ -17,30 +17,32 @@ import structlog
 from cryptography import x509
 from msgspec.structs import replace
 
-from agent.ports.ca import CaClient, CertificateResponse
-from agent.ports.certificate_store import NodeCertificateStore
-from agent.ports.certificates import ManagerAddresses
-from agent.ports.random_source import RandomSource
+from agent.ports.certificates import (
+    CaClient,
+    CertificateResponse,
+    ManagerAddresses,
+    NodeCertificateStore,
+)
 from skep.api.errors import Internal, SkepError, Unavailable
 from skep.api.types.nodes import NodeRole, TLSInfo
 from skep.pki.certificates import (
     CertificateRole,
     Identity,
+    compute_renewal_time,
     find_issuer,
     load_certificate,
     load_chain,
     new_csr,
     parse_identity,
+    tls_info,
     to_pem,
 )
 from skep.pki.channels import Credentials
 from skep.pki.errors import BadCertificate, UnusableKey
 from skep.pki.keyring import KEY_FILE, unwrap
 from skep.pki.keys import key_from_pem, key_to_pem, new_key
-from skep.pki.renewal import compute_renewal_time
-from skep.pki.tls_info import tls_info
 from skep.pki.tokens import parse_join_token, parse_unlock_key
-from skep.process.backoff import Backoff
+from skep.process.backoff import Backoff, RandomSource
 from skep.process.clock import Clock
 from skep.process.notifier import Notifier
 from skep.process.tasks import wait_first

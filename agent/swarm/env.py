@@ -11,7 +11,7 @@ from functools import partial
 from agent.core.addresses import HostInterfaces
 from agent.core.node_state import SavedNodeState
 from agent.core.swarm_status import SwarmStatus
-from agent.ports.ca import SourceAddress
+from agent.ports.certificates import SourceAddress
 from agent.ports.manager_api import LocalManagerClient
 from agent.ports.manager_process import ManagerArguments
 from agent.ports.node_file import NodeFile

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from agent.core.reconnect import get_ping_interval_s
 from agent.ports.dispatcher import LeaderRedirect
-from agent.ports.random_source import RandomSource
+from skep.process.backoff import RandomSource
 from skep.process.clock import Clock
 from skep.process.tasks import wait_first
 

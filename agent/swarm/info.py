@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Generic, TypeVar
 
 import msgspec
 
@@ -10,13 +12,33 @@ from agent.core.addresses import split_host_port
 from agent.core.swarm_status import format_ping_header, get_local_node_state, is_control_available
 from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
 from agent.swarm.env import SwarmMembership
-from agent.swarm.shared_call import SharedCall
 from skep.api.errors import SkepError
 from skep.api.types.swarm import MANAGER_TIMEOUT_MESSAGE, PeerNode, SwarmInfo
 
 _MANAGER_TIMEOUT_S = 3.0
 _LEADER_TIMEOUT_S = 1.5
 SLOW_LEADER_MESSAGE = "the swarm's leader is slow to answer: `skep status` shows its state"
+
+T = TypeVar("T")
+
+
+class SharedCall(Generic[T]):
+    """Runs one call at a time. Callers that arrive meanwhile share the next call."""
+
+    def __init__(self, call: Callable[[], Awaitable[T]]) -> None:
+        self._call = call
+        self._lock = asyncio.Lock()
+        self._started_count = 0
+        self._latest: tuple[int, T] | None = None  # the last finished call's number and result
+
+    async def run(self) -> T:
+        """Return the result of a call that started after this one. Errors are not shared."""
+        earlier_count = self._started_count
+        async with self._lock:
+            if self._latest is None or self._latest[0] <= earlier_count:
+                self._started_count += 1
+                self._latest = self._started_count, await self._call()
+            return self._latest[1]
 
 
 class SwarmView:

@@ -1,10 +1,11 @@
-"""`docker swarm init`: create a swarm, or recover from a lost quorum with `--force-new-cluster`."""
+"""Create a swarm (`docker swarm init`), recover from a lost quorum, or restore a backup."""
 
 from __future__ import annotations
 
 import asyncio
 
 import msgspec
+from msgspec import Struct
 
 from agent.core.address_change import find_sources
 from agent.core.addresses import choose_addresses
@@ -15,7 +16,7 @@ from agent.swarm.bootstrap import CreateSwarm, ResumeSwarm
 from agent.swarm.env import SwarmEnv
 from agent.swarm.leave import discard_node
 from agent.swarm.node import SwarmNode
-from skep.api.errors import SkepError, Unavailable
+from skep.api.errors import InvalidArgument, SkepError, Unavailable
 from skep.api.swarm_errors import AlreadyInSwarm, NotManager
 from skep.api.types.host_networks import HostNetworks
 from skep.api.types.nodes import NodeDescription
@@ -158,3 +159,28 @@ async def _force_new_cluster(env: SwarmEnv, current_node: SwarmNode, state: Save
         env.membership.node.start(ResumeSwarm())
         raise
     return node.node_id
+
+
+class RestoreRequest(Struct, frozen=True, kw_only=True):
+    """The body of POST /cluster/restore: a file on this machine, its key, and addresses."""
+
+    Path: str = ""
+    Key: str = ""
+    AdvertiseAddr: str = ""
+    ListenAddr: str = ""
+    DataPathAddr: str = ""
+
+
+async def restore(env: SwarmEnv, request: RestoreRequest) -> str:
+    """Restore a swarm, wait until its only manager is ready, and return the node's id.
+
+    Errors:  AlreadyInSwarm; ManagerFailed for an invalid backup. A failure leaves no state behind.
+    """
+    if not request.Path.startswith("/"):
+        raise InvalidArgument("the backup's path must be absolute")
+    init_request = SwarmInitRequest(
+        AdvertiseAddr=request.AdvertiseAddr,
+        ListenAddr=request.ListenAddr,
+        DataPathAddr=request.DataPathAddr,
+    )
+    return await init(env, init_request, backup=request.Path, backup_key=request.Key)

@@ -32,7 +32,6 @@ from agent.ports.dispatcher import (
 )
 from agent.ports.manager_process import ManagerArguments, ManagerLauncher
 from agent.ports.node_file import NodeFile
-from agent.ports.random_source import RandomSource
 from agent.ports.relay import Relays
 from agent.stats.sampler import UsageSampler
 from agent.swarm.bootstrap import CreateSwarm, JoinSwarm, ResumeSwarm, StartMode
@@ -48,7 +47,7 @@ from skep.api.types.host_networks import HostNetworks
 from skep.api.types.node_health import NodeProblem
 from skep.api.types.nodes import NodeDescription, NodeRole
 from skep.pki.channels import Credentials
-from skep.process.backoff import Backoff
+from skep.process.backoff import Backoff, RandomSource
 from skep.process.clock import Clock
 from skep.process.error_groups import first_error
 from skep.process.notifier import Notifier

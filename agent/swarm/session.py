@@ -33,7 +33,6 @@ from agent.ports.dispatcher import (
     SessionMessage,
     SessionRequest,
 )
-from agent.ports.random_source import RandomSource
 from agent.swarm.detour import Detour
 from agent.swarm.heartbeats import Heartbeats
 from agent.swarm.reachability import Unreachable, find_reachable
@@ -41,7 +40,7 @@ from agent.swarm.standby import StandbyConnection
 from skep.api.errors import Forbidden, NotFound, Overloaded, SkepError, Unauthenticated, Unavailable
 from skep.api.swarm_errors import NoLeader
 from skep.pki.channels import Credentials
-from skep.process.backoff import Backoff
+from skep.process.backoff import Backoff, RandomSource
 from skep.process.clock import Clock
 from skep.process.tasks import wait_first
 

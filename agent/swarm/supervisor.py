@@ -18,8 +18,7 @@ from agent.ports.manager_process import (
     ManagerProcess,
     ManagerReady,
 )
-from agent.ports.random_source import RandomSource
-from skep.process.backoff import Backoff
+from skep.process.backoff import Backoff, RandomSource
 from skep.process.clock import Clock
 from skep.process.manager_exit import EXIT_CODE_REMOVED
 

@@ -9,7 +9,6 @@ from typing import Never
 import structlog
 
 from agent.ports.dispatcher import DispatcherClient
-from agent.ports.random_source import RandomSource
 from skep.api.errors import SkepError
 from skep.api.types.node_volumes import (
     InventoryReport,
@@ -17,6 +16,7 @@ from skep.api.types.node_volumes import (
     build_report,
     compute_digest,
 )
+from skep.process.backoff import RandomSource
 from skep.process.clock import Clock
 from skep.process.notifier import Notifier
 

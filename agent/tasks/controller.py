@@ -13,13 +13,11 @@ from functools import partial
 
 import structlog
 
-from agent.core.secret_variables import find_env_file_targets
 from agent.core.socket_grant import build_principal
-from agent.core.task_files import TaskFile, TaskFileMount
+from agent.core.task_files import TaskFile, TaskFileMount, find_env_file_targets
 from agent.core.task_to_container import TaskContainer, get_http_port, task_name
 from agent.ports.executor import Executor, ExitStatus, RunningContainer
-from agent.ports.task_files import TaskFiles
-from agent.ports.task_sockets import TaskSockets
+from agent.ports.task_files import TaskFiles, TaskSockets
 from agent.secrets.credentials import TaskCredentials
 from agent.tasks.claimed_volumes import (
     check_claimed_volumes,
@@ -36,8 +34,8 @@ from skep.api.types.assignments import AssignedTask
 from skep.api.types.claims import CLAIM_LABEL, KEEPS_UNNAMED_LABEL
 from skep.api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, UNHEALTHY
 from skep.api.unnamed_volumes import is_unnamed_volume
-from skep.process.durations import parse_duration_ns
 from skep.process.tasks import race
+from skep.process.times import parse_duration_ns
 
 log = structlog.get_logger(__name__)
 

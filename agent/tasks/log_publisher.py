@@ -17,7 +17,7 @@ from agent.ports.dispatcher import (
     PublishLogsMessage,
     SessionClosed,
 )
-from agent.ports.task_logs import END_OF_BACKLOG, TaskLogReader
+from agent.ports.executor import END_OF_BACKLOG, TaskLogReader
 from agent.tasks.runner import TaskRunner
 from skep.api.errors import NotFound, SkepError
 from skep.api.types.assignments import AssignedTask

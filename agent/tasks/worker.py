@@ -24,14 +24,10 @@ from agent.core.task_to_container import (
     get_http_port,
 )
 from agent.overlay.sync import OverlaySync
-from agent.ports.credential_files import CredentialFiles
 from agent.ports.dispatcher import DispatcherClient, SessionClosed
-from agent.ports.executor import Executor
-from agent.ports.random_source import RandomSource
-from agent.ports.task_files import TaskFiles
-from agent.ports.task_logs import TaskLogReader
+from agent.ports.executor import Executor, TaskLogReader
+from agent.ports.task_files import CredentialFiles, TaskFiles, TaskSockets
 from agent.ports.task_records import TaskRecord, TaskRecordStore
-from agent.ports.task_sockets import TaskSockets
 from agent.secrets.credentials import TaskCredentials
 from agent.secrets.file_builder import TaskFileBuilder, has_files
 from agent.secrets.reloader import Reloader, ReloaderEnv
@@ -47,7 +43,7 @@ from skep.api.labels.change_mode import is_reloadable
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.cluster_networks import ClusterNetwork
 from skep.api.types.tasks import TaskState, TaskStatus
-from skep.process.backoff import Backoff
+from skep.process.backoff import Backoff, RandomSource
 from skep.process.clock import Clock
 from skep.process.notifier import Notifier
 from skep.process.tasks import wait_first

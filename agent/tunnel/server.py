@@ -12,11 +12,11 @@ from agent.tunnel.connection import TunnelConnection
 from protos.skep.v1.tunnel_pb2 import RequestHead
 from protos.tunnel import TunnelStream, headers_from_wire
 from skep.api.access.table import find_operation
+from skep.api.cluster_errors import REMEMBERED_EXECS, ExecInterrupted
 from skep.api.errors import Forbidden, NoSuchContainer, SkepError
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.hijack import CONNECTION_EXTENSION
 from skep.api.http.principals import PRINCIPAL_KEY, TUNNELLED_KEY
-from skep.api.tunnel_errors import REMEMBERED_EXECS, ExecInterrupted
 from skep.api.versions import split_version
 
 

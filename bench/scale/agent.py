@@ -31,10 +31,9 @@ from skep.api.types.nodes import EngineDescription, NodeDescription, Platform
 from skep.api.types.resources import ResourceObject
 from skep.api.types.tasks import ContainerStatus, TaskState, TaskStatus
 from skep.api.wire_version import VERSION, version_plugins
-from skep.pki.certificates import MANAGER_NAME
+from skep.pki.certificates import MANAGER_NAME, tls_info
 from skep.pki.channels import SESSION_PING_INTERVAL_S, Credentials, open_session_channel
 from skep.pki.ssl_context import load_credentials
-from skep.pki.tls_info import tls_info
 from skep.process.clock import SystemClock
 from skep.transport.any_stub import AnyStub
 from skep.transport.channel import Channel

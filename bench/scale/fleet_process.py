@@ -22,9 +22,9 @@ from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest
 from protos.skep.v1.ca_pb2_grpc import CAStub
 from skep.pki.certificates import new_csr
 from skep.pki.channels import Credentials
-from skep.pki.join_channel import open_join_channel
 from skep.pki.keys import key_to_pem, new_key
 from skep.pki.manager_channel import open_manager_channel
+from skep.pki.root import open_join_channel
 from skep.pki.tokens import parse_join_token
 
 _MAX_CONCURRENT_JOINS = 64

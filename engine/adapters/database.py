@@ -23,7 +23,7 @@ from sqlalchemy.exc import OperationalError, SQLAlchemyError
 
 from engine.adapters.database_tables import MIGRATIONS, RECORDS
 from engine.adapters.disk_reserve import DiskReserve
-from engine.adapters.syncfs import sync_filesystems
+from engine.adapters.filesystems import sync_filesystems
 from engine.ports.records import SYNCED_KINDS, RecordChange, RecordKind
 from skep.api.errors import Internal
 from skep.process.sqlite import NewerSchema, describe_error, find_corruption, migrate, open_database

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from pathlib import Path
@@ -10,11 +10,15 @@ from typing import Protocol
 
 from msgspec import Struct
 
+from skep.api.references import DEFAULT_DOMAIN, Reference
 from skep.api.types.registry import AuthConfig
 from skep.registry.port import AuthProvider, DelegatedAuth, Registry
 
 SMALL_FILE_BYTES = 16 << 20
 """The size limit for files read into memory, such as a Dockerfile or a `.dockerignore` file."""
+
+# The host under which clients store their Docker Hub credentials.
+_DOCKER_HUB_HOST = "registry-1.docker.io"
 
 
 class RegistryCredentials(Struct, frozen=True):
@@ -97,3 +101,34 @@ class BuildClient(Protocol):
 
         The store resolves references by digest only. Errors: Unsupported.
         """
+
+
+class BuildUploads(Protocol):
+    """Receives build contexts."""
+
+    def receive(
+        self,
+        chunks: AsyncIterator[bytes] | None,
+        credentials: Mapping[str, RegistryCredentials],
+        *,
+        is_classic: bool = False,
+    ) -> AbstractAsyncContextManager[BuildClient]:
+        """Unpack a plain or compressed tar archive, and yield a `BuildClient` that serves it.
+
+        The client serves the archive's root as both the "context" and the "dockerfile" directory.
+        Both are empty if `chunks` is None. The files are deleted when the block exits.
+
+        `credentials` are keyed by registry host. With `is_classic` (the classic builder), root owns
+        all files. Otherwise files keep their owners, and a plain-text upload is treated as the
+        Dockerfile.
+
+        Errors:  InvalidArgument for a malformed tar, Internal (disk).
+        """
+
+
+async def get_registry_auth(client: BuildClient, reference: Reference) -> AuthConfig | None:
+    """Return the client's credentials for a reference's registry."""
+    credentials = await client.credentials(
+        _DOCKER_HUB_HOST if reference.domain == DEFAULT_DOMAIN else reference.domain
+    )
+    return None if credentials is None else credentials.auth

@@ -10,6 +10,7 @@ from engine.builder.cache.directories import CacheDirectories
 from engine.builder.cache.partitions import CachePartitions
 from engine.builder.cache.store import LayerCache
 from engine.builder.classic.active_builds import ActiveBuilds
+from engine.builder.client import BuildUploads
 from engine.builder.executor.cgroups import BuildCgroups
 from engine.builder.executor.runc import ForegroundRunner
 from engine.builder.fileops.files import FileOps
@@ -17,7 +18,6 @@ from engine.builder.mounts import StepMounts
 from engine.builder.snapshots.snapshotter import StepSnapshotter
 from engine.builder.solver.running_steps import RunningSteps
 from engine.builder.sources.provider import SourceProvider
-from engine.builder.sources.uploads import BuildUploads
 from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import host_gateway
 from engine.containers.live import LiveContainers
@@ -26,7 +26,7 @@ from engine.core.runtime.id_maps import IdMaps
 from engine.events.bus import EventBus
 from engine.images.env import ImagesEnv
 from engine.ports.archiver import Archiver
-from engine.ports.pinned_paths import PinnedPaths
+from engine.ports.container_files import PinnedPaths
 from engine.settings import LiveSettings
 from skep.api.access.unrestricted import Unrestricted
 from skep.process.clock import Clock

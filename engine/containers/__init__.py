@@ -1,1 +1,1 @@
-"""Container operations, one per file."""
+"""Operations on containers. A file is named for its operation, such as `start.py`."""

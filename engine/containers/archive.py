@@ -1,4 +1,4 @@
-"""Copy files into and out of containers, for `docker cp`."""
+"""Copy files into and out of containers, for `docker cp` and `docker export`."""
 
 from __future__ import annotations
 
@@ -26,9 +26,9 @@ from engine.core.containers.container_path import (
 from engine.ports.archiver import ExtractRequest, FileInfo
 from skep.api.errors import SkepError
 
-Result = TypeVar("Result")
-
 log = structlog.get_logger(__name__)
+
+Result = TypeVar("Result")
 
 _DRAIN_TIMEOUT_S = 30.0
 
@@ -139,3 +139,11 @@ def _build_stat_header(abs_path: str, info: FileInfo) -> str:
     return encode_stat_header(
         base_name(abs_path), info.size, info.mode, info.mtime_ns, info.link_target
     )
+
+
+async def export(env: ContainersEnv, ref: str) -> AsyncIterator[bytes]:
+    """Return the tar. Errors: NoSuchContainer, RootfsUnavailable."""
+    record = env.store.resolve(ref)
+    chunks, stack = await read_and_keep_mounted(env, record, env.archiver.pack_rootfs, mounts=False)
+    publish_event(env, record, "export")
+    return RootfsStream(chunks, stack)

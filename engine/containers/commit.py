@@ -11,10 +11,9 @@ import structlog
 from engine.containers.changes import layer_paths
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
-from engine.containers.pause import pause
+from engine.containers.pause import pause, unpause
 from engine.containers.record import ContainerRecord
 from engine.containers.rootfs_view import ensure_working_directory
-from engine.containers.unpause import unpause
 from engine.core.containers.container_state import Status
 from engine.core.containers.merge import merge
 from engine.images.commit import CommitSpec, commit_image, parse_commit_reference

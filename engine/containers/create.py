@@ -24,9 +24,8 @@ from engine.core.runtime.mount_record import MountRecord
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord
 from engine.images.select_platform import choose_image
-from engine.volumes.acquire import acquire
 from engine.volumes.create import create as create_volume
-from engine.volumes.release import release
+from engine.volumes.mount import acquire, release
 from engine.volumes.remove import remove as remove_volume
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.data_root import data_root_hint

@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
-from msgspec import Struct, field
+from msgspec import UNSET, Struct, field
 from msgspec.structs import replace
 
 from engine.containers.env import ContainersEnv
-from engine.core.containers.exec_state import ExecEvent, ExecState, advance
+from engine.core.containers.exec_state import ExecEvent, ExecPhase, ExecState, advance
 from skep.api.errors import NoSuchExec
-from skep.api.types.exec import ExecCreateRequest
+from skep.api.types.exec import ExecCreateRequest, ExecInspectResponse, ProcessConfig
 
 
 class ExecInstance(Struct, frozen=True, kw_only=True):
@@ -71,4 +71,28 @@ def apply_exec_event(
     state = advance(exec_id, instance.state, event, pid=pid, exit_code=exit_code)
     return put_instance(
         env, replace(instance, state=state, directory=directory or instance.directory)
+    )
+
+
+async def exec_inspect(env: ContainersEnv, exec_id: str) -> ExecInspectResponse:
+    """Return the configuration and state of an exec instance. Errors: NoSuchExec."""
+    instance = get_instance(env, exec_id)
+    request, state = instance.request, instance.state
+    return ExecInspectResponse(
+        ID=instance.id,
+        Running=state.phase in {ExecPhase.STARTING, ExecPhase.RUNNING},
+        ExitCode=state.exit_code,
+        ProcessConfig=ProcessConfig(
+            tty=request.Tty,
+            entrypoint=instance.command[0],
+            arguments=instance.command[1:],
+            privileged=request.Privileged,
+            user=request.User or UNSET,
+        ),
+        OpenStdin=request.AttachStdin,
+        OpenStderr=request.AttachStderr,
+        OpenStdout=request.AttachStdout,
+        ContainerID=instance.container_id,
+        DetachKeys=request.DetachKeys,
+        Pid=state.pid,
     )

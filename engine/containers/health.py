@@ -31,7 +31,7 @@ from engine.ports.runtime import MonitoredProcess, MonitorStream
 from skep.api.errors import SkepError
 from skep.api.ids import new_id
 from skep.api.types.exec import ExecCreateRequest
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 log = structlog.get_logger(__name__)
 

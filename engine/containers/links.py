@@ -1,4 +1,4 @@
-"""Legacy `--link`: the /etc/hosts entries and environment variables added at container start."""
+"""Legacy `--link`: the /etc/hosts entries and variables that a link adds, and its removal."""
 
 from __future__ import annotations
 
@@ -6,7 +6,12 @@ from msgspec.structs import replace
 
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from engine.core.containers.links import build_link_environment, parse_links
+from engine.core.containers.links import (
+    build_link_environment,
+    parse_links,
+    split_link_name,
+    without_link,
+)
 from engine.networks.dns_names import DEFAULT_BRIDGE
 from skep.api.errors import Conflict, InvalidArgument, NoSuchContainer
 from skep.api.ids import short_id
@@ -72,3 +77,26 @@ def _resolve_links(
             raise LinkTargetNotRunning(target, record.name, alias)
         links.append((alias, linked, endpoint.IPAddress))
     return links
+
+
+class NotALink(Conflict):
+    """The name refers to a container, not to a link."""
+
+    def __init__(self) -> None:
+        super().__init__("Conflict, cannot remove the default link name of the container")
+
+
+async def unlink(env: ContainersEnv, ref: str) -> None:
+    """Remove a link by name, like "web/db"; a running container keeps it until its next start.
+
+    Errors:  NoSuchContainer, NotALink.
+    """
+    env.store.resolve(ref)
+    owner_name, alias = split_link_name(ref)
+    if not owner_name:
+        raise NotALink
+    owner = env.store.resolve(owner_name)
+    async with env.live.get_or_create(owner.id).lock:
+        owner = env.store.get(owner.id)
+        host_config = replace(owner.host_config, Links=without_link(owner.host_config, alias))
+        await env.store.put(replace(owner, host_config=host_config))

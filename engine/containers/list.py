@@ -35,7 +35,7 @@ from skep.api.types.containers import (
     SummaryHostConfig,
     SummaryNetworkSettings,
 )
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 
 async def list_containers(

@@ -13,9 +13,9 @@ from msgspec import Struct
 
 from engine.containers.recent_exits import RecentExits
 from engine.containers.record import ContainerRecord
+from engine.ports.host import Counters, StatsFiles, StatsTarget
 from engine.ports.log_delivery import LogConnection
 from engine.ports.runtime import MonitoredProcess, MonitorStream
-from engine.ports.stats import Counters, StatsFiles, StatsTarget
 from skep.api.types.containers import ContainerSummary
 from skep.process.notifier import ValueNotifier
 

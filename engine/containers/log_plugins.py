@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from engine.plugins.logs.core.messages import LoggerInfo
+from engine.plugins.logs.core.protocol import LoggerInfo
 from engine.plugins.logs.driver import CAPABILITY, PluginDestination, has_read_logs
 from engine.ports.plugins import PluginNotFound, Plugins
 from skep.api.errors import InvalidArgument

@@ -19,8 +19,8 @@ from engine.core.logs.log_options import is_plugin_driver, is_readable
 from engine.core.logs.log_renderer import LogQuery, LogRenderer
 from engine.ports.logs import LogCursor
 from skep.api.errors import InvalidArgument, Unsupported
-from skep.process.durations import SECOND_NS
 from skep.process.notifier import ValueNotifier
+from skep.process.times import SECOND_NS
 
 
 class LogsUnreadable(Unsupported):

@@ -7,8 +7,8 @@ from pathlib import Path
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.core.runtime.mount_record import MountRecord
-from engine.volumes.copy_up import copy_up
 from engine.volumes.env import mountpoint
+from engine.volumes.mount import copy_up
 from engine.volumes.mount import mount as mount_volume
 
 # Subpaths and images are mounted at numbered, per-container mount points on the host ("pins").

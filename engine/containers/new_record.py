@@ -25,15 +25,15 @@ from engine.core.containers import create_checks
 from engine.core.containers.container_state import LifecycleState
 from engine.core.containers.ignored_options import list_ignored_options
 from engine.core.containers.merge import command_line, merge
-from engine.core.runtime.bind_defaults import (
+from engine.core.runtime.docker_socket import is_limited_socket
+from engine.core.runtime.environment import check_cwd
+from engine.core.runtime.mount_points import plan_mounts, volumes_from_names
+from engine.core.runtime.mount_record import (
+    MountRecord,
     check_data_root_propagation,
     with_data_root_propagation,
     with_shallow_read_only,
 )
-from engine.core.runtime.docker_socket import is_limited_socket
-from engine.core.runtime.environment import check_cwd
-from engine.core.runtime.mount_points import plan_mounts, volumes_from_names
-from engine.core.runtime.mount_record import MountRecord
 from engine.docker_files.core import redirect
 from engine.images.record import ImageRecord
 from engine.images.select_platform import describe_manifest

@@ -1,4 +1,4 @@
-"""Freeze a container's processes, for `docker pause`."""
+"""Freeze and resume a container's processes, for `docker pause` and `docker unpause`."""
 
 from __future__ import annotations
 
@@ -25,3 +25,15 @@ async def pause(env: ContainersEnv, ref: str) -> None:
         record = replace(record, state=state)
         await env.store.put(record)
         publish_event(env, record, "pause")
+
+
+async def unpause(env: ContainersEnv, ref: str) -> None:
+    """Resume a container. Errors: NoSuchContainer, Conflict (it is not paused), RuntimeFailed."""
+    record = env.store.resolve(ref)
+    async with env.live.get_or_create(record.id).lock:
+        record = env.store.get(record.id)
+        state = apply_event(record.state, LifecycleEvent.UNPAUSE, record.id)
+        await env.runtime.resume(get_runtime(env, record.runtime), record.id)
+        record = replace(record, state=state)
+        await env.store.put(record)
+        publish_event(env, record, "unpause")

@@ -15,9 +15,9 @@ from engine.containers.events import publish_event
 from engine.containers.log_delivery import finish_delivery
 from engine.containers.record import ContainerRecord
 from engine.core.containers.container_state import LifecycleEvent, apply_event
-from engine.volumes.release import release
+from engine.volumes.mount import release
+from engine.volumes.mount import unmount as unmount_volume
 from engine.volumes.remove import remove as remove_volume
-from engine.volumes.unmount import unmount as unmount_volume
 from skep.api.errors import SkepError
 
 

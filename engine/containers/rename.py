@@ -10,7 +10,7 @@ from engine.containers.events import publish_event
 from engine.containers.record import ContainerRecord
 from engine.core.containers.links import with_renamed_target
 from engine.core.containers.names import check_name
-from engine.networks.rename import rename as rename_on_networks
+from engine.networks.resolver import rename as rename_on_networks
 from skep.api.errors import InvalidArgument, SkepError
 
 log = structlog.get_logger(__name__)

@@ -34,7 +34,7 @@ from engine.core.owners import find_labelled_stack
 from engine.networks.restore import restore as restore_networks
 from engine.ports.runtime import MonitoredProcess, MonitorExit
 from engine.settings import RuntimeBinary
-from engine.volumes.acquire import acquire
+from engine.volumes.mount import acquire
 from engine.volumes.mount import mount as mount_volume
 from engine.volumes.remove import remove as remove_volume
 from engine.volumes.restore import restore_plugin_mounts

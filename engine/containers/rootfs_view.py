@@ -20,7 +20,7 @@ from engine.containers.record import ContainerRecord
 from engine.containers.user_namespace import get_export_id_maps, get_id_maps
 from engine.core.containers.container_state import Status
 from engine.ports.archiver import BindMount, ByteStream, RootfsView, RunningRootfs, StoppedRootfs
-from engine.volumes.unmount import unmount as unmount_volume
+from engine.volumes.mount import unmount as unmount_volume
 from skep.api.errors import Conflict, NoSuchContainer, SkepError
 from skep.process.tasks import run_to_completion
 

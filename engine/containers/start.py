@@ -1,15 +1,18 @@
-"""Start a container, for `docker start` and `docker run`."""
+"""Start a container, for `docker start`, `docker run` and `docker restart`."""
 
 from __future__ import annotations
 
 from contextlib import nullcontext
 
 from engine.containers.env import ContainersEnv
+from engine.containers.events import publish_event
 from engine.containers.launch import launch
 from engine.containers.log_delivery import prepare_delivery
 from engine.containers.removal import auto_remove
+from engine.containers.stop import stop
 from engine.containers.supervise import supervise
 from engine.core.containers.container_state import LifecycleEvent, next_status
+from skep.api.errors import NotModified
 from skep.process.tasks import run_to_completion
 
 
@@ -47,3 +50,23 @@ def _reset_restart_state(env: ContainersEnv, container_id: str) -> None:
     live.stop_requested = False
     live.failures = 0
     live.restart_attempts = 0
+
+
+async def restart(
+    env: ContainersEnv, ref: str, *, timeout_s: int | None = None, signal: str = ""
+) -> None:
+    """Stop the container and start it again; AutoRemove does not apply to this stop.
+
+    Errors:  as `stop` and `start`.
+    """
+    record = env.store.resolve(ref)
+    live = env.live.get_or_create(record.id)
+    live.skip_auto_remove = True
+    try:
+        await stop(env, record.id, timeout_s=timeout_s, signal=signal)
+    except NotModified:
+        pass  # the container was already stopped
+    finally:
+        live.skip_auto_remove = False
+    await start(env, record.id)
+    publish_event(env, env.store.get(record.id), "restart")

@@ -28,7 +28,7 @@ from engine.core.containers.restart import back_off_s, resets_back_off, should_r
 from engine.networks.close_sandbox import publish_disconnect_events
 from engine.ports.runtime import MonitoredProcess, MonitorExit
 from skep.api.errors import SkepError, Unavailable
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 log = structlog.get_logger(__name__)
 

@@ -13,7 +13,7 @@ from engine.containers.mounts import release_mounts
 from engine.containers.record import ContainerRecord
 from engine.networks.close_sandbox import close_sandbox
 from engine.settings import RuntimeBinary
-from engine.volumes.unmount import unmount as unmount_volume
+from engine.volumes.mount import unmount as unmount_volume
 from skep.api.errors import SkepError
 
 log = structlog.get_logger(__name__)

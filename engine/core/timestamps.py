@@ -6,7 +6,7 @@ import re
 from datetime import UTC, datetime, timedelta, timezone
 
 from skep.api.errors import InvalidArgument
-from skep.process.durations import SECOND_NS, parse_duration_ns
+from skep.process.times import SECOND_NS, parse_duration_ns
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MAX_NS = int((datetime.max.replace(tzinfo=UTC) - _EPOCH).total_seconds()) * SECOND_NS - 1

@@ -1,4 +1,4 @@
-"""Validate the names and options of `local` volumes, and convert the options to a mount."""
+"""Validate the names and options of `local` volumes, convert options to mounts, match filters."""
 
 from __future__ import annotations
 
@@ -7,6 +7,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 from skep.api.errors import InvalidArgument, NotFound
+from skep.api.filters import Filters
+from skep.api.name_patterns import matches_any
 
 ANONYMOUS_LABEL = "com.docker.volume.anonymous"
 DRIVER = "local"
@@ -60,6 +62,9 @@ _ADDRESS_OPTIONS = {
     "smb3": ("addr", "ip"),
 }
 _SECRET_OPTION = re.compile(r"(^|,)(pass|password|password2)=[^,]*")
+
+LIST_KEYS = frozenset({"dangling", "driver", "label", "name"})
+PRUNE_KEYS = frozenset({"all", "label", "label!"})
 
 
 class InvalidVolumeName(InvalidArgument):
@@ -182,3 +187,9 @@ def redact_passwords(data: str) -> str:
 
 def _is_bind(options: Mapping[str, str]) -> bool:
     return bool({"bind", "rbind"}.intersection(options.get("o", "").split(",")))
+
+
+def matches_name(filters: Filters, name: str) -> bool:
+    """Return whether a name matches any `name` filter; True if there is none."""
+    patterns = filters.get("name", ())
+    return not patterns or matches_any(name, patterns)

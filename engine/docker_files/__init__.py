@@ -1,10 +1,9 @@
 """Docker's files and paths, for programs that read the disk: `json-log-files` and `docker-paths`.
 
-    setup.py        apply both settings at the daemon's start
+    setup.py        apply both settings at the daemon's start, and mount the JSON logs
     json_logs.py    follow each container's log, and copy it as JSON lines
     json_file.py    append to one JSON log exactly once, and rotate it
     journal.py      the write-ahead journal of that file
-    host_mount.py   show the JSON logs at /var/lib/docker/containers
     core/           convert log records; render config.v2.json; redirect bind mounts
 
 Decision 0061 explains the design.

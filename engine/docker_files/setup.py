@@ -5,15 +5,17 @@ from __future__ import annotations
 import shutil
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
+from pathlib import Path
 
 import structlog
 
+from engine.adapters.mounts import detach
 from engine.containers.env import ContainersEnv
-from engine.docker_files.host_mount import mount_logs, unmount_logs
 from engine.docker_files.json_logs import JsonLogWriters
 from engine.settings import Settings
-from skep.api.data_root import JSON_LOGS_DIRECTORY, JSON_LOGS_MARKER
+from skep.api.data_root import DOCKER_DATA_ROOT, JSON_LOGS_DIRECTORY, JSON_LOGS_MARKER
 from skep.api.errors import Conflict
+from skep.process import linux
 from skep.process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
@@ -22,6 +24,9 @@ _THREADS = 2
 # dockerd sets 0710 on its directory. That fails on the read-only mount, so dockerd refuses to
 # start, and cannot mistake the volumes and layers of its hidden containers for unused ones.
 _DIRECTORY_MODE = 0o750
+
+_DOCKER_LOGS = Path(DOCKER_DATA_ROOT, "containers")
+_DOCKER_PID_FILE = Path("/run/docker.pid")
 
 
 async def set_up(env: ContainersEnv, resources: AsyncExitStack) -> None:
@@ -50,6 +55,47 @@ def _prepare_directories(settings: Settings) -> None:
     if settings.json_log_files and settings.docker_paths:
         mount_logs(logs, settings.data_root)
     else:
-        unmount_logs(logs)
+        _unmount_logs(logs)
     if not settings.json_log_files:
         (logs / JSON_LOGS_MARKER).unlink()
+
+
+def mount_logs(directory: Path, data_root: Path) -> None:
+    """Mount the directory of the JSON logs, unless it is mounted. Errors: Conflict, OSError.
+
+    A read-only bind mount covers Docker's directory and changes no file in it. The mount outlives
+    the daemon, because a shipper forgets its position in a file that disappears.
+    """
+    if not _is_mounted(directory):
+        if _is_dockerd_running():
+            raise Conflict(
+                f"dockerd is running, and may use {_DOCKER_LOGS}: stop it, and restart Skep"
+            )
+        if _DOCKER_LOGS.resolve().is_relative_to(data_root.resolve()):
+            raise Conflict(f"{_DOCKER_LOGS} is in Skep's data root: let shippers read {directory}")
+        if (_DOCKER_LOGS / JSON_LOGS_MARKER).exists():
+            detach(_DOCKER_LOGS)  # the logs of an earlier data root
+        for path in (_DOCKER_LOGS.parent, _DOCKER_LOGS):
+            path.mkdir(mode=0o710, exist_ok=True)
+        linux.mount(str(directory), _DOCKER_LOGS, None, linux.MS_BIND, None)
+    linux.mount(None, _DOCKER_LOGS, None, linux.MS_BIND | linux.MS_REMOUNT | linux.MS_RDONLY, None)
+
+
+def _unmount_logs(directory: Path) -> None:
+    """Undo `mount_logs` of this directory. Errors: OSError."""
+    if _is_mounted(directory):
+        detach(_DOCKER_LOGS)
+
+
+def _is_mounted(directory: Path) -> bool:
+    try:
+        return _DOCKER_LOGS.samefile(directory)
+    except OSError:
+        return False
+
+
+def _is_dockerd_running() -> bool:
+    try:
+        return Path(f"/proc/{int(_DOCKER_PID_FILE.read_text())}/comm").read_text() == "dockerd\n"
+    except (OSError, ValueError):
+        return False

@@ -11,7 +11,7 @@ import structlog
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.types.events import EventActor, EventMessage
 from skep.process.clock import Clock
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 log = structlog.get_logger(__name__)
 

@@ -13,7 +13,7 @@ from skep.api.access.unrestricted import Unrestricted
 from skep.api.errors import InvalidArgument
 from skep.api.types.events import EventMessage
 from skep.process.clock import Clock
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 _ENCODER = msgspec.json.Encoder()
 _TYPES_WITH_LEGACY_FIELDS = frozenset({"container", "image"})

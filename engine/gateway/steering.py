@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Mapping
 import structlog
 
 from engine.core.networks.nft_batch import delete_table_script
-from engine.core.overlay.difference_lines import format_differences
+from engine.core.overlay.overlay import format_differences
 from engine.gateway.core.tables import (
     CLIENT_TABLE,
     OPEN_PORTS_TABLE,

@@ -1,1 +1,1 @@
-"""Operations on images, one per file."""
+"""Operations on images. A file is named for its operation, such as `pull.py`."""

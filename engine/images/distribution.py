@@ -1,8 +1,9 @@
-"""Inspect an image in its registry without pulling it (`GET /distribution/{name}/json`)."""
+"""Query a registry without pulling: inspect an image, log in, and search."""
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Collection, Mapping
 
 from msgspec import Struct, field
 
@@ -10,10 +11,18 @@ from engine.core.images.image_config import MAX_CONFIG_BYTES, parse_image_config
 from engine.core.images.pull_plan import check_media_type
 from engine.images.env import ImagesEnv
 from skep.api.references import Reference, parse_normalized
-from skep.api.types.registry import AuthConfig
+from skep.api.types.registry import AuthConfig, AuthResponse
+from skep.registry.core.auth import expand_auth_field, registry_domain
 from skep.registry.core.errors import RegistryUnreachable
 from skep.registry.core.manifest import Descriptor, ImageIndex, OciPlatform, parse_manifest
 from skep.registry.core.media_types import is_config
+from skep.registry.core.search import (
+    SearchResult,
+    build_search_query,
+    check_filters,
+    matches_filters,
+    split_term,
+)
 
 TIMEOUT_S = 20.0
 """Timeout for the whole lookup. `docker service create` blocks until the lookup finishes.
@@ -64,3 +73,31 @@ async def _inspect(
     else:
         platforms = []
     return DistributionInspect(descriptor, platforms)
+
+
+async def login(env: ImagesEnv, auth: AuthConfig) -> AuthResponse:
+    """Log in to the registry, and return its identity token, if any. Nothing is stored.
+
+    Errors:  LoginFailed (401), Internal (registry unreachable).
+    """
+    await env.check_registry(parse_normalized(f"{registry_domain(auth.serveraddress)}/x").domain)
+    return AuthResponse("Login Succeeded", await env.registry.login(expand_auth_field(auth)))
+
+
+async def search(
+    env: ImagesEnv,
+    term: str,
+    limit: int,
+    filters: Mapping[str, Collection[str]],
+    auth: AuthConfig | None,
+) -> list[SearchResult]:
+    """Search Docker Hub, or the registry named before the first slash.
+
+    A `limit` of 0 selects the default.
+    Errors:  InvalidArgument, SearchNotSupported, Internal (network or registry error).
+    """
+    check_filters(filters)
+    domain, repository_term = split_term(term)
+    await env.check_registry(domain)
+    results = await env.registry.search(domain, build_search_query(repository_term, limit), auth)
+    return [result for result in results if matches_filters(result, filters)]

@@ -9,7 +9,7 @@ from engine.images.record import ImageRecord
 from engine.images.select_platform import choose_image
 from skep.api.references import parse_normalized
 from skep.api.types.images import ImageHistoryItem
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 from skep.registry.core.manifest import OciPlatform
 
 _MISSING_ID = "<missing>"

@@ -23,7 +23,7 @@ from engine.images.manifests import summarize_manifests
 from engine.images.record import ImageRecord
 from skep.api.references import Reference
 from skep.api.types.images import ImageSummary
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 CONTAINER_COUNT_SINCE = (1, 51)
 _NONE_TAGS_REMOVED_IN = (1, 43)

@@ -18,7 +18,7 @@ from engine.images.progress import NO_PROGRESS, ProgressOutput
 from engine.images.record import ImageRecord, IndexEntry
 from engine.images.register import LayerBlob, register_image, unpack_layers
 from engine.images.release import release
-from engine.images.tag_index import rollback_on_failure, tag_index
+from engine.images.tag import rollback_on_failure, tag_index
 from engine.ports.storage import StagedArchive
 from skep.api.errors import InvalidArgument, NotFound
 from skep.api.ids import short_id

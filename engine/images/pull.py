@@ -29,7 +29,7 @@ from engine.images.record import ImageRecord, IndexEntry, IndexRecord
 from engine.images.register import create_record, put_image, single_chunk
 from engine.images.release import release
 from engine.images.reuse import may_reuse_blob
-from engine.images.tag_index import tag_index
+from engine.images.tag import tag_index
 from engine.ports.storage import Layer
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import InvalidArgument, NoSpaceLeft, NotFound

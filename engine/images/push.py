@@ -7,9 +7,9 @@ from collections.abc import Awaitable, Callable
 from contextlib import ExitStack
 from dataclasses import dataclass
 
+from engine.core.images.index_document import attested_digest
 from engine.core.images.platform import format_platform
 from engine.core.images.push_plan import build_manifest, encode_manifest, find_repository_references
-from engine.images.attested_tag import fetch_attested_index
 from engine.images.env import ImagesEnv
 from engine.images.progress import NO_PROGRESS, ProgressOutput
 from engine.images.push_index import push_index, reduce_index
@@ -23,7 +23,7 @@ from engine.images.upload import (
     push_blob,
     push_layer,
 )
-from skep.api.errors import InvalidArgument, NotFound
+from skep.api.errors import InvalidArgument, NotFound, SkepError
 from skep.api.ids import short_id
 from skep.api.references import Reference, parse_normalized
 from skep.api.types.registry import AuthConfig
@@ -32,6 +32,7 @@ from skep.registry.core.digest import digest_of
 from skep.registry.core.manifest import (
     DOCKER_MANIFEST,
     OCI_MANIFEST,
+    ImageIndex,
     Manifest,
     OciPlatform,
     parse_manifest,
@@ -154,7 +155,9 @@ async def _push_one(
     with env.store.holding([*image.blobs, *image.chain_ids, *(index.blobs if index else ())]):
         if index is not None:
             document, media_type = await push_index(env, target, index, progress)
-        elif manifest_hook is None and (attested := await fetch_attested_index(env, target, image)):
+        elif manifest_hook is None and (
+            attested := await _fetch_attested_index(env, target, image)
+        ):
             document, media_type = attested
             for diff_id in image.diff_ids:
                 progress.report_step("Layer already exists", short_id(diff_id))
@@ -238,3 +241,28 @@ def _read_original_manifest(env: ImagesEnv, image: ImageRecord) -> _OriginalMani
     if [layer.digest for layer in manifest.layers] != image.layer_digests:
         return _OriginalManifest()
     return _OriginalManifest(manifest, document)
+
+
+async def _fetch_attested_index(
+    env: ImagesEnv, target: PushTarget, image: ImageRecord
+) -> tuple[bytes, str] | None:
+    """Fetch the remote tag's index if it lists only this image and its attestations.
+
+    Returns the index document and its media type, or None for any other tag. Older versions of
+    buildx push the result of a build a second time, and that push would otherwise replace the index
+    and drop the attestations.
+    """
+    prefix = f"{target.reference.bare()}@"
+    repo_digests = [name for name in env.store.references(image.id) if name.startswith(prefix)]
+    if not repo_digests:
+        return None
+    try:
+        fetched = await env.registry.manifest(target.reference, target.auth)
+        index = parse_manifest(fetched.document)
+    except SkepError:
+        return None
+    if prefix + fetched.digest not in repo_digests or not isinstance(index, ImageIndex):
+        return None
+    images = [manifest for manifest in index.manifests if not attested_digest(manifest)]
+    is_attested_image = len(images) == 1 and len(index.manifests) > 1
+    return (fetched.document, fetched.media_type) if is_attested_image else None

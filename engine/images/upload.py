@@ -14,7 +14,8 @@ from engine.ports.storage import CompressedStream
 from skep.api.ids import short_id
 from skep.api.references import Reference
 from skep.api.types.registry import AuthConfig
-from skep.registry.core.digest import is_canonical
+from skep.registry.core.digest import digest_of, is_canonical
+from skep.registry.port import Registry
 
 _MAGIC_BYTES = 4
 
@@ -172,3 +173,23 @@ def _familiar_path(reference: Reference, repository: str) -> str:
     return Reference(reference.domain, repository).familiar_name.removeprefix(
         f"{reference.domain}/"
     )
+
+
+class BytesBlobSource:
+    """Implements `BlobSource`."""
+
+    def __init__(self, content: bytes) -> None:
+        self._content = content
+
+    async def chunks(self) -> AsyncIterator[bytes]:
+        """Yield the content."""
+        yield self._content
+
+    def descriptor(self) -> tuple[str, int]:
+        """Return (digest, size) of the content."""
+        return digest_of(self._content), len(self._content)
+
+
+async def upload_document(registry: Registry, target: PushTarget, content: bytes) -> None:
+    """Push a document as a blob. Errors: the registry's errors."""
+    await registry.upload(target.reference, BytesBlobSource(content), target.auth)

@@ -1,1 +1,1 @@
-"""Operations on networks and sandboxes, one per file."""
+"""Operations on networks and sandboxes. A file is named for its operation, such as `connect.py`."""

@@ -10,12 +10,12 @@ from engine.networks.endpoint import create_endpoint, release_endpoint
 from engine.networks.env import NetworksEnv
 from engine.networks.events import publish_event
 from engine.networks.open_sandbox import to_sandbox, without_operational_data
-from engine.networks.overlap import check_no_overlap
 from engine.networks.publish import release_ports
 from engine.networks.reconfigure import apply_routes_and_ports, update_endpoints
 from engine.networks.record import NetworkRecord, SandboxRecord
 from engine.networks.resolver import needs_resolver, open_resolver
 from engine.networks.sandbox import Sandbox
+from engine.networks.subnets import check_no_overlap
 from skep.api.errors import AmbiguousPrefix, Conflict, Forbidden, NoSuchNetwork
 from skep.api.types.networks import EndpointSettings
 

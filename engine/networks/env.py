@@ -8,8 +8,7 @@ from engine.events.bus import EventBus
 from engine.networks.drivers import Drivers
 from engine.networks.pending_repairs import PendingRepairs
 from engine.networks.store import NetworkStore
-from engine.ports.name_server import NameServers
-from engine.ports.network import Firewall, Links, PortReservations
+from engine.ports.network import Firewall, Links, NameServers, PortReservations
 from engine.settings import LiveSettings
 
 

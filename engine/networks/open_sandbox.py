@@ -24,7 +24,6 @@ from engine.networks.endpoint import create_endpoint, release_endpoint
 from engine.networks.env import NetworksEnv
 from engine.networks.events import publish_event
 from engine.networks.gateway_bridge import create_gwbridge_endpoint, ensure_gwbridge, needs_gwbridge
-from engine.networks.overlap import check_no_overlap
 from engine.networks.publish import (
     PublishingFailed,
     build_port_map,
@@ -35,6 +34,7 @@ from engine.networks.publish import (
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.networks.resolver import open_resolver
 from engine.networks.sandbox import Sandbox, SandboxRequest
+from engine.networks.subnets import check_no_overlap
 from engine.ports.network import UserNamespace
 from skep.api.errors import SkepError
 from skep.process.error_groups import unwrap_group

@@ -1,8 +1,10 @@
-"""Start the embedded DNS server of a sandbox on user-defined networks."""
+"""Start a sandbox's embedded DNS server, and rename its container in DNS."""
 
 from __future__ import annotations
 
 from itertools import count
+
+from msgspec.structs import replace
 
 from engine.core.networks.dns import Forward
 from engine.core.networks.dns_cache import AnswerCache
@@ -35,3 +37,24 @@ async def open_resolver(env: NetworksEnv, record: SandboxRecord) -> None:
 
     path = env.links.namespace_path(container_id)
     await env.name_servers.open(container_id, path, handle_query, lambda: record.nameservers)
+
+
+async def rename(env: NetworksEnv, container_id: str, name: str) -> None:
+    """Replace a container's name, if it has a sandbox.
+
+    Errors:  Internal; the old name is kept on error.
+    """
+    async with env.store.lock(container_id):
+        old_sandbox = env.store.sandbox(container_id)
+        if old_sandbox is None:
+            return
+        endpoints = []
+        for endpoint in old_sandbox.endpoints:
+            names = [
+                name if dns_name == old_sandbox.container_name else dns_name
+                for dns_name in endpoint.settings.DNSNames or []
+            ]
+            settings = replace(endpoint.settings, DNSNames=names or None)
+            endpoints.append(replace(endpoint, settings=settings))
+        new_sandbox = replace(old_sandbox, container_name=name, endpoints=endpoints)
+        await env.store.replace_sandbox(old_sandbox, new_sandbox)

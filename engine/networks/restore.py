@@ -1,4 +1,4 @@
-"""Reconcile the kernel with the network records when the daemon starts."""
+"""Reconcile the kernel with the network records at the daemon's start, and clean up at its end."""
 
 from __future__ import annotations
 
@@ -11,13 +11,14 @@ import structlog
 
 from engine.core.networks.bindings import PortInUse
 from engine.core.networks.firewall import PortMapping
+from engine.networks.bridge import widen_gwbridge_routes
 from engine.networks.endpoint import claim_endpoint
 from engine.networks.env import NetworksEnv
 from engine.networks.predefined import ensure_predefined
 from engine.networks.publish import forward_ports, needs_userland_proxy
 from engine.networks.record import SandboxRecord
 from engine.networks.resolver import open_resolver
-from engine.networks.sandbox import SYSTEM_SANDBOXES
+from engine.networks.sandbox import INGRESS_SANDBOX, SYSTEM_SANDBOXES
 from skep.api.errors import Internal, SkepError
 
 log = structlog.get_logger(__name__)
@@ -161,3 +162,19 @@ async def _remove_orphaned_namespaces(
     for container_id in await env.links.list_namespaces() - live_ids:
         await env.links.close_namespace(container_id, [])
         log.info("network.namespace_removed", container_id=container_id)
+
+
+async def shut_down(env: NetworksEnv) -> None:
+    """Remove our nftables table, and our rules in other tables, if no sandbox is open.
+
+    `restore` recreates them at the next startup. With `live-restore`, the HTTP gateway keeps
+    running, so its sandbox is treated like a container's.
+    Errors:  Internal.
+    """
+    removable_ids = {INGRESS_SANDBOX} if env.settings.current.live_restore else SYSTEM_SANDBOXES
+    if any(sandbox.container_id not in removable_ids for sandbox in env.store.all_sandboxes()):
+        await widen_gwbridge_routes(env)
+        return
+    for driver in reversed(env.drivers.all()):
+        await driver.shut_down()
+    await env.firewall.remove_table()

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
+from itertools import combinations
 
 from msgspec.structs import replace
 
 from engine.networks.env import NetworksEnv
-from engine.networks.record import SubnetRecord
+from engine.networks.record import LOCAL, NetworkRecord, SubnetRecord
 from skep.api.addresses import first_address, overlaps, parse_cidr, parse_ip
 from skep.api.errors import Forbidden, InvalidArgument
 from skep.api.ids import new_id
@@ -162,3 +163,30 @@ def _parse_address(field: str, text: str, network: IPv4Network | IPv6Network) ->
     if address not in network:
         raise InvalidPool(field, text, f"parent subnet {network} doesn't contain this address")
     return str(address)
+
+
+class SubnetsOverlap(Forbidden):
+    """Two networks of a container have overlapping subnets.
+
+    Local networks never overlap. But managers choose the subnets of cluster networks without
+    knowing a node's local subnets.
+    """
+
+    def __init__(self, network: str, subnet: str, other: str, other_subnet: str) -> None:
+        super().__init__(
+            f"cannot program an address of {subnet} (network {network}) in sandbox interface "
+            f"because it conflicts with existing route {other_subnet} (network {other})"
+        )
+
+
+def check_no_overlap(networks: Iterable[NetworkRecord]) -> None:
+    """Reject networks of one container whose subnets overlap. Errors: SubnetsOverlap."""
+    for other, network in combinations(networks, 2):
+        if other.scope == network.scope == LOCAL:
+            continue
+        for subnet in network.subnets:
+            for other_subnet in other.subnets:
+                if overlaps(subnet.subnet, [other_subnet.subnet]):
+                    raise SubnetsOverlap(
+                        network.name, subnet.subnet, other.name, other_subnet.subnet
+                    )

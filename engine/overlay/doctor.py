@@ -7,9 +7,8 @@ from contextlib import AsyncExitStack
 
 from engine.core.overlay import esp
 from engine.core.overlay.balance import TABLE
-from engine.core.overlay.difference_lines import format_differences
 from engine.core.overlay.discovery import build_service_entries
-from engine.core.overlay.overlay import TablesChange, diff_tables
+from engine.core.overlay.overlay import TablesChange, diff_tables, format_differences
 from engine.networks.record import NetworkRecord, SandboxRecord
 from engine.networks.resolver import needs_resolver
 from engine.networks.sandbox import GATEWAY_SANDBOX

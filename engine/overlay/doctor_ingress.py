@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from engine.core.overlay.difference_lines import format_differences
 from engine.core.overlay.mesh import Port
+from engine.core.overlay.overlay import format_differences
 from engine.networks.record import NetworkRecord
 from engine.networks.sandbox import HOST_NETNS, INGRESS_SANDBOX
 from engine.overlay.env import OverlayEnv

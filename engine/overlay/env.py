@@ -8,8 +8,7 @@ from engine.networks.env import NetworksEnv
 from engine.networks.store import NetworkStore
 from engine.overlay.state import OverlayState
 from engine.ports.flows import TrackedFlows
-from engine.ports.name_server import NameServers
-from engine.ports.network import Firewall, Links, PortReservations
+from engine.ports.network import Firewall, Links, NameServers, PortReservations
 from engine.ports.overlay import Encryption, HealthPorts, NftRunner, OverlayNamespaces
 from engine.settings import LiveSettings
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import structlog
 
-from engine.core.overlay.path_mtu import compute_inner_mtu, fit_to_family
+from engine.core.overlay.overlay import compute_inner_mtu, fit_to_family
 from engine.networks.record import NetworkRecord, SandboxRecord
 from engine.overlay.encryption import is_encrypted
 from engine.overlay.env import OverlayEnv

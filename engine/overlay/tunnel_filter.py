@@ -6,7 +6,7 @@ from collections.abc import Collection
 
 import structlog
 
-from engine.core.overlay.difference_lines import format_differences
+from engine.core.overlay.overlay import format_differences
 from engine.core.overlay.tunnel_filter import TunnelFilter
 from engine.networks.record import NetworkRecord
 from engine.networks.sandbox import HOST_NETNS

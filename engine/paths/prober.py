@@ -16,9 +16,8 @@ from engine.overlay.env import OverlayEnv
 from engine.paths.core.monitor import PathMonitor
 from engine.paths.core.path import TICK_S, Path
 from engine.paths.core.routes import PathKey
-from engine.paths.machines import is_machine_up
 from engine.paths.networks import ProbedNetworks
-from engine.paths.sockets import TunnelSockets
+from engine.paths.sockets import TunnelSockets, is_machine_up
 from engine.paths.withdraw import TargetWithdrawal
 from skep.api.types.node_health import BrokenPath, PathFault
 from skep.process.clock import Clock

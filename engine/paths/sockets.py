@@ -1,4 +1,4 @@
-"""Packet sockets on the VXLAN devices of overlay networks, which send probes and read answers.
+"""The sockets that probe overlay tunnels, and the machines at their ends.
 
 A probe enters the tunnel as a container's frame would, so it meets the same forwarding entries,
 encryption and firewalls.
@@ -6,6 +6,7 @@ encryption and firewalls.
 
 from __future__ import annotations
 
+import asyncio
 import ctypes
 import errno
 import fcntl
@@ -20,7 +21,9 @@ from pathlib import Path
 from engine.adapters.network.host_links import translate_errors
 from engine.adapters.network.netns import enter_network
 from engine.adapters.own_thread import run_in_new_thread
+from engine.paths.core.frames import ECHO_REPLY, ICMP, build_echo_request
 from engine.paths.core.socket_filters import INSTRUCTION, build_answer_filter, build_traffic_filter
+from skep.api.addresses import get_ip_version
 from skep.process.tasks import finish_in_thread
 
 _ETH_P_ALL = 0x0003
@@ -34,6 +37,10 @@ _TRAFFIC_BUFFER_BYTES = 32 << 10
 _MAX_ANSWERS_PER_READ, _MAX_SAMPLES_PER_READ = 2048, 128
 _FRAME_BYTES = 128
 _DEVICE_GONE_ERRNOS = {errno.ENXIO, errno.ENODEV, errno.ENETDOWN}
+
+# The managers' port, which firewalls between nodes leave open. A worker refuses the connection.
+_MANAGER_PORT = 2377
+_MACHINE_TIMEOUT_S = 0.7
 
 
 @dataclass(frozen=True, slots=True)
@@ -170,3 +177,32 @@ def _drain(opened: socket.socket, limit: int) -> Iterator[bytes]:
     with suppress(OSError):
         for _ in range(limit):
             yield opened.recv(_FRAME_BYTES)
+
+
+async def is_machine_up(address: str) -> bool:
+    """Return whether the machine answers a ping, or else a TCP connection."""
+    for check in (_ping, _connect):
+        with suppress(OSError):
+            async with asyncio.timeout(_MACHINE_TIMEOUT_S):
+                await check(address)
+            return True
+    return False
+
+
+async def _ping(address: str) -> None:
+    version = get_ip_version(address)
+    family = socket.AF_INET if version == 4 else socket.AF_INET6
+    with socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, ICMP[version]) as raw:
+        raw.connect((address, 0))
+        raw.send(build_echo_request(version))
+        while True:
+            packet = await asyncio.get_running_loop().sock_recv(raw, 128)
+            start = 4 * (packet[0] & 0x0F) if version == 4 else 0  # IPv4 includes its header
+            if packet[start] == ECHO_REPLY[version]:
+                return
+
+
+async def _connect(address: str) -> None:
+    with suppress(ConnectionRefusedError):
+        _, writer = await asyncio.open_connection(address, _MANAGER_PORT)
+        writer.close()

@@ -22,8 +22,8 @@ from typing import Final, TypeVar, TypeVarTuple
 import msgspec
 import structlog
 
+from engine.adapters.filesystems import sync_filesystems
 from engine.adapters.images.rootfs_directory import allow_traversal
-from engine.adapters.syncfs import sync_filesystems
 from engine.adapters.tree_delete import delete_tree_best_effort
 from engine.plugins.core.paths import PluginPaths, resolve_host_path
 from engine.plugins.core.record import PluginRecord

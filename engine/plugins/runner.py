@@ -19,7 +19,7 @@ from engine.plugins.core.record import PluginRecord
 from engine.plugins.disk import PluginDisk, run_on_disk
 from engine.plugins.mounts import detach_dead_mounts, make_shared, unmount_tree
 from engine.ports.bundles import Bundles
-from engine.ports.kernel import Kernel
+from engine.ports.host import Kernel
 from engine.ports.runtime import Monitor, MonitoredProcess, MonitorSpec, OciRuntime
 from engine.settings import LiveSettings
 from skep.api.errors import InvalidArgument

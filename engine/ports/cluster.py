@@ -1,10 +1,14 @@
-"""The node's swarm status, which the engine reports but does not manage."""
+"""The swarm's status and volumes, which the engine serves but does not manage."""
 
 from __future__ import annotations
 
 from typing import Protocol
 
+from starlette.responses import Response
+
+from skep.api.filters import Filters
 from skep.api.types.swarm import SwarmInfo
+from skep.api.types.volumes import Volume, VolumeListResponse
 
 
 class ClusterProvider(Protocol):
@@ -29,3 +33,19 @@ class NoCluster:
     async def info(self) -> SwarmInfo:
         """Return the field's value for an engine without a cluster."""
         return SwarmInfo()
+
+
+class ClusterVolumes(Protocol):
+    """The cluster volumes as one request's user sees them; the agent implements it."""
+
+    async def extend_list(self, local: VolumeListResponse, filters: Filters) -> VolumeListResponse:
+        """Add the matching cluster volumes to a list, or else a warning."""
+        ...
+
+    async def find(self, ref: str) -> Volume | None:
+        """Return a cluster volume; None if there is none, or if the manager does not answer."""
+        ...
+
+    async def forward(self, ref: str, body: bytes = b"") -> Response:
+        """Let the managers serve the request for `/volumes/{ref}`. Errors: Unavailable."""
+        ...

@@ -1,4 +1,4 @@
-"""The interface to the files that the engine generates for a container, such as /etc/hosts.
+"""Interfaces to a container's files: generated ones like /etc/hosts, its rootfs, pinned paths.
 
 It also reads the host files from which they are derived.
 """
@@ -74,3 +74,68 @@ class ContainerFiles(Protocol):
 
     def hostname(self) -> str:
         """Return the host's name."""
+
+
+class Rootfs(Protocol):
+    """Paths are absolute within the container; symlinks resolve as if `root` were /.
+
+    Created files belong to the containers' root user.
+    """
+
+    async def read(self, root: Path, path: str, limit: int = 4 << 20) -> bytes:
+        """Return a regular file's content up to a limit; b"" if there is no such file.
+
+        A directory, a device, a pipe or an unreadable file counts as missing.
+        """
+
+    async def read_all(self, root: Path, *paths: str) -> list[bytes]:
+        """Return the contents of several files, as `read` does."""
+
+    async def make_directory(self, root: Path, path: str) -> None:
+        """Create a missing directory with its parents, owned by root, mode 0755.
+
+        Errors:  InvalidArgument if a component of the path is a file.
+        """
+
+    async def make_mount_point(self, root: Path, path: str, *, is_file: bool) -> None:
+        """Create an empty file or directory as a mount point, if the path does not exist.
+
+        Errors:  InvalidArgument if a component of the path is a file.
+        """
+
+    async def add_standard_files(self, root: Path) -> None:
+        """Create the files of Docker's init layer, such as /etc/mtab, where the image allows it."""
+
+
+class PinnedPaths(Protocol):
+    """Bind mounts below the exec root, identified by container id and mount number.
+
+    The OCI runtime mounts by path. After the engine has validated a path, another container that
+    shares the volume could replace it with a symlink. So the engine bind-mounts an open descriptor,
+    which cannot be redirected, and gives the runtime that mount's path.
+    """
+
+    async def pin(
+        self, container_id: str, number: int, base: Path, subpath: str, *, is_root: bool = False
+    ) -> Path:
+        """Mount `subpath` of `base`, a directory or a file, and return the mount's path.
+
+        Symlinks that escape from `base` are rejected. With `is_root`, `base` acts as a chroot
+        instead, and absolute symlinks resolve inside it.
+
+        Errors:  NotFound, InvalidArgument, Internal.
+        """
+
+    async def pin_read_only(
+        self, container_id: str, number: int, source: str, *, is_recursive: bool
+    ) -> Path:
+        """Mount a host path read-only, and return the path for the runtime. Errors: Internal."""
+
+    async def create_mount_point(self, container_id: str, number: int) -> Path:
+        """Return a new empty directory to use as a mount point. Errors: Internal."""
+
+    async def release(self, container_id: str) -> None:
+        """Unmount and delete all of a container's pinned paths, if any. Errors: Internal."""
+
+    async def list_ids(self) -> set[str]:
+        """Return the ids of the containers that have pinned paths."""

@@ -1,9 +1,16 @@
-"""Host properties for GET /version and GET /info."""
+"""Interfaces to the host: its properties, kernel features, devices, processes and counters."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Protocol
+
+from msgspec import Struct
+
+from engine.core.runtime.cdi import CdiSpec
+from engine.core.runtime.kernel_features import Device, KernelFeatures
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,3 +82,80 @@ class Host(Protocol):
 
     def count_open_files(self) -> int:
         """Return the number of descriptors that this process has open."""
+
+
+class Kernel(Protocol):
+    """Reports the kernel's features and the host's devices."""
+
+    def features(self) -> KernelFeatures:
+        """Return the kernel's features, which are read once and cached."""
+
+    def is_slice_active(self, path: str) -> bool:
+        """Return whether systemd has created the slice at this path; True without systemd."""
+        ...
+
+    async def list_devices(self) -> Sequence[Device]:
+        """Return every device node below /dev, for a privileged container."""
+
+    async def find_devices(self, path: str) -> Sequence[Device]:
+        """Return the device at a host path, or all devices below a directory.
+
+        The returned paths are the host's.
+        Errors:  InvalidArgument if there is none: `error gathering device information while adding
+                 custom device "PATH": no such file or directory`.
+        """
+
+    async def cdi_specs(self, directories: Sequence[Path]) -> Sequence[CdiSpec]:
+        """Return the CDI device specifications in these directories, lowest precedence first."""
+
+    async def binfmt_handlers(self) -> Sequence[str]:
+        """Return the text of each binfmt_misc entry."""
+
+    async def read_propagation(self, path: str) -> tuple[str, str]:
+        """Return the mount point containing a path, and its mode: shared, slave or private."""
+
+
+class ProcessLister(Protocol):
+    """Lists processes; process ids are the host's."""
+
+    async def list_pids(self, pid: int) -> frozenset[int]:
+        """Return the pids in the container whose init process is `pid`.
+
+        Includes nested cgroups; empty if the process has exited.
+        """
+
+    async def run_ps(self, arguments: Sequence[str]) -> str:
+        """Return the output of `ps` with these arguments, its header first.
+
+        Errors:  InvalidArgument with the message of `ps` if it refuses the arguments.
+        """
+
+
+class StatsTarget(Struct, frozen=True):
+    """A container whose counters to read; `pid` is its init process."""
+
+    container_id: str
+    pid: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Counters:
+    """The unparsed content of a container's counter files.
+
+    `files` maps cgroup file names to their content, and omits missing files. `net_dev` is the
+    container's /proc/net/dev, and `cpu_stat` comes from the host's /proc/stat. `version` is the
+    cgroup version, and `read_ns` the time of the read, since the epoch.
+    """
+
+    version: int
+    read_ns: int
+    files: dict[str, str] = field(default_factory=dict)
+    net_dev: str = ""
+    cpu_stat: str = ""
+
+
+class StatsFiles(Protocol):
+    """Reads the cgroup and network counters of containers."""
+
+    async def read(self, containers: Sequence[StatsTarget]) -> dict[str, Counters]:
+        """Return counters by container id, for containers whose process still runs."""

@@ -1,4 +1,4 @@
-"""Interfaces for links (netlink, namespaces), the firewall (nftables) and host port reservations.
+"""Interfaces to links, namespaces, the firewall, host port reservations and the DNS server.
 
 Every call is atomic: if it raises or is cancelled, it has stopped and left nothing behind.
 """
@@ -6,15 +6,19 @@ Every call is atomic: if it raises or is cancelled, it has stopped and left noth
 from __future__ import annotations
 
 import socket
-from collections.abc import Collection, Mapping, Sequence, Set
+from collections.abc import Callable, Collection, Mapping, Sequence, Set
 from dataclasses import dataclass
 from types import MappingProxyType
 from typing import NamedTuple, Protocol
 
 from msgspec import Struct
 
+from engine.core.networks.dns import Forward
 from engine.core.networks.firewall import MasqueradedClients, NetworkRules, PortMapping
 from engine.core.runtime.id_maps import IdMaps
+
+# Arguments: a packet, and whether it arrived over TCP.
+QueryHandler = Callable[[bytes, bool], bytes | Forward | None]
 
 
 class Repairs(NamedTuple):
@@ -326,3 +330,29 @@ class PortReservations(Protocol):
 
     def ephemeral_range(self) -> tuple[int, int]:
         """Return the first and the last port of the kernel's ephemeral range."""
+
+
+class NameServers(Protocol):
+    """Runs one DNS resolver per network namespace; `key` identifies the namespace."""
+
+    async def open(
+        self,
+        key: str,
+        namespace_path: str,
+        handler: QueryHandler,
+        upstreams: Callable[[], Sequence[str]],
+    ) -> None:
+        """Serve DNS in a namespace, replacing an earlier server there.
+
+        On failure or cancellation, no socket is left open. Errors: Internal.
+        """
+
+    def close(self, key: str) -> None:
+        """Stop serving DNS in a namespace. Idempotent."""
+
+    async def probe(self, namespace_path: str) -> list[str]:
+        """Query a namespace's resolver over UDP and TCP; return the protocols that got no reply.
+
+        The query takes the same path as a container's, but stays on the host. Errors: Internal.
+        """
+        ...

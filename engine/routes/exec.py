@@ -11,10 +11,9 @@ from starlette.types import Scope
 
 from engine.containers.env import ContainersEnv
 from engine.containers.exec_create import exec_create
-from engine.containers.exec_inspect import exec_inspect
-from engine.containers.exec_instance import get_instance
-from engine.containers.exec_resize import exec_resize
+from engine.containers.exec_instance import exec_inspect, get_instance
 from engine.containers.exec_start import exec_start
+from engine.containers.resize import exec_resize
 from engine.routes.containers_io import parse_terminal_size
 from engine.routes.envs import Containers
 from engine.routes.guards import get_guard

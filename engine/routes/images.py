@@ -12,6 +12,7 @@ from starlette.responses import Response
 from engine.builder.dockerfile.changes import apply_changes
 from engine.core.images.platform import normalize_platform, parse_platform
 from engine.images import attestations, import_url
+from engine.images.distribution import search
 from engine.images.env import ImagesEnv
 from engine.images.history import list_history
 from engine.images.import_ import ImportSpec, import_image
@@ -24,7 +25,6 @@ from engine.images.pull import parse_pull_reference, pull
 from engine.images.push import push
 from engine.images.remove import remove
 from engine.images.save import save
-from engine.images.search import search
 from engine.images.tag import tag
 from engine.routes.envs import Images, Trust, get_compatibility_level
 from engine.routes.guards import check_image_removal

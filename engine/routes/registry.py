@@ -6,8 +6,7 @@ from typing import Annotated
 
 from starlette.requests import Request
 
-from engine.images.distribution import inspect_distribution
-from engine.images.login import login
+from engine.images.distribution import inspect_distribution, login
 from engine.routes.envs import Images
 from skep.api.http.bodies import JsonResponse, body
 from skep.api.http.routing import Router

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from starlette.requests import Request
 from starlette.responses import Response
 
-from engine.ports.cluster_volumes import ClusterVolumes
+from engine.ports.cluster import ClusterVolumes
 from engine.routes.envs import Volumes, get_compatibility_level
 from engine.routes.guards import get_volume_guard
 from engine.volumes.create import create

@@ -24,7 +24,7 @@ from engine.security.core.apparmor_profile import (
 from skep.api.errors import Internal
 from skep.api.types.containers import HostConfig
 from skep.process.clock import Clock
-from skep.process.durations import MINUTE_NS
+from skep.process.times import MINUTE_NS
 
 log = structlog.get_logger(__name__)
 

@@ -8,6 +8,7 @@ import os
 import re
 import secrets
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -28,12 +29,15 @@ from engine.security.core.labels import (
     to_shared,
 )
 from engine.security.core.mount_labels import PRIVATE, get_relabel_mode, is_system_path
-from engine.security.file_labels import read_label, relabel_tree, set_label
 from skep.api.access.fields.mounts import is_bind_volume
 from skep.api.errors import Internal, InvalidArgument
 from skep.process.tasks import finish_in_thread
 
 _CONTEXT_FILE = Path("/sys/fs/selinux/context")
+
+_XATTR = "security.selinux"
+# File systems such as NFS and FUSE get one label when they are mounted.
+_FIXED_LABEL_ERRORS = frozenset({errno.ENOTSUP, errno.EROFS})
 
 
 def detect_selinux() -> SELinux | None:
@@ -105,8 +109,8 @@ def _label_layers(env: ContainersEnv, record: ContainerRecord, label: str) -> No
     chain_ids = set(record.chain_ids).union(*(mount.chain_ids for mount in record.mounts))
     _, layers = env.images.snapshotter.rootfs_paths(record.id, [*chain_ids])
     for path in map(str, layers):
-        if read_label(path) != label:
-            relabel_tree(path, label)
+        if _read_label(path) != label:
+            _relabel_tree(path, label)
 
 
 def _label_own_files(env: ContainersEnv, record: ContainerRecord, etc_files: list[str]) -> None:
@@ -126,15 +130,15 @@ def _label_mount(
     if mount.hidden and record.is_task:
         _label_task_file(mount, record.mount_label)
     elif mode and mount.kind == "bind":
-        relabel_tree(_resolve_bind_source(env, mount.source), label)
-    elif mode and _may_relabel_volume(env, record, mount) and read_label(source) != label:
-        relabel_tree(source, label)
+        _relabel_tree(_resolve_bind_source(env, mount.source), label)
+    elif mode and _may_relabel_volume(env, record, mount) and _read_label(source) != label:
+        _relabel_tree(source, label)
 
 
 def _label_task_file(mount: MountRecord, label: str) -> None:
     """Label a task's secrets, configs or credentials."""
     for path in filter(None, (mount.source, mount.link)):
-        relabel_tree(path, label)
+        _relabel_tree(path, label)
     # The agent prepares later versions in the root of the tmpfs, whose label they inherit.
     if os.path.isdir(mount.source) and os.path.ismount(root := os.path.dirname(mount.source)):
         set_label(root, to_shared(label))
@@ -171,3 +175,44 @@ def _read(path: str) -> str:
         return Path(path).read_text(errors="replace")
     except OSError:
         return ""
+
+
+def _read_label(path: str) -> str:
+    """Return a file's label, or "" if it has none."""
+    try:
+        return os.getxattr(path, _XATTR, follow_symlinks=False).rstrip(b"\0").decode()
+    except OSError as error:
+        if error.errno not in {errno.ENODATA, errno.ENOTSUP}:
+            raise
+        return ""
+
+
+def set_label(path: str, label: str) -> bool:
+    """Label a file, or a symlink itself; return False if the file system does not allow that."""
+    try:
+        os.setxattr(path, _XATTR, label.encode(), follow_symlinks=False)
+    except OSError as error:
+        if error.errno not in _FIXED_LABEL_ERRORS:
+            raise
+        return False
+    return True
+
+
+def _relabel_tree(path: str, label: str) -> None:
+    """Label a file or a tree. The top comes last, so that its label marks a complete tree.
+
+    The walk uses descriptors, since a running container could swap a directory for a symlink.
+    """
+    if os.path.isdir(path):
+        for _, directories, files, descriptor in os.fwalk(path):
+            prefix = f"/proc/self/fd/{descriptor}/"
+            directories[:] = [name for name in directories if _set_if_exists(prefix + name, label)]
+            for name in files:
+                _set_if_exists(prefix + name, label)
+    set_label(path, label)
+
+
+def _set_if_exists(path: str, label: str) -> bool:
+    with suppress(FileNotFoundError):
+        return set_label(path, label)
+    return False

@@ -1,1 +1,1 @@
-"""Volume operations, one per file."""
+"""Operations on volumes. A file is named for its operation, such as `create.py`."""

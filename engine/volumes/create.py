@@ -1,9 +1,11 @@
-"""Create a volume, or return the existing volume with that name."""
+"""Create a volume, or return the existing volume with that name; add labels to a volume."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import suppress
+
+from msgspec.structs import replace
 
 from engine.core.volume import (
     ANONYMOUS_LABEL,
@@ -95,3 +97,12 @@ def _validate(name: str, options: Mapping[str, str]) -> None:
         check_options(options)
     except InvalidArgument as error:
         raise InvalidArgument(f"create {name}: {error.message}") from error
+
+
+async def add_labels(env: VolumesEnv, name: str, labels: Mapping[str, str]) -> None:
+    """Add or overwrite labels of a volume. Errors: NoSuchVolume."""
+    async with env.store.lock(name):
+        record = env.store.get(name)
+        merged = {**(record.labels or {}), **labels}
+        if merged != record.labels:
+            await env.store.put(replace(record, labels=merged))

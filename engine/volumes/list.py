@@ -1,16 +1,15 @@
-"""List volumes."""
+"""List volumes, and measure their disk usage."""
 
 from __future__ import annotations
 
 from msgspec.structs import replace
 
-from engine.core.volume import PLUGIN_CAPABILITY, is_plugin, is_same_driver
-from engine.core.volume_filters import LIST_KEYS, matches_name
+from engine.core.volume import LIST_KEYS, PLUGIN_CAPABILITY, is_plugin, is_same_driver, matches_name
 from engine.plugins.volumes import discovery
 from engine.volumes.env import VolumesEnv
 from engine.volumes.inspect import to_api
 from skep.api.filters import Filters, passes_label_filters
-from skep.api.types.volumes import VolumeListResponse
+from skep.api.types.volumes import Volume, VolumeListResponse, VolumeUsage
 
 
 async def list_volumes(env: VolumesEnv, filters: Filters) -> VolumeListResponse:
@@ -40,3 +39,13 @@ async def _list_plugin_mountpoints(env: VolumesEnv) -> tuple[dict[str, str], lis
     if not plugins and not env.store.list_plugin_volumes():
         return {}, []
     return await discovery.list_mountpoints(env, plugins)
+
+
+async def usage(env: VolumesEnv) -> list[Volume]:
+    """Return every local volume with its size in bytes and its reference count."""
+    volumes: list[Volume] = []
+    for record in env.store.list_local():
+        size = await env.disk.usage(record.name)
+        usage_data = VolumeUsage(RefCount=len(env.store.references(record.name)), Size=size)
+        volumes.append(to_api(env, record, usage_data))
+    return volumes

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from engine.core.volume import ANONYMOUS_LABEL
-from engine.core.volume_filters import PRUNE_KEYS
+from engine.core.volume import ANONYMOUS_LABEL, PRUNE_KEYS
 from engine.volumes.env import VolumesEnv
 from engine.volumes.record import VolumeRecord
 from engine.volumes.remove import remove

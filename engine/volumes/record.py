@@ -6,8 +6,7 @@ from msgspec import Struct, field
 
 from engine.core.owners import find_labelled_stack
 from engine.core.volume import DRIVER
-from skep.process.durations import SECOND_NS
-from skep.process.times import to_api_time
+from skep.process.times import SECOND_NS, to_api_time
 
 
 class VolumeRecord(Struct, frozen=True, kw_only=True):

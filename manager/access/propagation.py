@@ -8,8 +8,7 @@ from manager.reporting.finding import join_names
 from manager.routing.env import ClusterEnv
 from manager.state.objects.node import Node
 from manager.trust.core.checks import list_older_nodes
-from skep.api.engineless import has_engine
-from skep.api.types.nodes import NodeState
+from skep.api.types.nodes import NodeState, has_engine
 
 _TIMEOUT_S: Final = 2.0
 

@@ -23,8 +23,8 @@ from manager.state.core.watch import WatchFilter
 from manager.state.objects.cluster import Cluster, RootCA
 from manager.state.objects.node import Node
 from manager.state.replicated_store import ReplicatedStore
-from skep.pki.tls_info import tls_info
-from skep.process.batches import iter_batches
+from skep.pki.certificates import tls_info
+from skep.process.time_slice import iter_batches
 
 log = structlog.get_logger(__name__)
 

@@ -27,9 +27,9 @@ from protos.skep.v1.ca_pb2 import (
     OnBehalfOf,
 )
 from skep.api.compatibility import JOINS_BEHIND_NAT
-from skep.api.engineless import has_engine
 from skep.api.errors import Forbidden, InvalidArgument
 from skep.api.swarm_errors import InvalidJoinToken, NoLeader
+from skep.api.types.nodes import has_engine
 from skep.pki.certificates import CertificateRole, Identity
 from skep.pki.tokens import format_unlock_key
 from skep.pki.trust import JOINING_IDENTITY

@@ -44,11 +44,11 @@ from skep.api.errors import NotFound, SkepError
 from skep.api.ids import new_object_id
 from skep.api.types.usage import UsageReport
 from skep.api.wire_version import supported_version
-from skep.process.batches import iter_batches
 from skep.process.clock import Clock
-from skep.process.durations import SECOND_NS
 from skep.process.error_groups import first_error
 from skep.process.feed import Feed
+from skep.process.time_slice import iter_batches
+from skep.process.times import SECOND_NS
 
 log = structlog.get_logger(__name__)
 

@@ -23,7 +23,7 @@ from skep.api.outbound.core.senders import OutboundResponse, describe_foreign, i
 from skep.api.outbound.requests_session import create_session, describe_root_cause
 from skep.api.outbound.timeouts import ACME_TIMEOUT_S
 from skep.api.outbound.tls import create_client_context
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 if TYPE_CHECKING:
     import requests

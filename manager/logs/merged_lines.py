@@ -18,7 +18,7 @@ from manager.state.refs import resolve_service
 from skep.api.errors import NotFound, Unavailable
 from skep.api.frames import Stream
 from skep.api.types.logs import LogOptions, StackLogLine
-from skep.process.batches import iter_batches
+from skep.process.time_slice import iter_batches
 
 # The timestamp, the ids of the node, the service and the task, and any further details.
 _PREFIX = re.compile(

@@ -12,8 +12,7 @@ from manager.tasks.refs import resolve_task
 from skep.api.errors import InvalidArgument
 from skep.api.types.logs import LogOptions
 from skep.api.types.tasks import TaskSpec
-from skep.process.durations import SECOND_NS
-from skep.process.times import from_api_time
+from skep.process.times import SECOND_NS, from_api_time
 
 _UNIX_TIMESTAMP = re.compile(r"([0-9]{1,10})(?:\.([0-9]{1,9}))?")
 _LINE_COUNT = re.compile(r"[0-9]{1,18}")

@@ -15,7 +15,7 @@ from manager.state.objects.cluster import Cluster
 from manager.state.refs import resolve
 from skep.api.cluster_errors import ManagerNotDemoted, NodeNotDown
 from skep.api.types.nodes import NodeState
-from skep.process.durations import HOUR_NS
+from skep.process.times import HOUR_NS
 
 # Allowance for a certificate that was just issued by a manager whose clock is ahead.
 _CLOCK_SKEW_NS = HOUR_NS

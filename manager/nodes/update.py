@@ -19,10 +19,9 @@ from manager.state.queries.compatibility import get_level
 from manager.state.refs import resolve
 from manager.state.versions import effective_version
 from skep.api.cluster_errors import LastManager, NodeWithoutEngine, QuorumLoss
-from skep.api.engineless import has_engine
 from skep.api.labels.log import check_and_log_labels
 from skep.api.labels.row import LabelScope
-from skep.api.types.nodes import NodeAvailability, NodeRole, NodeSpec
+from skep.api.types.nodes import NodeAvailability, NodeRole, NodeSpec, has_engine
 
 
 async def update_node(env: ClusterEnv, ref: str, version: int, spec: NodeSpec) -> str:

@@ -27,8 +27,7 @@ from manager.state.replicated_store import ReplicatedStore
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.services import UpdateState, UpdateStatus
 from skep.process.clock import Clock
-from skep.process.durations import SECOND_NS
-from skep.process.times import to_api_time
+from skep.process.times import SECOND_NS, to_api_time
 
 log = structlog.get_logger(__name__)
 

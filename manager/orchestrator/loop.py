@@ -58,8 +58,8 @@ from skep.api.errors import Unavailable
 from skep.api.ids import new_object_id
 from skep.api.types.tasks import TaskState
 from skep.process.clock import Clock
-from skep.process.durations import SECOND_NS
 from skep.process.time_slice import TimeSlice
+from skep.process.times import SECOND_NS
 
 log = structlog.get_logger(__name__)
 

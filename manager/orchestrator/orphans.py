@@ -22,8 +22,7 @@ from manager.state.queries.task_state import apply_status
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.types.tasks import TaskState
 from skep.process.clock import Clock
-from skep.process.durations import SECOND_NS
-from skep.process.times import to_api_time
+from skep.process.times import SECOND_NS, to_api_time
 
 log = structlog.get_logger(__name__)
 

@@ -9,8 +9,8 @@ from msgspec import Struct
 
 from skep.api.types.overview import Finding, FindingLevel
 from skep.api.types.services import ServiceSpec
-from skep.process.durations import DAY_NS
 from skep.process.printable import sanitize_line
+from skep.process.times import DAY_NS
 
 _RECENT_NS: Final = DAY_NS
 _MAX_NAMES: Final = 3

@@ -36,7 +36,7 @@ from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import Unavailable
 from skep.api.types.tasks import TaskState
 from skep.process.clock import Clock
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 log = structlog.get_logger(__name__)
 

@@ -26,7 +26,7 @@ from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.http.enforcer import PolicyEnforcer
 from skep.api.http.principals import get_access_request, get_annotations, get_operation, get_rights
 from skep.api.http.query import Arguments, parse_pairs
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 FORCE_QUERY = {"force": (bool, "Proceed even if the sender is no administrator afterwards.")}
 """The parameter of each change of users, credentials, grants or the policy."""

@@ -20,7 +20,7 @@ from skep.api.http.bodies import EncodedJsonResponse, read_body, replay_body
 from skep.api.http.principals import get_principal
 from skep.api.swarm_errors import NoLeader
 from skep.api.versions import format_version
-from skep.process.progress_timeout import timeout_without_progress
+from skep.process.streams import timeout_without_progress
 
 # By default an election takes a second or two; a longer wait means that there is no quorum.
 LEADER_WAIT_S = 4.0

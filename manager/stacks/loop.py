@@ -30,8 +30,8 @@ from manager.state.replicated_store import ReplicatedStore
 from manager.tunnel.tunnels import OpenStream
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.process.clock import Clock
-from skep.process.durations import HOUR_NS, SECOND_NS
 from skep.process.time_slice import TimeSlice
+from skep.process.times import HOUR_NS, SECOND_NS
 
 log = structlog.get_logger(__name__)
 

@@ -15,6 +15,7 @@ from skep.api.errors import Conflict, SkepError, Unavailable
 from skep.api.types.nodes import NodeAvailability
 from skep.pki.certificates import (
     CertificateRole,
+    compute_renewal_time,
     find_issuer,
     load_certificate,
     load_chain,
@@ -22,11 +23,10 @@ from skep.pki.certificates import (
 )
 from skep.pki.channels import Credentials
 from skep.pki.errors import BadCertificate
-from skep.pki.join_channel import open_join_channel
-from skep.pki.join_csr import delete_join_csr, load_or_create_join_csr
+from skep.pki.join import delete_join_csr, load_or_create_join_csr
 from skep.pki.keys import key_from_pem, key_to_pem, new_key
 from skep.pki.manager_channel import open_manager_channel
-from skep.pki.renewal import compute_renewal_time
+from skep.pki.root import open_join_channel
 from skep.pki.tokens import parse_join_token
 from skep.process.clock import Clock
 from skep.process.tasks import finish_in_thread, wait_first

@@ -16,9 +16,8 @@ import structlog
 from msgspec.structs import replace
 
 from manager.raft.leadership import ApiRequest, ApiResponse
-from skep.api.engineless import has_engine
 from skep.api.errors import SkepError
-from skep.api.types.nodes import Node, NodeRole, NodeState, Reachability
+from skep.api.types.nodes import Node, NodeRole, NodeState, Reachability, has_engine
 from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)

@@ -18,9 +18,8 @@ from protos.skep.v1.dispatcher_pb2 import (
     SessionMessage,
     SessionRequest,
 )
-from skep.api.engineless import NO_ENGINE
 from skep.api.errors import SkepError, Unavailable
-from skep.api.types.nodes import EngineDescription, NodeDescription, Platform
+from skep.api.types.nodes import NO_ENGINE, EngineDescription, NodeDescription, Platform
 from skep.api.wire_version import version_plugins
 from skep.process.backoff import Backoff
 from skep.process.clock import Clock

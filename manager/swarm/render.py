@@ -10,7 +10,7 @@ from manager.state.objects.cluster import Cluster
 from skep.api.types.nodes import TLSInfo
 from skep.api.types.objects import ObjectVersion
 from skep.api.types.swarm import ClusterInfo, JoinTokens, Swarm, SwarmSpec
-from skep.pki.tls_info import tls_info
+from skep.pki.certificates import tls_info
 from skep.process.times import to_api_time
 
 

@@ -25,12 +25,12 @@ from protos.tunnel import TunnelStream
 from skep.api.access.control import AccessControl
 from skep.api.access.operation import Operation, Transfer
 from skep.api.access.table import find_operation
+from skep.api.cluster_errors import REMEMBERED_EXECS, ExecInterrupted
 from skep.api.errors import Conflict, NoSuchContainer, SkepError, Unavailable
 from skep.api.http.access_middleware import AccessMiddleware
 from skep.api.http.bodies import EncodedJsonResponse, while_connected
 from skep.api.http.principals import delegate_record, get_access_request
 from skep.api.http.rendering import redact
-from skep.api.tunnel_errors import REMEMBERED_EXECS, ExecInterrupted
 from skep.api.types.nodes import NodeState
 
 

@@ -10,7 +10,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from skep.api.errors import Conflict, InvalidArgument, NotFound, SkepError, Unsupported
+from skep.api.errors import Conflict, InvalidArgument, NotFound, SkepError, Unavailable, Unsupported
+
+REMEMBERED_EXECS = 1000
+"""How many interrupted execs a manager or a node remembers."""
 
 
 def rpc_text(code: str, text: str) -> str:
@@ -261,3 +264,17 @@ class QuorumLoss(FailedPrecondition):
 
     def __init__(self) -> None:
         super().__init__("can't remove member from the raft: this would result in a loss of quorum")
+
+
+class ExecInterrupted(Unavailable):
+    """The answer to an inspect of an exec whose stream was cut.
+
+    The Docker CLI inspects an exec when its stream ends. It would exit with 0 for a command that
+    still runs, and for one that succeeded but whose output was lost.
+    """
+
+    def __init__(self) -> None:
+        super().__init__(
+            "the connection to the task's node broke while the command ran: its output is "
+            "incomplete, and it may still be running"
+        )

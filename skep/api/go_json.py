@@ -12,6 +12,7 @@ A normalizer is a function that adjusts decoded JSON before msgspec converts it 
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from functools import cache
 from typing import Any
@@ -45,6 +46,16 @@ _ZERO_FACTORIES: dict[type[Type], Callable[[], Any]] = {
     StrType: str,
     DictType: dict,
     StructType: dict,
+}
+
+_MALFORMED = re.compile(r"JSON is malformed: (.*) \(byte ([0-9]+)\)")
+_SYNTAX_ERROR_CONTEXTS = {
+    "object keys must be strings": "looking for beginning of object key string",
+    "trailing comma in object": "looking for beginning of object key string",
+    "trailing comma in array": "looking for beginning of value",
+    "expected ':'": "after object key",
+    "expected ',' or '}'": "after object key:value pair",
+    "expected ',' or ']'": "after array element",
 }
 
 
@@ -214,3 +225,22 @@ def _zero_factory(type_: Type) -> Callable[[], Any]:
     if isinstance(type_, Metadata):
         return _zero_factory(type_.type)
     return _ZERO_FACTORIES.get(type(type_), lambda: None)
+
+
+def describe_json_error(raw: bytes, reason: str) -> str:
+    """Return the error message for a body that msgspec rejected with `reason`."""
+    if reason == "Input data was truncated":
+        return "invalid JSON: unexpected EOF"
+    match = _MALFORMED.fullmatch(reason)
+    if match is None:
+        return f"invalid JSON: {reason}"
+    kind, offset = match[1], int(match[2])
+    if kind == "trailing characters":
+        return "unexpected content after JSON"
+    context = _SYNTAX_ERROR_CONTEXTS.get(kind)
+    if kind == "invalid character" and raw[:offset].rstrip()[-1:] in b":,[":
+        context = "looking for beginning of value"
+    if context is None:
+        return f"invalid JSON: {reason}"
+    character = raw[offset : offset + 1].decode("latin-1")
+    return f"invalid JSON: invalid character {character!r} {context}"

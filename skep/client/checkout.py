@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from skep.api.types.stacks import DIRTY_SUFFIX
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 from skep.process.version import find_git_dir, read_head
 
 _TIMEOUT_S: Final = 10

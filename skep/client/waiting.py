@@ -10,7 +10,7 @@ from skep.api.errors import SkepError, Unavailable
 from skep.client.connection.api_client import ErrorResponse, limit_requests
 from skep.client.exit_codes import ExitCode
 from skep.client.output.progress import Progress
-from skep.process.durations import parse_duration_ns
+from skep.process.times import parse_duration_ns
 
 Poll = Callable[[Progress], ExitCode | None]
 """Shows the operation's state, and returns its result; None while it is in progress."""

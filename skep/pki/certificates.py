@@ -8,7 +8,7 @@ Only the public key of a CSR is used; the manager sets the subject.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 from enum import StrEnum
 
 from cryptography import x509
@@ -16,9 +16,11 @@ from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.asymmetric.types import CertificatePublicKeyTypes
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from cryptography.x509.oid import NameOID
 from msgspec import Struct
 
+from skep.api.types.nodes import TLSInfo
 from skep.pki.errors import BadCertificate, BadSigningRequest
 
 _MIN_RSA_BITS = 2048
@@ -26,6 +28,11 @@ _MIN_RSA_BITS = 2048
 MANAGER_NAME = "swarm-manager"  # a DNS name in every manager's certificate, and in no other
 _CSR_LIMIT_BYTES = 16 << 10
 _CHAIN_LIMIT_BYTES = 256 << 10
+
+# Certificates are backdated to tolerate clock skew; that period is not counted as lifetime.
+_BACKDATE = timedelta(hours=1)
+_MIN_LIFETIME_FRACTION = 0.5
+_JITTER_FRACTION = 0.3
 
 
 class CertificateRole(StrEnum):
@@ -194,3 +201,28 @@ def verify_csr(pem: bytes) -> ec.EllipticCurvePublicKey:
     if not isinstance(key, ec.EllipticCurvePublicKey) or key.curve.name != "secp256r1":
         raise BadSigningRequest("its key is not an elliptic curve key on P-256")
     return key
+
+
+def tls_info(root_pem: bytes) -> TLSInfo:
+    """Return a root's `TLSInfo`: its PEM, and its subject and public key in DER."""
+    root = load_certificate(root_pem)
+    return TLSInfo(
+        TrustRoot=root_pem.decode(),
+        CertIssuerSubject=root.subject.public_bytes(),
+        CertIssuerPublicKey=root.public_key().public_bytes(
+            Encoding.DER, PublicFormat.SubjectPublicKeyInfo
+        ),
+    )
+
+
+def compute_renewal_time(not_before: datetime, not_after: datetime, jitter: float) -> datetime:
+    """Return when to renew a certificate with these dates: after 50 to 80 % of its lifetime.
+
+    `jitter` is a random number in [0, 1). The certificate is assumed to be backdated by one hour,
+    or by a third of its validity period if that is shorter.
+    """
+    validity_period = not_after - not_before
+    issued_at = not_before + min(_BACKDATE, validity_period / 3)
+    return issued_at + (not_after - issued_at) * (
+        _MIN_LIFETIME_FRACTION + _JITTER_FRACTION * jitter
+    )

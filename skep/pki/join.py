@@ -1,4 +1,4 @@
-"""The certificate of a joining node, derived from the join token's secret.
+"""Join a cluster: the certificate that is derived from the join token, and the stored CSR.
 
 Managers require mutual TLS, but a joining node has no certificate yet. Both peers therefore derive
 a key from the secret (HKDF), and a CA from that key. Managers trust this CA, and the node uses it
@@ -10,6 +10,7 @@ because a node's clock may be wrong; rotating the token revokes it.
 from __future__ import annotations
 
 import datetime
+from pathlib import Path
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
@@ -17,15 +18,19 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from skep.pki.certificates import CertificateRole, to_pem
+from skep.pki.certificates import CertificateRole, new_csr, to_pem
 from skep.pki.channels import Credentials
 from skep.pki.keys import key_to_pem, new_key
 from skep.pki.tokens import JoinToken
+from skep.process.atomic_files import replace_file
 
 _P256_ORDER = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
 _SEED_BYTES = 48  # 128 bits more than the order, which makes modulo bias negligible
 _NOT_BEFORE = datetime.datetime(2000, 1, 1, tzinfo=datetime.UTC)
 _NOT_AFTER = datetime.datetime(9999, 12, 31, tzinfo=datetime.UTC)
+
+_CSR_FILE = "joining.pem"
+_CSR_PEM_HEADER = b"-----BEGIN CERTIFICATE REQUEST-----"
 
 
 def derive_join_ca(token: JoinToken) -> x509.Certificate:
@@ -93,3 +98,22 @@ def _build_subject(common_name: str) -> x509.Name:
             x509.NameAttribute(NameOID.COMMON_NAME, common_name),
         ]
     )
+
+
+def load_or_create_join_csr(directory: Path) -> tuple[bytes, bytes]:
+    """Return the key and the CSR in PEM; the first call creates them."""
+    path = directory / _CSR_FILE
+    try:
+        key, csr_header, csr_body = path.read_bytes().partition(_CSR_PEM_HEADER)
+    except FileNotFoundError:
+        private_key = new_key()
+        key, csr = key_to_pem(private_key), new_csr(private_key)
+        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        replace_file(path, key + csr)
+        return key, csr
+    return key, csr_header + csr_body
+
+
+def delete_join_csr(directory: Path) -> None:
+    """Delete the key and the CSR, once the certificate is stored."""
+    (directory / _CSR_FILE).unlink(missing_ok=True)

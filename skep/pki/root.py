@@ -10,10 +10,14 @@ from __future__ import annotations
 import asyncio
 import os
 import ssl
+from collections.abc import AsyncIterator, Callable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from datetime import UTC, datetime
+from typing import TypeVar
 
 from cryptography import x509
 
+from skep.api.errors import Unauthenticated, Unavailable
 from skep.api.swarm_errors import FingerprintMismatch, InvalidJoinToken
 from skep.pki.certificates import to_der, to_pem
 from skep.pki.channels import Credentials
@@ -21,6 +25,8 @@ from skep.pki.errors import BadCertificate, ManagerUnreachable
 from skep.pki.join import derive_join_credentials
 from skep.pki.ssl_context import create_cluster_context, get_peer_chain, load_credentials
 from skep.pki.tokens import JoinToken, root_digest
+
+ChannelT = TypeVar("ChannelT")
 
 
 async def fetch_root(address: str, token: JoinToken, timeout_s: float = 10) -> bytes:
@@ -97,3 +103,24 @@ def _check_validity(root: x509.Certificate) -> None:
             f"{not_after:%F %T} UTC, and this machine's clock says {now:%F %T} UTC: set the clock, "
             "then join again"
         )
+
+
+@asynccontextmanager
+async def open_join_channel(
+    address: str,
+    token: JoinToken,
+    open_channel: Callable[[str, Credentials], AbstractAsyncContextManager[ChannelT]],
+) -> AsyncIterator[ChannelT]:
+    """Open a channel to the manager at host:port, trusting only the root that the token pins.
+
+    Errors:  the errors of `fetch_root`; InvalidJoinToken if the token is rotated during the block.
+    """
+    root = await fetch_root(address, token)
+    try:
+        async with open_channel(address, derive_join_credentials(token, root)) as channel:
+            yield channel
+    except (Unavailable, Unauthenticated):
+        # gRPC reports a token that was just rotated as a closed socket or an unknown certificate.
+        # Fetching the root again raises the more specific InvalidJoinToken in that case.
+        await fetch_root(address, token)
+        raise

@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from msgspec import Struct
+
+# Returns a number in [0, 1), like `random.random`.
+RandomSource = Callable[[], float]
 
 
 class Backoff(Struct, frozen=True):

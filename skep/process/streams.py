@@ -1,11 +1,16 @@
-"""Write to a stream whose reader may have closed it, and read one up to a limit."""
+"""Helpers for streams: write safely, read up to a limit, and time out when a transfer stalls."""
 
 from __future__ import annotations
 
 import asyncio
 import errno
 import os
-from collections.abc import AsyncIterable
+from collections.abc import AsyncIterable, AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from typing import Final
+
+MIN_PROGRESS_BYTES: Final = 4096
+"""Less than this in a whole period is no progress: pings alone move some bytes."""
 
 
 async def send(writer: asyncio.StreamWriter, *chunks: bytes) -> None:
@@ -24,3 +29,26 @@ async def read_within_limit(chunks: AsyncIterable[bytes], max_bytes: int) -> byt
         if len(content) > max_bytes:
             return None
     return bytes(content)
+
+
+@asynccontextmanager
+async def timeout_without_progress(
+    period_s: float, count_bytes: Callable[[], int]
+) -> AsyncIterator[None]:
+    """Raise TimeoutError after the first period in which a count of bytes has hardly grown."""
+    loop = asyncio.get_running_loop()
+    timer: asyncio.TimerHandle
+
+    def check(previous_bytes: int) -> None:
+        nonlocal timer
+        if (current_bytes := count_bytes()) - previous_bytes >= MIN_PROGRESS_BYTES:
+            timer = loop.call_later(period_s, check, current_bytes)
+        else:
+            timeout.reschedule(loop.time())
+
+    async with asyncio.timeout(None) as timeout:
+        timer = loop.call_later(period_s, check, count_bytes())
+        try:
+            yield
+        finally:
+            timer.cancel()

@@ -10,14 +10,21 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import deque
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable, Iterable
 from functools import lru_cache
+from itertools import islice
+from typing import TypeVar
 
 _LENGTH_S = 0.01
 # The iterations between two slices. They take microseconds if they are empty.
 _GAP_ITERATIONS = 8
 # If the iterations are long, a task takes its slice out of turn, or requests would starve it.
 _MAX_WAIT_S = 0.03
+
+T = TypeVar("T")
+
+# A few milliseconds of work.
+_BATCH_SIZE = 250
 
 
 class TimeSlice:
@@ -67,3 +74,11 @@ async def wait_for_turn() -> None:
 @lru_cache(maxsize=1)
 def _get_tickets(_loop: asyncio.AbstractEventLoop) -> deque[object]:
     return deque()
+
+
+async def iter_batches(items: Iterable[T], size: int = _BATCH_SIZE) -> AsyncIterator[list[T]]:
+    """Yield the items in batches, and let other tasks run after each."""
+    iterator = iter(items)
+    while batch := list(islice(iterator, size)):
+        yield batch
+        await (wait_for_turn() if len(batch) == size else asyncio.sleep(0))

@@ -1,4 +1,4 @@
-"""Convert between the API's timestamps (RFC 3339, UTC) and nanoseconds since the epoch."""
+"""Convert between nanoseconds, the API's timestamps (RFC 3339, UTC) and Go's durations."""
 
 from __future__ import annotations
 
@@ -6,13 +6,25 @@ import re
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache
 
-from skep.process.durations import SECOND_NS
-
 ZERO_TIME = "0001-01-01T00:00:00Z"
 """Go's zero time: clients read it as "never"."""
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _RFC3339 = re.compile(r"(.{19})(?:\.([0-9]{1,9})[0-9]*)?(Z|[+-][0-9]{2}:[0-9]{2})")
+
+MICROSECOND_NS = 1000
+MILLISECOND_NS = 1000 * MICROSECOND_NS
+SECOND_NS = 1000 * MILLISECOND_NS
+MINUTE_NS = 60 * SECOND_NS
+HOUR_NS = 60 * MINUTE_NS
+DAY_NS = 24 * HOUR_NS
+
+_DURATION_PART = re.compile(r"([0-9]{1,19}(?:\.[0-9]*)?|\.[0-9]+)(h|ms|us|µs|ns|m|s)")
+_DURATION = re.compile(f"(?:{_DURATION_PART.pattern})+")
+_UNIT_NS = {
+    "h": HOUR_NS, "m": MINUTE_NS, "s": SECOND_NS, "ms": MILLISECOND_NS, "us": MICROSECOND_NS,
+    "µs": MICROSECOND_NS, "ns": 1,
+}  # fmt: skip
 
 
 def to_api_time(time_ns: int) -> str:
@@ -50,3 +62,12 @@ def _parse_seconds(text: str) -> int:
         return (datetime.fromisoformat(text) - _EPOCH) // timedelta(seconds=1)
     except (ValueError, OverflowError):
         return 0
+
+
+def parse_duration_ns(text: str) -> int | None:
+    """Parse a duration into nanoseconds; return None if it is invalid."""
+    if not _DURATION.fullmatch(text):
+        return None
+    return sum(
+        round(float(number) * _UNIT_NS[unit]) for number, unit in _DURATION_PART.findall(text)
+    )

@@ -10,8 +10,8 @@ import pytest
 
 from engine.events.bus import EventBus
 from engine.routes import volumes
-from engine.volumes.acquire import acquire
 from engine.volumes.env import VolumesEnv
+from engine.volumes.mount import acquire
 from engine.volumes.store import VolumeStore
 from skep.api.access.control import ALLOW_ALL
 from skep.api.http.app import Api

@@ -23,9 +23,8 @@ from skep.api.swarm_errors import (
 )
 from skep.api.types.nodes import NodeRole
 from skep.pki.certificate_files import CertificateFiles
-from skep.pki.certificates import CertificateRole, load_certificate
+from skep.pki.certificates import CertificateRole, load_certificate, tls_info
 from skep.pki.errors import BadCertificate
-from skep.pki.tls_info import tls_info
 from skep.pki.tokens import format_unlock_key, new_unlock_key
 from tests.fakes.ca import HOUR_NS, FakeCaClient
 from tests.fakes.clock import FakeClock

@@ -20,14 +20,13 @@ from engine.events.bus import EventBus
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord, LayerRecord
 from engine.images.store import ImageStore
-from engine.networks.built_in import add_builtin_drivers
+from engine.network_wiring import add_builtin_drivers
 from engine.networks.env import NetworksEnv
 from engine.networks.store import NetworkStore
 from engine.overlay.driver import OverlayDriver
 from engine.overlay.env import OverlayEnv
 from engine.overlay.state import OverlayState
-from engine.ports.name_server import QueryHandler
-from engine.ports.network import BridgeSpec, LinkSpec, UserNamespace
+from engine.ports.network import BridgeSpec, LinkSpec, QueryHandler, UserNamespace
 from engine.ports.runtime import (
     CreateContainer,
     MonitoredProcess,

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 
-from agent.ports.task_logs import END_OF_BACKLOG, ContainerLogChunk
+from agent.ports.executor import END_OF_BACKLOG, ContainerLogChunk
 from skep.api.errors import NoSuchContainer
 from skep.api.types.logs import LogOptions
 

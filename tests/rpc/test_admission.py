@@ -6,7 +6,7 @@ from manager.raft.outcomes import OutcomeUnknown
 from skep.api.swarm_errors import InvalidJoinToken
 from skep.pki.certificates import CertificateRole
 from skep.pki.channels import open_channel
-from skep.pki.join_channel import open_join_channel
+from skep.pki.root import open_join_channel
 from skep.pki.trust import TrustStore
 from tests.rpc.auth_server import auth_server, call_method
 

@@ -5,27 +5,32 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Callable, Iterable
+from contextlib import aclosing, suppress
+from typing import Final
 
 import msgspec
 import structlog
 from msgspec.structs import replace
 
+from agent.ports.task_files import CredentialFiles
 from agent.secrets.env import LEASES_SUFFIX, CredentialsEnv
 from agent.secrets.leases.core import lease as machine
 from agent.secrets.leases.core.lease import Lease, LeaseAction, Phase
 from agent.secrets.leases.core.requests import LeaseRequest
-from agent.secrets.leases.vault_pool import VaultPool
 from agent.secrets.notices import TaskNotices
 from skep.api.errors import Conflict, SkepError
 from skep.api.labels.identity_token import LOGIN_LIFETIME_S, VAULT_AUDIENCE
 from skep.process.notifier import Notifier
 from skep.process.tasks import wait_first
+from skep.vault.client import VaultClient
 from skep.vault.core.hints import explain_login_error
 from skep.vault.core.settings import VaultSettings
 from skep.vault.core.values import split_query
 from skep.vault.errors import VaultDenied, VaultError, VaultRefused, VaultUnavailable
 
 log = structlog.get_logger(__name__)
+
+_REVOKE_TIMEOUT_S: Final = 5.0
 
 
 class TaskLeases:
@@ -228,3 +233,40 @@ def decode_leases(data: bytes | None) -> list[Lease]:
     except msgspec.MsgspecError as error:
         log.warning("lease.unreadable", error=type(error).__name__)
         return []
+
+
+class VaultPool:
+    """Keeps a client for each address. A lease stays with the Vault that granted it."""
+
+    def __init__(self) -> None:
+        self._clients: dict[tuple[str, bytes, str], VaultClient] = {}
+
+    def connect(self, settings: VaultSettings) -> VaultClient:
+        """Return the client for these settings."""
+        key = settings.address, settings.ca_pem, settings.namespace
+        if key not in self._clients:
+            self._clients[key] = VaultClient(*key)
+        return self._clients[key]
+
+    async def aclose(self) -> None:
+        """Close all connections."""
+        for client in self._clients.values():
+            await client.close()
+
+
+async def revoke_all(files: CredentialFiles, entries: Iterable[str]) -> None:
+    """Try once to revoke the leases in these entries. The others expire by their TTL."""
+    leases = [lease for entry in entries for lease in decode_leases(await files.read(entry))]
+    async with aclosing(VaultPool()) as pool, asyncio.TaskGroup() as group:
+        for lease in leases:
+            if lease.token:
+                group.create_task(_revoke(pool, lease))
+
+
+async def _revoke(pool: VaultPool, lease: Lease) -> None:
+    try:
+        with suppress(VaultDenied):  # the token is already invalid
+            async with asyncio.timeout(_REVOKE_TIMEOUT_S):
+                await pool.connect(lease.vault).revoke_self(lease.token)
+    except (VaultError, TimeoutError) as error:
+        log.warning("lease.not_revoked", path=lease.request.path, error=str(error) or "timed out")

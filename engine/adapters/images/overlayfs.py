@@ -35,7 +35,7 @@ from typing import TypeVar, TypeVarTuple
 
 import structlog
 
-from engine.adapters.ext4_topdir import set_topdir_flag
+from engine.adapters.filesystems import set_topdir_flag
 from engine.adapters.images import docker_layout
 from engine.adapters.images.disk_usage import measure_writable_layer
 from engine.adapters.images.rootfs_directory import allow_traversal, stage_rootfs

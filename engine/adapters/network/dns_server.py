@@ -18,13 +18,13 @@ from typing import Any
 import structlog
 
 from engine.adapters.network.dns_forwarder import DnsForwarder
-from engine.adapters.network.dns_probe import probe_resolver
+from engine.adapters.network.host_links import translate_errors
 from engine.adapters.network.netns import enter_network
 from engine.adapters.network.nft_context import run_in_current_namespace
 from engine.adapters.own_thread import run_in_new_thread
 from engine.core.networks.dns import ADDRESS, Forward, error_response
-from engine.core.networks.dns_message import REFUSED
-from engine.ports.name_server import QueryHandler
+from engine.core.networks.dns_message import REFUSED, is_answer_to, pack_status_query
+from engine.ports.network import QueryHandler
 from skep.api.errors import Internal
 from skep.process.streams import send
 
@@ -48,6 +48,10 @@ table ip skep-dns {{
     }}
 }}
 """
+
+_PROBE_TIMEOUT_S = 2.0
+_DNS_PORT = 53
+_PROBE_MESSAGE_ID = 4711
 
 
 class NameServerFailed(Internal):
@@ -140,7 +144,7 @@ class DnsServers:
 
     async def probe(self, namespace_path: str) -> list[str]:
         """Return the protocols on which the resolver does not reply. Errors: Internal."""
-        return await run_in_new_thread(lambda: probe_resolver(Path(namespace_path)))
+        return await run_in_new_thread(lambda: _probe_resolver(Path(namespace_path)))
 
     def close_all(self) -> None:
         """Stop serving DNS in all namespaces."""
@@ -259,3 +263,35 @@ def _bind(namespace: Path, sockets: list[socket.socket]) -> None:
 def _close_all(sockets: Sequence[socket.socket]) -> None:
     for sock in sockets:
         sock.close()
+
+
+def _probe_resolver(namespace: Path) -> list[str]:
+    """Query over UDP and TCP; return the protocols that got no reply. Errors: Internal."""
+    with translate_errors("enter a sandbox"):
+        enter_network(namespace)
+    query = pack_status_query(_PROBE_MESSAGE_ID)
+    senders = {"UDP": _query_udp, "TCP": _query_tcp}
+    return [protocol for protocol, send in senders.items() if not is_answer_to(send(query), query)]
+
+
+def _query_udp(query: bytes) -> bytes:
+    """Send a query over UDP; return the reply, or b"" if there is none."""
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as client:
+        client.settimeout(_PROBE_TIMEOUT_S)
+        try:
+            client.connect((ADDRESS, _DNS_PORT))
+            client.send(query)
+            return client.recv(1 << 16)
+        except OSError:
+            return b""
+
+
+def _query_tcp(query: bytes) -> bytes:
+    """Send a query over TCP; return the reply, or b"" if there is none."""
+    try:
+        with socket.create_connection((ADDRESS, _DNS_PORT), _PROBE_TIMEOUT_S) as client:
+            client.sendall(len(query).to_bytes(2) + query)
+            length = int.from_bytes(client.recv(2, socket.MSG_WAITALL))
+            return client.recv(length, socket.MSG_WAITALL)
+    except OSError:
+        return b""

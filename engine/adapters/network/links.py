@@ -11,14 +11,14 @@ from ipaddress import ip_interface
 from pathlib import Path
 from typing import TypeVar
 
-from engine.adapters.network import host_links, loopback, moved_links, namespaces, netlink
+from engine.adapters.network import host_links, namespaces, netlink, sandbox_links
 from engine.adapters.network.bridges import HostBridges
 from engine.adapters.network.host_links import delete_link, link_exists, translate_errors
 from engine.adapters.network.link_parents import create_subinterface, ensure_parent
 from engine.adapters.network.netlink_socket import NetlinkError, NetlinkMessage, NetlinkSocket
 from engine.adapters.network.netns import enter_network, is_pinned, unpin_namespace, unshare_network
-from engine.adapters.network.overlay_links import connect_to_overlay
 from engine.adapters.network.route_mtu import set_route_mtu
+from engine.adapters.network.sandbox_links import connect_to_overlay
 from engine.adapters.network.sandbox_routes import route_by_source, set_default_routes
 from engine.adapters.network.sysctl import read_sysctl, write_sysctl
 from engine.adapters.network.user_namespace import create_namespaces
@@ -84,7 +84,7 @@ class KernelLinks:
 
     async def connect_loopback(self, namespace_path: str, port: int) -> socket.socket:
         """Connect to a TCP port on a namespace's loopback; "" is the host's. Errors: OSError."""
-        return await loopback.connect_loopback(namespace_path, port)
+        return await sandbox_links.connect_loopback(namespace_path, port)
 
     async def attach(self, key: str, link: LinkSpec) -> None:
         """Add a link to an existing namespace. Errors: Internal."""
@@ -98,7 +98,7 @@ class KernelLinks:
         if link.kind == "veth" and not link.bridge_namespace:
             await self.delete_host_link(link.host_name)
         elif link.kind == "moved":
-            await self._run(lambda: moved_links.move_out(self._directory / key, link))
+            await self._run(lambda: sandbox_links.move_out(self._directory / key, link))
         else:
             await self._run(lambda: _delete_in_namespace(self._directory / key, link.name))
 
@@ -285,7 +285,7 @@ class KernelLinks:
         if link.kind == "veth":
             self._create_veth(path, link)
         elif link.kind == "moved":
-            moved_links.move_in(self._host, path, link)
+            sandbox_links.move_in(self._host, path, link)
         else:
             create_subinterface(self._host, sandbox_socket, path, link)
         self._configure_link(sandbox_socket, link)

@@ -18,8 +18,7 @@ from engine.adapters.network.netns import enter_network
 from engine.adapters.overlay.conntrack import Conntrack, TrackedFlow, open_conntrack
 from engine.adapters.own_thread import run_in_new_thread
 from engine.core.networks.dns import ADDRESS
-from engine.core.overlay.stuck_flows import StuckFlowDetector
-from engine.core.overlay.syn_ack import build_syn_ack
+from engine.core.overlay.stuck_flows import StuckFlowDetector, build_syn_ack
 from engine.ports.flows import FlowKind
 from skep.api.errors import SkepError
 

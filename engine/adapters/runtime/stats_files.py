@@ -7,7 +7,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from engine.ports.stats import Counters, StatsTarget
+from engine.ports.host import Counters, StatsTarget
 from skep.process import linux
 
 _CGROUP_ROOT = Path("/sys/fs/cgroup")

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from engine.builder.attestations.attest import create_attestations, is_explicitly_requested
 from engine.builder.attestations.core.manifest import create_attestation_manifest, to_oci_manifest
-from engine.builder.attestations.core.purl import format_image_purl
+from engine.builder.attestations.core.materials import format_image_purl
 from engine.builder.attestations.core.statement import to_subject
 from engine.builder.env import BuildEnv
 from engine.builder.requests import BuildResult, BuiltImage
@@ -18,8 +18,7 @@ from engine.core.images.push_plan import encode_manifest
 from engine.images.create_index import store_attestation, store_document
 from engine.images.manifests import get_manifest
 from engine.images.record import ImageRecord, IndexEntry
-from engine.images.upload import PushTarget
-from engine.images.upload_document import upload_document
+from engine.images.upload import PushTarget, upload_document
 from skep.api.errors import SkepError
 from skep.api.references import Reference
 from skep.registry.core.manifest import (

@@ -7,8 +7,8 @@ from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
+from urllib.parse import quote
 
-from engine.builder.buildkit.headers import encode_headers
 from engine.builder.buildkit.receive_directory import receive_directory
 from engine.builder.buildkit.send_directory import send_directory
 from engine.builder.buildkit.session_auth import find_credentials
@@ -159,9 +159,9 @@ class SessionClient:
     @asynccontextmanager
     async def _open_file_sync(self, request: LocalFilesRequest) -> AsyncIterator[Call]:
         headers = [
-            *encode_headers("dir-name", [request.name]),
-            *encode_headers("followpaths", request.follow),
-            *encode_headers("exclude-patterns", request.exclude),
+            *_encode_headers("dir-name", [request.name]),
+            *_encode_headers("followpaths", request.follow),
+            *_encode_headers("exclude-patterns", request.exclude),
         ]
         async with self._get_session(request.name).call(_FILE_SYNC, headers) as call:
             yield call
@@ -181,3 +181,14 @@ async def _send_chunks(call: Call, chunks: AsyncIterator[bytes]) -> None:
             message = BytesMessage(data=chunk[offset : offset + _CHUNK_BYTES])
             await call.send(message.SerializeToString())
     call.finish()
+
+
+def _encode_headers(name: str, values: Sequence[str]) -> list[tuple[str, str]]:
+    """Return one header per value.
+
+    If a value is not printable ASCII, all values are percent-encoded, and the header
+    `<name>-encoded` is added to tell the client.
+    """
+    if all(value.isascii() and value.isprintable() for value in values):
+        return [(name, value) for value in values]
+    return [(f"{name}-encoded", "1"), *((name, quote(value, safe="")) for value in values)]

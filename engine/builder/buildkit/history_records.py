@@ -3,14 +3,26 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import AsyncGenerator, Mapping
+from typing import Any
 
+import msgspec
+
+from engine.builder.attestations.core.manifest import IN_TOTO_MEDIA_TYPE, PREDICATE_TYPE_ANNOTATION
+from engine.builder.attestations.core.options import ProvenanceOptions
+from engine.builder.attestations.core.provenance import build_provenance, get_predicate_type
 from engine.builder.buildkit.builds import BuildRegistry, ClientBuild
-from engine.builder.buildkit.history import BuildHistory, HistoryExport, HistoryRecord
+from engine.builder.buildkit.history import (
+    BuildHistory,
+    HistoryExport,
+    HistoryProvenance,
+    HistoryRecord,
+)
 from engine.builder.buildkit.history_content import LOG_MEDIA_TYPE, compute_log_digest
-from engine.builder.buildkit.history_provenance import generate_provenance, to_result_fields
 from engine.builder.buildkit.progress import to_timestamp
 from engine.builder.progress.events import Vertex, VertexWarning
+from engine.core.images.platform import format_platform
 from protos.buildkit.control_pb2 import (
     COMPLETE,
     DELETED,
@@ -18,12 +30,17 @@ from protos.buildkit.control_pb2 import (
     BuildHistoryEvent,
     BuildHistoryRecord,
     BuildHistoryRequest,
+    BuildResultInfo,
     Descriptor,
     Exporter,
 )
 from protos.buildkit.status_pb2 import Status
 from skep.api.url_credentials import redact_credentials
 from skep.process.tasks import cancel
+from skep.registry.core.digest import digest_of
+
+_MAX_MODE_OPTIONS = ProvenanceOptions(is_max_mode=True)
+_MAX_DOCUMENT_BYTES = 8 << 20
 
 
 async def create_history_record(
@@ -35,7 +52,7 @@ async def create_history_record(
     """
     request, events = build.request, build.journal.events
     (log_digest, log_size), (provenance, documents) = await asyncio.to_thread(
-        lambda: (compute_log_digest(events), generate_provenance(build))
+        lambda: (compute_log_digest(events), _generate_provenance(build))
     )
     steps = {event.id: event for event in events if isinstance(event, Vertex)}.values()
     error = outcome if isinstance(outcome, Status) else Status()
@@ -82,7 +99,7 @@ def _to_message(record: HistoryRecord) -> BuildHistoryRecord:
         numCachedSteps=record.cached,
         numCompletedSteps=record.completed,
         numWarnings=record.warnings,
-        **to_result_fields(record),
+        **_to_result_fields(record),
     )
 
 
@@ -132,4 +149,39 @@ def _to_started_message(build: ClientBuild) -> BuildHistoryRecord:
         FrontendAttrs=request.FrontendAttrs,
         Exporters=request.Exporters,
         CreatedAt=to_timestamp(build.started_ns),
+    )
+
+
+def _generate_provenance(build: ClientBuild) -> tuple[list[HistoryProvenance], list[str]]:
+    """Return the descriptors and documents of a build's provenance. This is CPU-bound."""
+    descriptors, documents = [], []
+    for image in build.build_results[-1].images if build.build_results else ():
+        if image.capture is None:
+            continue
+        predicate = build_provenance(image.capture, image.target, _MAX_MODE_OPTIONS, time.time_ns())
+        content = msgspec.json.encode(predicate)
+        if len(content) <= _MAX_DOCUMENT_BYTES:
+            platform = format_platform(image.target.platform)
+            descriptors.append(HistoryProvenance(platform, digest_of(content), len(content)))
+            documents.append(content.decode())
+    return descriptors, documents
+
+
+def _to_result_fields(record: HistoryRecord) -> dict[str, Any]:
+    """Return the fields of a `BuildHistoryRecord` that point to the provenance documents."""
+    results = {
+        provenance.platform: BuildResultInfo(
+            Attestations=[
+                Descriptor(
+                    media_type=IN_TOTO_MEDIA_TYPE,
+                    digest=provenance.digest,
+                    size=provenance.size,
+                    annotations={PREDICATE_TYPE_ANNOTATION: get_predicate_type(_MAX_MODE_OPTIONS)},
+                )
+            ]
+        )
+        for provenance in record.provenance
+    }
+    return (
+        {"Results": results} if len(results) > 1 else {"Result": next(iter(results.values()), None)}
     )

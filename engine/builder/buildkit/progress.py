@@ -16,7 +16,7 @@ from engine.builder.progress.events import (
 )
 from protos.buildkit import control_pb2
 from protos.buildkit.operations_pb2 import Position, Range, SourceInfo
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 _MAX_MESSAGE_BYTES = 1 << 20  # per message; old clients accept at most 4 MB
 _VERTEX_BYTES = 1 << 10  # a generous estimate, which also bounds the time to encode a message

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 
 import msgspec
+from google.protobuf.message import DecodeError
 
 from engine.builder.build import build as run_build
 from engine.builder.buildkit.builds import BuildRegistry, ClientBuild
 from engine.builder.buildkit.client import SessionClient
 from engine.builder.buildkit.frontend_attributes import FrontendRequest, parse_frontend_request
-from engine.builder.buildkit.llb_results import parse_result_id, to_reference
 from engine.builder.buildkit.llb_sources import (
     RemoteSource,
     parse_remote_source,
@@ -30,11 +31,13 @@ from engine.builder.sources.fetch import SourceFetcher
 from engine.builder.subrequests import run_subrequest
 from engine.core.images.platform import format_platform
 from protos.buildkit.control_pb2 import CacheOptions, CacheOptionsEntry, SolveRequest
-from protos.buildkit.gateway_pb2 import RefMap, Result
-from protos.buildkit.operations_pb2 import Definition
+from protos.buildkit.gateway_pb2 import Ref, RefMap, Result
+from protos.buildkit.operations_pb2 import Definition, Input, Op, OpMetadata, SourceOp
 from skep.api.errors import InvalidArgument
 
 _CONFIG_KEY = "containerimage.config"
+
+_RESULT_SCHEME = "skep-result://"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -59,7 +62,7 @@ class BuildKitSolver:
 
         Errors:  those of `parse_frontend_request` and of `build`.
         """
-        result_ids = {key: parse_result_id(definition) for key, definition in inputs.items()}
+        result_ids = {key: _parse_result_id(definition) for key, definition in inputs.items()}
         remote_sources = {
             key: parse_remote_source(inputs[key])
             for key, result_id in result_ids.items()
@@ -111,7 +114,7 @@ class BuildKitSolver:
             tree = await build.run_task(coroutine)
         ref_id = f"{build.ref}/files/{len(build.readable_refs)}"
         build.readable_refs[ref_id] = ReadableRef(tree.root, source.name)
-        return Result(ref=to_reference(ref_id))
+        return Result(ref=_to_reference(ref_id))
 
     async def export(self, build: ClientBuild, result: Result) -> dict[str, str]:
         """Run the request's exporters on a result, and return the exporter response.
@@ -174,7 +177,7 @@ class BuildKitSolver:
 
 def _to_result(build: ClientBuild, build_result: BuildResult, *, is_multi_platform: bool) -> Result:
     """Register a result, and return its references: one, or one per platform."""
-    refs = [to_reference(name) for name in build.add_result(build_result)]
+    refs = [_to_reference(name) for name in build.add_result(build_result)]
     configs = [msgspec.json.encode(image.target.config) for image in build_result.images]
     if len(refs) == 1 and not is_multi_platform:
         return Result(ref=refs[0], metadata={_CONFIG_KEY: configs[0]})
@@ -230,3 +233,33 @@ def _merge_cache_imports(
         if entry not in merged:
             merged.append(entry)
     return tuple(merged)
+
+
+def _to_reference(result_id: str) -> Ref:
+    """Return the `Ref` message for a result: its ID, and a definition that represents it.
+
+    In BuildKit a result is an LLB graph, which clients send back unchanged. Here it has a single
+    source operation, whose identifier is the result's ID.
+    """
+    reference = Ref(id=result_id)
+    getattr(reference, "def").CopyFrom(_to_definition(result_id))
+    return reference
+
+
+def _parse_result_id(definition: Definition) -> str:
+    """Return the ID of the result that a definition represents, or "". Errors: InvalidArgument."""
+    for encoded in getattr(definition, "def"):
+        try:
+            identifier = Op.FromString(encoded).source.identifier
+        except DecodeError as error:
+            raise InvalidArgument("malformed LLB definition") from error
+        if identifier.startswith(_RESULT_SCHEME):
+            return identifier.removeprefix(_RESULT_SCHEME)
+    return ""
+
+
+def _to_definition(result_id: str) -> Definition:
+    source = Op(source=SourceOp(identifier=_RESULT_SCHEME + result_id)).SerializeToString()
+    digest = f"sha256:{hashlib.sha256(source).hexdigest()}"
+    terminal = Op(inputs=[Input(digest=digest)]).SerializeToString()
+    return Definition(**{"def": [source, terminal]}, metadata={digest: OpMetadata()})

@@ -18,7 +18,7 @@ from engine.builder.cache.partitions import list_caches
 from engine.builder.cache.usage import list_entries
 from engine.builder.env import BuildEnv
 from engine.images.release import release
-from skep.process.durations import MINUTE_NS
+from skep.process.times import MINUTE_NS
 
 # Cache directories may hold many files, so garbage collection measures them only this often.
 _MAX_SIZE_AGE_NS = 10 * MINUTE_NS

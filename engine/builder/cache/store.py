@@ -14,7 +14,7 @@ from engine.builder.cache.record import StepRecord
 from engine.images.record import ImageRecord
 from engine.images.store import ImageStore
 from engine.ports.records import RecordChange, Records
-from skep.process.durations import MINUTE_NS
+from skep.process.times import MINUTE_NS
 
 # A layer's last-used time is written to disk at most this often.
 _LAST_USED_WRITE_INTERVAL_NS = MINUTE_NS

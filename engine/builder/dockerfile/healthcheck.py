@@ -9,7 +9,7 @@ from engine.builder.dockerfile.flags import FlagSpec, parse_flags
 from engine.builder.dockerfile.words import BACKSLASH, parse_json_array, split_flags
 from skep.api.errors import InvalidArgument
 from skep.api.types.containers import HealthConfig
-from skep.process.durations import MILLISECOND_NS, parse_duration_ns
+from skep.process.times import MILLISECOND_NS, parse_duration_ns
 
 _FIELD_BY_FLAG = {
     "retries": "Retries",

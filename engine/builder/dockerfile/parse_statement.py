@@ -31,7 +31,6 @@ from engine.builder.dockerfile.instructions import (
 )
 from engine.builder.dockerfile.lexer import Statement
 from engine.builder.dockerfile.suggest import suggest
-from engine.builder.dockerfile.unset_flags import parse_reset, parse_unset
 from engine.builder.dockerfile.words import (
     parse_json_array,
     parse_key_values,
@@ -60,6 +59,11 @@ _FLAGS = {
 }
 _NETWORK_MODES = frozenset({"", "default", "none", "host"})
 _SECURITY_MODES = frozenset({"", "sandbox", "insecure"})
+
+_RESET_FIELDS = (
+    "all", "cmd", "entrypoint", "env", "expose", "healthcheck", "label", "onbuild", "shell",
+    "stopsignal", "user", "volume", "workdir",
+)  # fmt: skip
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,7 +116,7 @@ def _parse_from(parts: _StatementParts, comments: Sequence[str]) -> Stage:
         image=words[0],
         platform=parts.flags.get("platform"),
         alias=alias,
-        reset=parse_reset(parts.flags.get_all("reset")),
+        reset=_parse_reset(parts.flags.get_all("reset")),
         comment=descriptions[0].removeprefix(alias).strip() if descriptions else "",
     )
 
@@ -243,7 +247,9 @@ def _parse_arg(parts: _StatementParts) -> Arg:
 
 def _parse_key_values(parts: _StatementParts) -> KeyValueInstruction | Unset:
     if parts.flags.get_bool("unset"):
-        return _to_unset(parts, parse_unset(parts.name, split_words(parts.arguments, parts.escape)))
+        return _to_unset(
+            parts, _parse_unset(parts.name, split_words(parts.arguments, parts.escape))
+        )
     pairs, is_legacy = parse_key_values(parts.name, parts.arguments, parts.escape)
     return KeyValueInstruction(
         lines=parts.lines,
@@ -337,3 +343,28 @@ _PARSERS: dict[str, Callable[[_StatementParts], Instruction]] = {
     "VOLUME": _parse_volume,
     "WORKDIR": _parse_single_argument,
 }
+
+
+def _parse_reset(texts: Sequence[str]) -> tuple[str, ...]:
+    """Return the distinct fields of `--reset=field,field`. Errors: InvalidArgument."""
+    fields = [field for text in texts for field in text.split(",")]
+    for field in fields:
+        if field not in _RESET_FIELDS:
+            lower = field.lower()
+            hint = (
+                f" (did you mean {lower}?)"
+                if lower in _RESET_FIELDS
+                else suggest(lower, _RESET_FIELDS)
+            )
+            raise InvalidArgument(f'invalid FROM --reset value: "{field[:64]}"{hint}')
+    return tuple(dict.fromkeys(fields))
+
+
+def _parse_unset(instruction: str, names: Sequence[str]) -> tuple[str, ...]:
+    """Validate and return the names after `--unset` in ENV or LABEL. Errors: InvalidArgument."""
+    if not names:
+        raise InvalidArgument(f"{instruction} --unset requires at least one argument")
+    for name in names:
+        if "=" in name:
+            raise InvalidArgument(f"{instruction} --unset does not accept values: {name[:200]}")
+    return tuple(names)

@@ -9,7 +9,7 @@ from dataclasses import replace
 from engine.builder.attestations.attest import needs_attestations
 from engine.builder.attestations.attest_image import Attester
 from engine.builder.attestations.core.manifest import annotate_manifest
-from engine.builder.client import BuildClient
+from engine.builder.client import BuildClient, get_registry_auth
 from engine.builder.env import BuildEnv
 from engine.builder.exporters.archive import export_archive, to_exporter_response
 from engine.builder.exporters.export_cache import export_cache
@@ -28,7 +28,6 @@ from engine.builder.progress.events import Vertex
 from engine.builder.progress.journal import ProgressJournal
 from engine.builder.progress.report import StatusLines, compute_vertex_id, report_step
 from engine.builder.requests import STAGE_IDS, BuildResult, Export
-from engine.builder.sources.credentials import get_registry_auth
 from engine.core.images.image_names import parse_new_tag
 from engine.images.push import ManifestHook, push
 from engine.images.upload import PushTarget

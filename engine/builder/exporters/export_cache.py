@@ -31,8 +31,13 @@ from engine.core.images.push_plan import encode_manifest
 from engine.images.progress import NO_PROGRESS
 from engine.images.register import LayerBlob
 from engine.images.release import release
-from engine.images.upload import LayerToPush, PushTarget, detect_layer_compression, push_layer
-from engine.images.upload_document import BytesBlobSource
+from engine.images.upload import (
+    BytesBlobSource,
+    LayerToPush,
+    PushTarget,
+    detect_layer_compression,
+    push_layer,
+)
 from skep.api.errors import InvalidArgument, SkepError, Unsupported
 from skep.api.references import parse_normalized
 from skep.registry.core.digest import digest_of

@@ -21,7 +21,7 @@ from engine.images.record import ImageRecord
 from engine.images.register import LayerBlob, register_image, single_chunk
 from engine.images.release import release
 from skep.api.references import Reference
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 from skep.registry.core.digest import digest_of
 
 ReportStatus = Callable[[str], None]

@@ -21,7 +21,7 @@ from engine.images.events import publish_event
 from engine.images.manifests import get_manifest
 from engine.images.record import ImageRecord, IndexRecord
 from engine.images.release import release
-from engine.images.tag_index import rollback_on_failure, tag_index
+from engine.images.tag import rollback_on_failure, tag_index
 from engine.images.upload import detect_layer_compression
 from skep.api.references import Reference
 

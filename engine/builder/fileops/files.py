@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import marshal
 import os
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
@@ -9,12 +10,15 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from engine.adapters.tree_delete import delete_tree_best_effort
 from engine.adapters.worker_launcher import (
     ProcessRunner,
+    find_package_path,
+    parse_worker_error,
     run_with_processes,
+    worker_command,
 )
 from engine.builder.dockerfile import wildcards
 from engine.builder.fileops import jobs, read_files
@@ -28,7 +32,6 @@ from engine.builder.fileops.hash_cache import (
     remove_temporary_files,
 )
 from engine.builder.fileops.layer_directory import CopyConflict
-from engine.builder.fileops.process import run_job
 from engine.builder.fileops.select_sources import MissingPath, read_small_file
 from engine.builder.plan import steps
 from engine.core.runtime.id_maps import IdMaps, UnmappedId
@@ -240,3 +243,15 @@ def _translate_errors(work: Callable[[ProcessRunner], Result], runner: ProcessRu
         return work(runner)
     except (MissingPath, CopyConflict, OSError) as error:
         raise decode_error(encode_error(error)) from error
+
+
+def run_job(
+    runner: ProcessRunner, name: str, arguments: tuple[Any, ...], descriptors: list[int]
+) -> str:
+    """Run a job with inherited descriptors, and return its result. Errors: SkepError."""
+    command = worker_command("fileops", find_package_path("re2", "zstandard"))
+    request = marshal.dumps((name, arguments))
+    exit_code, stdout, stderr = runner.run(command, request, descriptors=descriptors)
+    if exit_code != 0:
+        raise decode_error(parse_worker_error(stderr))
+    return os.fsdecode(stdout)

@@ -10,8 +10,8 @@ from msgspec import structs
 from engine.builder.dockerfile.image_config import with_labels
 from engine.builder.dockerfile.instructions import Dockerfile
 from engine.builder.linter.warnings import Linter
-from engine.builder.plan.local_sources import collect_local_paths
 from engine.builder.plan.options import BuildOptions
+from engine.builder.plan.paths import to_absolute
 from engine.builder.plan.sbom_scan import create_generator_request, plan_sbom_scan
 from engine.builder.plan.scope import PlatformScope, create_scopes
 from engine.builder.plan.state import StageState
@@ -20,8 +20,12 @@ from engine.builder.plan.steps import (
     BuildPlan,
     BuildStep,
     BuildTarget,
+    CopyFiles,
     ImageRequest,
+    LocalFiles,
     MissingImages,
+    RunCommand,
+    Source,
 )
 from engine.builder.plan.walk_stages import plan_stages
 from engine.core.images.image_config import ImageConfigFile
@@ -72,7 +76,7 @@ def plan_build(
         steps=unique_steps,
         targets=tuple(targets),
         stages=tuple(stages),
-        local_paths=collect_local_paths(unique_steps),
+        local_paths=_collect_local_paths(unique_steps),
     )
 
 
@@ -118,3 +122,26 @@ def _with_platform(image: ImageConfigFile, platform: OciPlatform) -> ImageConfig
         variant=platform.variant,
         os_version=platform.os_version,
     )
+
+
+def _collect_local_paths(steps: Iterable[BuildStep]) -> dict[str, tuple[str, ...]]:
+    """Return the path patterns that are read from each local context, by context name.
+
+    An empty tuple means that the whole context is read.
+    """
+    by_context: dict[str, set[str]] = {}
+    for step in steps:
+        for source, paths in _list_sources(step):
+            if isinstance(source, LocalFiles):
+                names = {to_absolute("/", path)[1:] for path in paths}
+                by_context.setdefault(source.name, set()).update(names)
+    return {name: () if "" in paths else tuple(sorted(paths)) for name, paths in by_context.items()}
+
+
+def _list_sources(step: BuildStep) -> list[tuple[Source | None, tuple[str, ...]]]:
+    match step.action:
+        case CopyFiles(parts=parts):
+            return [(part.source, part.paths) for part in parts]
+        case RunCommand(mounts=mounts):
+            return [(mount.source, (mount.source_path,)) for mount in mounts]
+    return []

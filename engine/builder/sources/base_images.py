@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable, Mapping, Sequence
 
 from engine.builder.cache.core.keys import compute_layers_digest
-from engine.builder.client import BuildClient
+from engine.builder.client import BuildClient, get_registry_auth
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.env import BuildEnv
 from engine.builder.plan.steps import BaseImage, ImageRequest
@@ -14,7 +14,6 @@ from engine.builder.progress.events import Vertex, VertexStatus
 from engine.builder.progress.journal import ProgressJournal
 from engine.builder.progress.report import compute_vertex_id, report_step
 from engine.builder.requests import BuildRequest, BuiltImage
-from engine.builder.sources.credentials import get_registry_auth
 from engine.builder.sources.oci_layout import OCI_LAYOUT_SCHEME, fetch_from_layout
 from engine.core.images.image_config import parse_image_config
 from engine.core.images.platform import parse_platform

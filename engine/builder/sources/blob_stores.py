@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from engine.builder.client import BuildClient
-from engine.builder.sources.credentials import get_registry_auth
+from engine.builder.client import BuildClient, get_registry_auth
 from engine.core.images.pull_plan import LayerPlan, choose_manifest
 from engine.images.env import ImagesEnv
 from engine.images.fetch import fetch_layer

@@ -21,8 +21,8 @@ from engine.builder.sources.source_cache import SourceCache, SourceMetadata
 from skep.api.errors import InvalidArgument
 from skep.api.references import is_digest
 from skep.api.url_credentials import redact_credentials
-from skep.process.durations import SECOND_NS
 from skep.process.tasks import finish_in_thread
+from skep.process.times import SECOND_NS
 from skep.registry.download import BlobFile
 from skep.registry.session import translate_errors
 from skep.registry.url_client import UrlClient, check_status

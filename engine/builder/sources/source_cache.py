@@ -16,7 +16,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from engine.adapters.syncfs import sync_filesystems
+from engine.adapters.filesystems import sync_filesystems
 from engine.adapters.trash import Trash
 from engine.builder.fileops.file_tree import FileTree
 from engine.builder.sources.provider import CachedSource, SourceLease

@@ -10,7 +10,7 @@ from engine.core.logs.log_options import check_log_config
 from skep.api.errors import InvalidArgument
 from skep.api.signals import parse_signal
 from skep.api.types.containers import ContainerConfig, HostConfig
-from skep.process.durations import MILLISECOND_NS
+from skep.process.times import MILLISECOND_NS
 
 _MAX_HOSTNAME_BYTES = 64  # sethostname(2)
 _MIN_HEALTH_DURATION_NS = MILLISECOND_NS

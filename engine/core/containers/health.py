@@ -12,7 +12,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from skep.api.types.containers import ContainerConfig
-from skep.process.durations import MINUTE_NS, SECOND_NS
+from skep.process.times import MINUTE_NS, SECOND_NS
 
 NO_EXIT_CODE = -1
 _DEFAULT_INTERVAL_NS = 30 * SECOND_NS

@@ -9,7 +9,7 @@ from __future__ import annotations
 from skep.api.errors import InvalidArgument
 from skep.api.types.containers import RestartPolicy
 from skep.process.backoff import Backoff
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 _BACKOFF = Backoff(initial_s=0.1, max_s=60.0)
 _RESET_AFTER_NS = 10 * SECOND_NS

@@ -20,7 +20,7 @@ from skep.api.types.stats import (
     PidsStats,
     ThrottlingData,
 )
-from skep.process.durations import MICROSECOND_NS
+from skep.process.times import MICROSECOND_NS
 
 _TICK_NS = 10_000_000
 # The columns of /proc/stat that add up to total CPU time: user nice system idle iowait irq softirq.

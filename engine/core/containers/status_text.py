@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from engine.core.containers.container_state import LifecycleState, Status
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 
 def status_text(  # noqa: PLR0911  (one return per case)

@@ -17,7 +17,7 @@ from engine.core.logs.log_source import LogSource, line_id
 from engine.core.timestamps import parse_timestamp
 from skep.api.errors import InvalidArgument
 from skep.api.go_text import parse_bool, parse_size
-from skep.process.durations import SECOND_NS, parse_duration_ns
+from skep.process.times import SECOND_NS, parse_duration_ns
 
 _BOOL_OPTIONS = (
     "fluentd-async",

@@ -17,7 +17,7 @@ from engine.core.logs.log_server import LogServer, parse_address
 from engine.core.logs.log_source import LogSource
 from engine.core.timestamps import parse_timestamp
 from skep.api.errors import InvalidArgument
-from skep.process.durations import MILLISECOND_NS
+from skep.process.times import MILLISECOND_NS
 
 _RECONNECT_OPTIONS = frozenset({"gelf-tcp-max-reconnect", "gelf-tcp-reconnect-delay"})
 OPTIONS = _RECONNECT_OPTIONS | {

@@ -1,4 +1,4 @@
-"""The neighbour (ARP/NDP) and forwarding (FDB) entries of an overlay network's VXLAN devices.
+"""The MTU, neighbour (ARP/NDP) and forwarding (FDB) entries of an overlay's VXLAN devices.
 
 The managers supply all entries, so the kernel never learns or floods: it sends a frame to the node
 in the FDB entry, or drops it. Local endpoints have no entries, since they are ports of the bridge.
@@ -11,9 +11,10 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping
+from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
 from ipaddress import ip_address, ip_network
-from typing import TypeAlias
+from typing import Final, TypeAlias, TypeVar
 
 from msgspec import Struct
 
@@ -29,6 +30,12 @@ _ETHERNET_MTU = 1500
 
 Key: TypeAlias = tuple[int, str]  # (VNI, IP address) or (VNI, MAC address)
 Table: TypeAlias = Mapping[Key, str]
+
+_MIN_IPV6_MTU: Final = 1280
+# ESP pads its payload to a multiple of this, which its overhead does not include.
+_ESP_ALIGNMENT_BYTES: Final = 4
+
+T = TypeVar("T", int, str)
 
 
 class EncryptionUnavailable(Unsupported):
@@ -229,3 +236,27 @@ def _changed_entries(present: Table, desired: Table) -> Table:
 
 def _last_value(values_by_endpoint: Mapping[str, str]) -> str:
     return next(reversed(list(values_by_endpoint.values())))
+
+
+def compute_inner_mtu(node_address: str, link_mtu: int, *, is_encrypted: bool) -> int:
+    """Return the size of a container's largest packet that fits into the link MTU.
+
+    The *link MTU* is the size of the largest packet that passes between any two machines.
+    """
+    if is_encrypted:
+        link_mtu -= link_mtu % _ESP_ALIGNMENT_BYTES
+    return default_mtu(node_address, is_encrypted=is_encrypted, link_mtu=link_mtu)
+
+
+def fit_to_family(mtu: int, version: int) -> int:
+    """Return the lowest MTU from `mtu` upwards that an IP version allows; 0 stays 0."""
+    return max(mtu, _MIN_IPV6_MTU) if mtu and version == 6 else mtu
+
+
+def format_differences(
+    desired: AbstractSet[T], actual: AbstractSet[T], prefix: str = ""
+) -> list[str]:
+    """Return sorted lines for entries in only one of the sets, missing ones first."""
+    return [f"{prefix}{entry} is missing" for entry in sorted(desired - actual)] + [
+        f"{prefix}{entry} is unexpected" for entry in sorted(actual - desired)
+    ]

@@ -23,7 +23,7 @@ from ipaddress import IPv6Address, ip_address
 from msgspec import Struct
 
 from engine.core.networks.nft_batch import BRIDGE, NftBatch, replace_table_script
-from engine.core.overlay.difference_lines import format_differences
+from engine.core.overlay.overlay import format_differences
 from skep.api.addresses import get_ip_version
 
 TABLE = "skep-sources"

@@ -6,8 +6,7 @@ from pathlib import PurePosixPath
 
 from msgspec.structs import replace
 
-from engine.core.runtime.bind_defaults import with_data_root_propagation
-from engine.core.runtime.mount_record import MountRecord
+from engine.core.runtime.mount_record import MountRecord, with_data_root_propagation
 from skep.api.data_root import DOCKER_DATA_ROOT, JSON_LOGS_DIRECTORY, has_counterpart
 
 

@@ -1,4 +1,4 @@
-"""The state of one path.
+"""The state of one path between two nodes, and its packet loss.
 
                        a probe is overdue              4 rounds are overdue
         answering ───────────────────────► suspected ───────────────────────► failed
@@ -12,11 +12,12 @@ wake-ups. It reads all answers before each, so a stall of this node makes no pro
 
 from __future__ import annotations
 
+from collections import deque
+from collections.abc import Hashable
 from math import ceil
 from typing import Final, NamedTuple
 
 from engine.paths.core.frames import SMALL_BYTES, ProbeKind
-from engine.paths.core.loss import LossMeter
 from engine.paths.core.routes import PathKey, PathSpec, Route
 from engine.paths.core.sizes import SizeSearch
 
@@ -30,6 +31,40 @@ _ROUND_TRIP_DECAY: Final = 0.9
 # The hold time doubles with each failure, until the path has been stable for a while.
 _MIN_HOLD_TICKS, _MAX_HOLD_TICKS, _STABLE_TICKS = 10, 160, 300
 _SIZE_CHECK_TICKS: Final = 50
+
+_LOSS_SAMPLES: Final = 32
+# A quarter of the round trips delays many connections by seconds. The gap keeps a finding steady.
+_HIGH_LOSS_COUNT, _NORMAL_LOSS_COUNT = 8, 3
+
+
+class LossMeter:
+    """The results of the latest probes.
+
+    A probe counts as lost once an equal, later one is answered. So neither a late answer counts,
+    nor a responder that has ended or ignores pings.
+    """
+
+    def __init__(self) -> None:
+        self.is_high = False
+        self._pending: deque[tuple[Hashable, int]] = deque(maxlen=_HIGH_LOSS_COUNT)
+        self._losses: deque[bool] = deque(maxlen=_LOSS_SAMPLES)
+
+    def on_sent(self, probe: Hashable, tick: int) -> None:
+        """Record a regular probe."""
+        self._pending.append((probe, tick))
+
+    def on_answer(self, probe: Hashable, sent: int) -> None:
+        """Record the answer to any small probe that was sent at the tick `sent`."""
+        for other, tick in [*self._pending]:
+            if tick <= sent and other == probe:
+                self._pending.remove((other, tick))
+                self._losses.append(tick < sent)
+        count = sum(self._losses)
+        self.is_high = count > _NORMAL_LOSS_COUNT if self.is_high else count >= _HIGH_LOSS_COUNT
+
+    def discard_pending(self) -> None:
+        """Forget the probes that were lost in an outage, which has its own finding."""
+        self._pending.clear()
 
 
 class Probe(NamedTuple):

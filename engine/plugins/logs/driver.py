@@ -16,8 +16,7 @@ import structlog
 
 from engine.core.logs.log_drivers import LineEncoder
 from engine.core.logs.log_source import LogSource
-from engine.plugins.logs.core.entries import encode_entry
-from engine.plugins.logs.core.messages import LoggerInfo, LoggerResponse
+from engine.plugins.logs.core.protocol import LoggerInfo, LoggerResponse, encode_entry
 from engine.plugins.logs.fifo import FifoConnection
 from engine.ports.log_delivery import LogConnection
 from engine.ports.plugins import Plugin, PluginNotFound, PluginRefused, Plugins

@@ -8,7 +8,7 @@ from typing import Final
 from manager.access.logins.core.credentials import remove_credentials
 from manager.state.replicated_store import ReplicatedStore
 from skep.process.clock import Clock
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 INTERVAL_S: Final = 300.0
 

@@ -30,7 +30,7 @@ from skep.api.types.logins import (
     UserSpec,
     UserStatus,
 )
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 _TOKEN_BYTES: Final = 32
 _NO_POLICY_WARNING: Final = "the token works only once the cluster has an access policy"

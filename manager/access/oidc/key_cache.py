@@ -17,8 +17,8 @@ from manager.access.oidc.core.tokens import IdToken, UnknownSigningKey, verify_i
 from skep.api.oidc.discovery import ProviderUnavailable, build_discovery_url, decode_metadata
 from skep.api.types.providers import Provider
 from skep.process.clock import Clock
-from skep.process.durations import SECOND_NS
 from skep.process.printable import sanitize_line
+from skep.process.times import SECOND_NS
 
 log = structlog.get_logger(__name__)
 

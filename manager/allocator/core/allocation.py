@@ -34,7 +34,7 @@ from skep.api.node_networks import is_node_local
 from skep.api.types.cluster_networks import Endpoint, NetworkAttachmentConfig
 from skep.api.types.gateway import gateway_id
 from skep.api.types.tasks import TaskState
-from skep.process.durations import MINUTE_NS
+from skep.process.times import MINUTE_NS
 
 # A node's last change, such as being marked as down, may be this much later than its last update.
 _DETECTION_NS: Final = MINUTE_NS

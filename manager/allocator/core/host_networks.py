@@ -14,10 +14,9 @@ from manager.allocator.core.networks import OVERLAY, list_subnets
 from manager.state.objects.network import Network
 from manager.state.objects.node import Node
 from skep.api.addresses import overlaps, parse_cidr, parse_ip
-from skep.api.engineless import has_engine
 from skep.api.subnet_choice import contains, get_prefix_length, summarize_subnets
 from skep.api.types.host_networks import MAX_HOST_NETWORKS, HostNetworks
-from skep.api.types.nodes import NodeState
+from skep.api.types.nodes import NodeState, has_engine
 
 DEFAULT_POOL: Final = "10.0.0.0/8"
 # For a machine that has a route to all of the default pool. The engine's bridges use neither; the

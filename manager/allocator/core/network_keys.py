@@ -18,7 +18,7 @@ from manager.state.objects.cluster import Cluster, NetworkKey
 from manager.state.objects.network import Network
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.swarm import SwarmSpec
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 KEYRING_SIZE = 3
 SECRET_BYTES = 32

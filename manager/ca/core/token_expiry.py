@@ -16,7 +16,7 @@ from manager.state.objects.cluster import Cluster, ExpiringToken, RootCA
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.values import label_error, parse_duration, unquote
 from skep.api.types.nodes import NodeRole
-from skep.process.durations import DAY_NS, MINUTE_NS
+from skep.process.times import DAY_NS, MINUTE_NS
 
 TTL: Final = "skep.join-token.ttl"
 _MIN_TTL_NS: Final = MINUTE_NS

@@ -13,9 +13,8 @@ from manager.state.core.query import View
 from manager.state.objects.node import Node
 from manager.state.queries.node_status import is_live
 from manager.state.queries.targets import is_target
-from skep.api.engineless import has_engine
 from skep.api.types.node_health import BrokenPath
-from skep.api.types.nodes import NodeState
+from skep.api.types.nodes import NodeState, has_engine
 from skep.api.wire_version import supported_version
 
 WITHDRAWAL_DELAY_S: Final = 3.5

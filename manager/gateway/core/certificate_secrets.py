@@ -21,8 +21,7 @@ from manager.state.objects.secret import NO_DATA_REASON, Secret
 from manager.state.queries.secret_names import find_secret
 from manager.state.queries.secret_versions import list_versions
 from skep.api.types.services import ServiceSpec
-from skep.process.durations import SECOND_NS
-from skep.process.times import to_api_time
+from skep.process.times import SECOND_NS, to_api_time
 
 _MAX_LISTED_NAMES: Final = 5
 

@@ -36,8 +36,8 @@ from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from manager.state.queries.node_status import is_live
 from manager.state.queries.secret_names import get_original_name
-from skep.api.engineless import has_engine
 from skep.api.types.gateway import HostCertificate, HttpRoute
+from skep.api.types.nodes import has_engine
 from skep.api.types.services import ServiceSpec
 
 

@@ -14,7 +14,7 @@ from manager.state.queries.stacks import has_new_defaults
 from skep.api.compatibility import TRAEFIK_DELAY
 from skep.api.types.services import UpdateState
 from skep.api.types.tasks import TaskState
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 _IMMEDIATE_DRAIN_NS = 2 * SECOND_NS
 _ROLLBACK_STATES = (

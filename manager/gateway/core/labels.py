@@ -13,7 +13,7 @@ from msgspec import Struct
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.values import label_error, parse_duration, unquote
 from skep.api.types.gateway import MAX_HOSTS_PER_LABEL, PORT_LABEL, HostRule, TaskProtocol
-from skep.process.durations import HOUR_NS, SECOND_NS
+from skep.process.times import HOUR_NS, SECOND_NS
 
 PREFIX: Final = "skep.http."
 PORT: Final = PORT_LABEL

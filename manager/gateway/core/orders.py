@@ -28,8 +28,8 @@ from manager.state.objects.certificate import (
     OrderFailure,
     PendingOrder,
 )
-from skep.process.durations import DAY_NS, HOUR_NS, MINUTE_NS, SECOND_NS
 from skep.process.printable import sanitize_line
+from skep.process.times import DAY_NS, HOUR_NS, MINUTE_NS, SECOND_NS
 
 _ORDER_TIMEOUT_NS: Final = HOUR_NS // 2
 # CAs count refusals, such as failed challenges, against their rate limits.

@@ -26,7 +26,7 @@ from cryptography.hazmat.primitives.serialization import (
 from msgspec import Struct
 
 from skep.api.types.gateway import MAX_PEM_BYTES
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 MAX_BYTES: Final = 64 * 1024
 _MIN_RSA_BITS: Final = 2048

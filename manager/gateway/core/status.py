@@ -33,7 +33,7 @@ from manager.state.queries.node_status import is_live
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.gateway import GatewayReport
 from skep.api.types.gateway_status import GatewayStatus, RouteStatus
-from skep.process.durations import DAY_NS
+from skep.process.times import DAY_NS
 
 ORDER_IN_PROGRESS: Final = "its order is in progress"
 # A node joins the problems of its routes with "; ".

@@ -13,7 +13,7 @@ from manager.gateway.core.traefik_labels import traefik_labels
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.values import label_error, parse_duration, unquote
 from skep.api.types.services import ServiceSpec
-from skep.process.durations import HOUR_NS, SECOND_NS
+from skep.process.times import HOUR_NS, SECOND_NS
 
 LABEL: Final = "skep.stop-delay"
 

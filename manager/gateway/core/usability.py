@@ -17,7 +17,7 @@ from cryptography.x509.oid import AuthorityInformationAccessOID, ExtendedKeyUsag
 
 from manager.gateway.core.certificate_secrets import describe_validity_error, format_time
 from manager.gateway.core.pem import CertificateBundle
-from skep.process.durations import MINUTE_NS, SECOND_NS
+from skep.process.times import MINUTE_NS, SECOND_NS
 
 E = TypeVar("E", bound=x509.ExtensionType)
 

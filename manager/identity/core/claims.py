@@ -19,7 +19,7 @@ from manager.state.objects.task import Task
 from skep.api.errors import InvalidArgument
 from skep.api.labels.identity_token import LOGIN_LIFETIME_S, SYNC_AUDIENCE
 from skep.api.types.stacks import NAMESPACE_LABEL
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 NO_STACK: Final = "_"
 """The claim `stack` outside a stack. No stack has this name."""

@@ -24,7 +24,7 @@ from manager.state.objects.signing_key import SigningKey
 from skep.api.errors import Conflict
 from skep.api.labels.identity_token import MAX_LIFETIME_S
 from skep.api.types.identity import SigningKeyState as State
-from skep.process.durations import DAY_NS, SECOND_NS
+from skep.process.times import DAY_NS, SECOND_NS
 
 _RETENTION_NS: Final = (MAX_LIFETIME_S + CLOCK_SKEW_S) * SECOND_NS
 _MAX_KEYS: Final = 10

@@ -10,7 +10,7 @@ from typing import Final
 from manager.state.objects.cluster import Cluster
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.values import LabelSyntax, label_error, parse_duration, parse_label, unquote
-from skep.process.durations import DAY_NS
+from skep.process.times import DAY_NS
 from skep.vault.core.settings import ADDRESS
 
 ISSUER: Final = "skep.identity.issuer"

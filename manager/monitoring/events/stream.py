@@ -24,9 +24,9 @@ from manager.monitoring.events.log_source import find_position, list_node_remova
 from manager.monitoring.events.node_source import read_node
 from manager.state.cluster_object import get_cluster
 from manager.state.objects.node import Node
-from skep.api.engineless import has_engine
 from skep.api.errors import InvalidArgument
 from skep.api.types.cluster_events import BOOKMARK, KEEPALIVE_S, ClusterEvent
+from skep.api.types.nodes import has_engine
 from skep.process.tasks import cancel
 
 _LOG = "log"  # the name of a source; the others are node ids

@@ -28,8 +28,7 @@ from manager.state.queries.task_state import is_terminal
 from manager.state.refs import resolve, resolve_service
 from skep.api.filters import Filters
 from skep.api.types.cluster_stats import NodeStats, ServiceStats, StatsPage, StatsT, TaskStats
-from skep.process.batches import iter_batches
-from skep.process.time_slice import TimeSlice
+from skep.process.time_slice import TimeSlice, iter_batches
 
 _HISTORY_BATCH_SIZE = 10
 

@@ -10,8 +10,8 @@ from manager.reporting.stats_store import StatsStore
 from manager.state.core.query import Rows
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.types.usage import Usage, UsageSample
-from skep.process.batches import iter_batches
 from skep.process.clock import Clock
+from skep.process.time_slice import iter_batches
 
 _SUM_INTERVAL_S = 5.0
 _SUMS_PER_PRUNE = 12

@@ -11,7 +11,7 @@ from manager.state.objects.task import Task
 from skep.api.labels.compose import MAY_EXIT, is_on
 from skep.api.types.tasks import NODE_RESTARTED, RestartCondition, TaskState, TaskStatus
 from skep.api.wire_version import supported_version
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 _REPORTS_SHUTDOWNS_VERSION: Final = 3
 _FIRST_REPORTS_NS: Final = 30 * SECOND_NS

@@ -11,8 +11,8 @@ from typing import Final
 from manager.orchestrator.core.defaults import restart_policy
 from manager.state.objects.task import CrashCount, Task
 from skep.api.types.tasks import NODE_RESTARTED, TaskSpec, TaskState
-from skep.process.durations import MINUTE_NS, SECOND_NS
 from skep.process.printable import sanitize_line
+from skep.process.times import MINUTE_NS, SECOND_NS
 
 STABLE_NS: Final = 10 * MINUTE_NS
 """How long a slot must run without a crash until its earlier crashes are forgotten."""

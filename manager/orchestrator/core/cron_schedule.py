@@ -20,7 +20,7 @@ from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.values import unquote
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState
-from skep.process.durations import MINUTE_NS, SECOND_NS
+from skep.process.times import MINUTE_NS, SECOND_NS
 
 LABEL: Final = "skep.schedule"
 _ON_TIME_GRACE_NS: Final = MINUTE_NS

@@ -25,7 +25,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_up
 from skep.api.types.tasks import LEASE_ENDING, TaskState
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 _BUDGET_POLL_NS: Final = SECOND_NS
 

@@ -24,7 +24,7 @@ from manager.state.queries.mounts import list_cluster_mounts
 from manager.state.queries.task_state import is_refused_by_scheduler
 from skep.api.types.nodes import NodeState
 from skep.api.types.tasks import TaskState
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 _BUDGET_POLL_NS: Final = SECOND_NS
 _SLOW_START_NS: Final = 10 * SECOND_NS

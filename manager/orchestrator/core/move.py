@@ -5,7 +5,7 @@ from __future__ import annotations
 from manager.orchestrator.core.draft import ServiceDraft
 from manager.state.objects.task import Task
 from skep.api.types.tasks import TaskState
-from skep.process.durations import MINUTE_NS
+from skep.process.times import MINUTE_NS
 
 MOVE_TIMEOUT_NS = MINUTE_NS
 """A move is cancelled if the replacement is not running within this time."""

@@ -20,7 +20,7 @@ from manager.state.objects.node import Node
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_schedulable
 from skep.api.types.tasks import TaskState
-from skep.process.durations import MINUTE_NS, SECOND_NS
+from skep.process.times import MINUTE_NS, SECOND_NS
 
 LABEL = "skep.rebalance"
 AUTO = "auto"

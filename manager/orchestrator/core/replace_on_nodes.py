@@ -23,7 +23,7 @@ from manager.state.objects.task import Task
 from manager.state.queries.task_state import is_refused_by_scheduler
 from skep.api.types.cluster_networks import PublishMode
 from skep.api.types.tasks import TaskState
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 _PLACEMENT_POLL_NS: Final = SECOND_NS
 

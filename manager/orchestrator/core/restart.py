@@ -33,8 +33,7 @@ from manager.state.queries.node_status import (
 )
 from skep.api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, RestartCondition, TaskState
 from skep.process.backoff import Backoff
-from skep.process.durations import MINUTE_NS, SECOND_NS
-from skep.process.times import from_api_time
+from skep.process.times import MINUTE_NS, SECOND_NS, from_api_time
 
 STOP_TIMEOUT_NS = MINUTE_NS
 """The minimum time that a replacement waits for an old task that does not stop."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from manager.orchestrator.core.draft import ServiceDraft
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 STRANDED_REASON: Final = "all new tasks are on nodes that are cut off from their networks"
 

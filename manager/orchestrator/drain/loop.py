@@ -22,7 +22,7 @@ from manager.state.objects.volume import Volume
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.types.nodes import DrainState
 from skep.process.clock import Clock
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 log = structlog.get_logger(__name__)
 

@@ -12,7 +12,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.refs import resolve
 from skep.api.errors import InvalidArgument
 from skep.api.types.nodes import DrainRequest, DrainStatus
-from skep.process.durations import DAY_NS
+from skep.process.times import DAY_NS
 
 _MAX_DEADLINE_NS: Final = 7 * DAY_NS
 

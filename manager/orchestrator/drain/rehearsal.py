@@ -30,7 +30,7 @@ from manager.state.queries.node_status import LEADER_CHANGED_MESSAGE, is_up
 from manager.state.queries.task_state import apply_status
 from skep.api.types.nodes import DrainRequest, DrainState, NodeState, NodeStatus
 from skep.api.types.tasks import ContainerStatus, TaskState, TaskStatus
-from skep.process.durations import MILLISECOND_NS
+from skep.process.times import MILLISECOND_NS
 
 _ROUND_NS: Final = MILLISECOND_NS
 _MAX_ROUNDS: Final = 5_000

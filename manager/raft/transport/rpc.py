@@ -16,7 +16,7 @@ from protos.skep.v1.raft_pb2 import (
     StepResponse,
 )
 from skep.api.errors import Expired, InvalidArgument
-from skep.process.progress_timeout import timeout_without_progress
+from skep.process.streams import timeout_without_progress
 from skep.transport.server import ServerCall
 
 _CHUNK_TIMEOUT_S = 30.0

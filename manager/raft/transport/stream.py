@@ -11,7 +11,7 @@ from typing import NoReturn
 from manager.raft.core.messages import Message
 from manager.raft.transport.wire import size_of, to_wire
 from protos.skep.v1.raft_pb2 import Greeting, StepRequest
-from skep.process.progress_timeout import timeout_without_progress
+from skep.process.streams import timeout_without_progress
 from skep.transport.channel import Channel, ClientCall, Stub
 
 _MAX_QUEUE_BYTES = 16 << 20

@@ -54,8 +54,8 @@ from manager.state.queries.targets import is_member
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import SkepError, Unavailable
 from skep.process.clock import Clock
-from skep.process.durations import SECOND_NS
 from skep.process.printable import sanitize_line
+from skep.process.times import SECOND_NS
 
 log = structlog.get_logger(__name__)
 

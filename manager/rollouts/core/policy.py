@@ -28,7 +28,7 @@ from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.values import parse_duration, unquote
 from skep.api.types.gateway import PORT_LABEL
 from skep.api.types.services import ServiceSpec
-from skep.process.durations import MINUTE_NS, SECOND_NS
+from skep.process.times import MINUTE_NS, SECOND_NS
 
 PREFIX: Final = "skep.rollout."
 MAX_LABEL_LENGTH: Final = 4096

@@ -17,7 +17,7 @@ from manager.state.objects.task import Task
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.types.runs import JobRunState, JobRunStatus
 from skep.api.types.tasks import TaskState
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 _FAILED_STATES = (TaskState.FAILED, TaskState.REJECTED)
 _OWN_ENDS = (TaskState.COMPLETE, *_FAILED_STATES)

@@ -13,7 +13,7 @@ from manager.state.objects.node import Node
 from manager.state.objects.task import Task
 from skep.api.types.resources import GenericResource
 from skep.api.types.tasks import TaskState
-from skep.process.durations import MINUTE_NS
+from skep.process.times import MINUTE_NS
 
 FAILURE_WINDOW_NS = 5 * MINUTE_NS
 MAX_FAILURES = 5

@@ -33,8 +33,8 @@ from manager.state.queries.rollouts import active_rollout, describe, stable_serv
 from skep.api.types.contents import RotationState, ServiceRotation
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.tasks import TaskState
-from skep.process.durations import MINUTE_NS, SECOND_NS
 from skep.process.printable import sanitize_line
+from skep.process.times import MINUTE_NS, SECOND_NS
 
 OBSTACLE_TIMEOUT_NS: Final = 30 * SECOND_NS
 """How long an update may stand still for a known reason, such as a task without a node."""

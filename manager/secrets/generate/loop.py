@@ -25,7 +25,7 @@ from skep.api.access.principal import SYSTEM
 from skep.api.errors import SkepError
 from skep.api.types.contents import Cause
 from skep.process.clock import Clock
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 log = structlog.get_logger(__name__)
 

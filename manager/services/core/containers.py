@@ -18,7 +18,7 @@ from skep.api.templates.errors import TemplateError
 from skep.api.templates.limits import Budget
 from skep.api.types.container_spec import ContainerSpec, Privileges
 from skep.api.types.containers import HealthConfig
-from skep.process.durations import MILLISECOND_NS
+from skep.process.times import MILLISECOND_NS
 
 MIN_HEALTH_DURATION_NS = MILLISECOND_NS
 

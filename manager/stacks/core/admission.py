@@ -25,7 +25,7 @@ from manager.state.objects.service import Service
 from skep.api.errors import InvalidArgument
 from skep.api.types.projects import MAX_PROJECT_BYTES, StackProject
 from skep.api.types.stacks import StackSpec
-from skep.process.durations import DAY_NS, SECOND_NS
+from skep.process.times import DAY_NS, SECOND_NS
 
 OBJECT_LIMIT: Final = 250
 """The most objects of each kind. The leader checks and writes them in one transaction."""

@@ -22,7 +22,7 @@ from skep.api.labels.compose import MAY_EXIT, is_on
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.stacks import NAMESPACE_LABEL, StackChange
 from skep.api.types.tasks import RestartCondition
-from skep.process.durations import MINUTE_NS
+from skep.process.times import MINUTE_NS
 
 _LONG_RUN_NS: Final = 5 * MINUTE_NS
 

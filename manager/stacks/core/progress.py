@@ -35,8 +35,8 @@ from manager.state.queries.targets import is_target
 from skep.api.types.services import UpdateState
 from skep.api.types.stacks import NAMESPACE_LABEL, DeployState, ServiceState
 from skep.api.types.tasks import TaskState
-from skep.process.durations import SECOND_NS
 from skep.process.printable import sanitize_line
+from skep.process.times import SECOND_NS
 
 NO_NODE_NS: Final = 30 * SECOND_NS
 """How long a task may wait for a node."""

@@ -23,8 +23,7 @@ from manager.state.queries.stacks import find_latest
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.stacks import NAMESPACE_LABEL, ServiceState
 from skep.api.types.tasks import TaskSpec, TaskState, TaskStatus
-from skep.process.durations import SECOND_NS
-from skep.process.times import to_api_time
+from skep.process.times import SECOND_NS, to_api_time
 
 SLOW_NODE_NS: Final = 30 * SECOND_NS
 """How long a deploy waits for the other nodes once one node has an image."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from skep.process.durations import HOUR_NS
+from skep.process.times import HOUR_NS
 
 _SLEW_DIVISOR = 16
 _MAX_OFFSET_NS = HOUR_NS

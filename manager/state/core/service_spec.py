@@ -19,7 +19,7 @@ from skep.api.types.services import (
     UpdateOrder,
 )
 from skep.api.types.tasks import Placement, RestartCondition, RestartPolicy, RuntimeType, TaskSpec
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 STOP_GRACE_PERIOD_NS = 10 * SECOND_NS
 RESTART_DELAY_NS = 5 * SECOND_NS

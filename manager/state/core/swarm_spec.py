@@ -14,7 +14,7 @@ from skep.api.types.swarm import (
     RaftConfig,
     SwarmSpec,
 )
-from skep.process.durations import DAY_NS
+from skep.process.times import DAY_NS
 
 CLUSTER_NAME = "default"
 DEFAULT_HEARTBEAT_NS = 5_000_000_000

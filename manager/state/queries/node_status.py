@@ -21,9 +21,14 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from manager.state.objects.node import Node
-from skep.api.engineless import has_engine
 from skep.api.types.host_networks import HostNetworks
-from skep.api.types.nodes import NodeAvailability, NodeDescription, NodeState, NodeStatus
+from skep.api.types.nodes import (
+    NodeAvailability,
+    NodeDescription,
+    NodeState,
+    NodeStatus,
+    has_engine,
+)
 
 HEARTBEAT_FAILURE = "heartbeat failure"
 HEARTBEAT_FAILURE_UNKNOWN = 'heartbeat failure for node in "unknown" state'

@@ -13,7 +13,7 @@ from skep.api.addresses import parse_cidr
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import InvalidArgument
 from skep.api.types.swarm import CAConfig, SwarmSpec
-from skep.process.durations import HOUR_NS
+from skep.process.times import HOUR_NS
 
 SWARM_NAME = "default"
 MIN_CERT_EXPIRY_NS = HOUR_NS

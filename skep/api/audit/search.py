@@ -17,8 +17,7 @@ from skep.api.audit.files import Series, iter_lines_backwards
 from skep.api.errors import InvalidArgument
 from skep.api.http.query import Arguments
 from skep.api.types.audit import MAX_RECORDS, AuditPage, AuditRecord
-from skep.process.durations import SECOND_NS
-from skep.process.times import from_api_time
+from skep.process.times import SECOND_NS, from_api_time
 
 _DEFAULT_LIMIT: Final = 100
 _MAX_SERIES_BYTES: Final = 512 << 10  # the page of four series must fit into a gRPC message

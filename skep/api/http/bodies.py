@@ -17,12 +17,11 @@ from starlette.responses import Response
 from starlette.types import Message, Receive, Scope, Send
 
 from skep.api.errors import InvalidArgument, SkepError
-from skep.api.go_json import build_normalizer
+from skep.api.go_json import build_normalizer, describe_json_error
 from skep.api.http.hijack import get_connection
 from skep.api.http.principals import get_annotations
 from skep.api.http.rendering import find_redactor
 from skep.api.http.routing import Dependency, Depends, Endpoint, find_dependency
-from skep.api.json_errors import describe_json_error
 from skep.api.json_keys import KeyScanner, check_value_count, decode_if_canonical, strip_ports
 from skep.process.tasks import race
 

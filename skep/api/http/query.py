@@ -15,7 +15,7 @@ from skep.api.http.bodies import read_body
 from skep.api.http.principals import get_annotations
 from skep.api.http.routing import Depends
 from skep.api.versions import Version
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 _LENIENT_FALSE = frozenset({"", "0", "no", "false", "none"})
 _STRICT_TRUE = frozenset({"1", "t", "T", "true", "True", "TRUE"})

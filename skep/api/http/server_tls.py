@@ -14,7 +14,7 @@ from typing import Final
 
 import structlog
 
-from skep.api.trust import allow_partial_chain
+from skep.api.outbound.tls import allow_partial_chain
 from skep.process.memory_files import open_memory_file
 from skep.process.tasks import cancel
 

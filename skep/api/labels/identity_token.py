@@ -12,7 +12,7 @@ from msgspec import Struct
 from skep.api.labels.secret_variables import list_sources
 from skep.api.labels.values import LabelSyntax, label_error, parse_duration, parse_label, unquote
 from skep.api.types.services import ServiceSpec
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 PREFIX: Final = "skep.identity."
 AUDIENCE: Final = "skep.identity.audience"

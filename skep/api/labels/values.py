@@ -8,7 +8,7 @@ from fractions import Fraction
 from typing import Final, NamedTuple
 
 from skep.api.cluster_errors import InvalidSpec
-from skep.process.durations import DAY_NS, parse_duration_ns
+from skep.process.times import DAY_NS, parse_duration_ns
 
 _MAX_DURATION_NS: Final = 100 * 365 * DAY_NS
 _DURATION_PART = re.compile(r"([0-9]{1,20}(?:\.[0-9]{1,20})?)\s*+([a-z]++)\s*+")

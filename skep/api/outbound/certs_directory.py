@@ -15,8 +15,11 @@ from pathlib import Path
 import structlog
 
 from skep.api.errors import Internal
-from skep.api.outbound.tls import create_client_context, load_client_certificate
-from skep.api.trust import add_ca_certificates
+from skep.api.outbound.tls import (
+    add_ca_certificates,
+    create_client_context,
+    load_client_certificate,
+)
 
 log = structlog.get_logger(__name__)
 

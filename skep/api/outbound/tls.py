@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import re
 import ssl
 
-from skep.api.trust import add_ca_certificates, allow_partial_chain
+_CERTIFICATE = re.compile(
+    rb"-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----", re.DOTALL | re.ASCII
+)
 
 
 class NoCaCertificate(ValueError):
@@ -37,3 +40,28 @@ def load_client_certificate(context: ssl.SSLContext, cert_file: str, key_file: s
     """Load a client certificate. Errors: OSError, also for an encrypted key."""
     # Without a password, OpenSSL would ask on the terminal for that of an encrypted key.
     context.load_cert_chain(cert_file, key_file or None, password=b"")
+
+
+def allow_partial_chain(context: ssl.SSLContext) -> None:
+    """Accept every trusted certificate as a trust anchor, even an intermediate CA's.
+
+    By default, OpenSSL requires a self-signed root, which users have no reason to provide. Python
+    3.13 also rejects CAs without the key usage extension, which `openssl req -x509` omits.
+    """
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+
+
+def add_ca_certificates(context: ssl.SSLContext, document: bytes) -> int:
+    """Trust the certificates in a PEM document; return their number.
+
+    Ignores other content, and broken certificates among valid ones.
+    """
+    count = 0
+    for match in _CERTIFICATE.finditer(document):
+        try:
+            context.load_verify_locations(cadata=match[0].decode("ascii"))
+        except (ssl.SSLError, ValueError):
+            continue
+        count += 1
+    return count

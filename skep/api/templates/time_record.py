@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 
 from skep.api.templates.limits import Budget
 from skep.api.templates.values import Function, Record, Value
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 # Maps the elements of Go's reference time layout to strftime. Longer keys precede their prefixes.
 _STRFTIME: Mapping[bytes, str] = {

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from enum import StrEnum
+from typing import Final
 
 from msgspec import Struct, field
 
@@ -182,3 +183,13 @@ class Node(ClusterObject, frozen=True, kw_only=True, omit_defaults=True):
     Status: NodeStatus = field(default_factory=NodeStatus)
     ManagerStatus: ManagerStatus | None = None
     Drain: DrainStatus | None = None
+
+
+# The node of a standalone manager has no container engine, cannot run tasks, and stays drained.
+# It reports this marker in its plugin list, because managers of all releases store that field.
+NO_ENGINE: Final = PluginDescription("Engine", "none")
+
+
+def has_engine(node: NodeDescription) -> bool:
+    """Return whether a node can run tasks."""
+    return NO_ENGINE not in node.Engine.Plugins

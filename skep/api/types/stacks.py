@@ -12,7 +12,7 @@ from skep.api.types.networks import NetworkCreateRequest
 from skep.api.types.projects import StackProject
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec
-from skep.process.durations import MINUTE_NS
+from skep.process.times import MINUTE_NS
 
 NAMESPACE_LABEL = "com.docker.stack.namespace"
 """The label with which Docker marks the objects of a stack."""

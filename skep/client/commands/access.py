@@ -11,8 +11,7 @@ from skep.api.types.access_status import AccessChange
 from skep.client.command import Command
 from skep.client.connection.api_client import connect
 from skep.client.exit_codes import ExitCode
-from skep.client.output.formats import add_format_flags, print_listing, print_object
-from skep.client.output.table import format_table
+from skep.client.output.formats import add_format_flags, format_table, print_listing, print_object
 from skep.client.output.terminal import print_lines, print_warning
 
 _PATH = "/cluster/access"

@@ -14,8 +14,7 @@ from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_listing
 from skep.client.output.terminal import print_warning
 from skep.client.times import format_time, parse_since
-from skep.process.durations import SECOND_NS
-from skep.process.times import from_api_time
+from skep.process.times import SECOND_NS, from_api_time
 
 _HEADINGS = ("TIME", "USER", "FROM", "ACTION", "OBJECT", "STACK", "RESULT", "DETAILS")
 _DEFAULT_COUNT = 100

@@ -13,9 +13,9 @@ from skep.api.types.nodes import DrainRequest, DrainState, DrainStatus, Node, No
 from skep.client.command import Command
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path, connect
 from skep.client.exit_codes import ExitCode
+from skep.client.output.formats import format_table
 from skep.client.output.hazards import print_hazards
 from skep.client.output.progress import Progress
-from skep.client.output.table import format_table
 from skep.client.output.terminal import print_lines, print_warning
 from skep.client.waiting import add_timeout_flag, parse_seconds, wait
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from datetime import datetime, timedelta
 
 from skep.api.types.rollouts import RolloutCheck, RolloutResult, RolloutSide, RolloutStatus
-from skep.client.output.table import format_table
+from skep.client.output.formats import format_table
 from skep.client.times import format_time
 
 

@@ -12,8 +12,7 @@ from skep.client.commands.stack_notes import format_note_cells, format_notes
 from skep.client.commands.stack_watch import WAIT_HELP, add_wait_flags, watch_deploy
 from skep.client.connection.api_client import api_path, connect
 from skep.client.exit_codes import ExitCode
-from skep.client.output.formats import add_format_flags, print_listing, print_object
-from skep.client.output.table import format_table
+from skep.client.output.formats import add_format_flags, format_table, print_listing, print_object
 from skep.client.output.terminal import is_terminal
 from skep.client.times import format_time
 

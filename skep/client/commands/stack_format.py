@@ -6,6 +6,7 @@ import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 
+from skep.api.access.redaction import HIDDEN
 from skep.api.types.stacks import (
     ABORTED_BY,
     IMAGE_LABEL,
@@ -22,7 +23,6 @@ from skep.api.types.stacks import (
     StackServiceStatus,
     TaskForecast,
 )
-from skep.client.commands.stack_failures import format_failures
 from skep.client.output.terminal import Color, colored
 
 _MARKS: Mapping[str, tuple[str, Color]] = {
@@ -114,7 +114,7 @@ def format_result(
     """Return the state of a revision with its reason, and its failed tasks."""
     text = format_state(stack, revision)
     headline = f"{text}: {revision.Reason}" if revision.Reason else f"{text}."
-    return [headline, *format_failures(revision, tasks)]
+    return [headline, *_format_failures(revision, tasks)]
 
 
 def format_service_state(service: StackServiceStatus) -> str:
@@ -148,3 +148,34 @@ def _format_value(path: str, text: str | None) -> str:
     if text.isdecimal() and _DURATION_PATH.search(path):
         return f"{int(text) / 1e9:g}s"
     return _DIGEST.sub(r"\1", text) or '""'
+
+
+def _format_failures(revision: StackHistoryEntry, tasks: Sequence[FailedTask]) -> Iterator[str]:
+    """Yield the lines below a revision's reason. No error is repeated."""
+    names = {task.Name for task in tasks}
+    shown = [revision.Reason]
+
+    def with_error(subject: str, error: str) -> str:
+        is_new = not any(error in text for text in shown)
+        shown.append(error)
+        return f"  {subject}: {error}" if is_new else f"  {subject}"
+
+    for task in tasks:
+        yield with_error(f"{task.Name} on {task.Node}", task.Error)
+        if HIDDEN in (task.Log, task.HealthOutput):
+            yield "    its output is hidden: you lack the right to read logs"
+            continue
+        yield from _quote("last lines of its log", task.Log)
+        yield from _quote("last health check", task.HealthOutput)
+        if task.Note or not task.Log:
+            yield f"    {task.Note or 'its log is empty'}"
+    for line in revision.Errors:
+        name, _, error = line.partition(": ")
+        if name not in names:
+            yield with_error(name, error)
+
+
+def _quote(title: str, text: str) -> Iterator[str]:
+    if text:
+        yield f"    {title}:"
+        yield from (f"    {colored('|', 'dim')} {line}" for line in text.split("\n"))

@@ -14,7 +14,7 @@ from skep.api.types.cluster_stats import (
     TaskStats,
     UsageHistory,
 )
-from skep.client.output.table import format_table
+from skep.client.output.formats import format_table
 from skep.client.output.terminal import colored
 
 Stats = NodeStats | ServiceStats | TaskStats

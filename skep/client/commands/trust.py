@@ -11,8 +11,7 @@ from skep.client.command import Command
 from skep.client.connection.api_client import connect
 from skep.client.credentials import find_registry_auth
 from skep.client.exit_codes import ExitCode
-from skep.client.output.formats import add_format_flags, print_object
-from skep.client.output.table import format_table
+from skep.client.output.formats import add_format_flags, format_table, print_object
 from skep.client.output.terminal import print_lines, print_warning
 
 _PATH = "/cluster/trust"

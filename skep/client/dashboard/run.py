@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+import html
 import signal
 import socket
 import sys
+import tempfile
+import threading
 import time
+import webbrowser
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, closing, suppress
+from functools import partial
 from http import HTTPStatus
+from pathlib import Path
 from typing import Final
 
 from skep.api.errors import SkepError, Unsupported, strip_rpc_prefix
@@ -16,7 +22,6 @@ from skep.api.swarm_errors import ManagerRequired, NotManager
 from skep.client.connection.api_client import ApiClient, ErrorResponse
 from skep.client.connection.token import build_token_headers
 from skep.client.core.endpoint import Endpoint
-from skep.client.dashboard.browser import open_browser
 from skep.client.dashboard.server import HOST, LoopbackDashboard
 from skep.client.dashboard.sessions import CODE_LIFETIME_S
 from skep.client.dashboard.upstream import UpstreamPool
@@ -49,7 +54,7 @@ def run_dashboard(
         )
         print_lines([server.create_address(page)])
         if should_open and has_browser():
-            open_browser(stack, server.create_address(page))
+            _open_browser(stack, server.create_address(page))
         for _ in _wait_for_enter():
             print_lines([server.create_address(page)])
 
@@ -102,3 +107,34 @@ def _wait_for_enter() -> Iterator[None]:
             while sys.stdin is not None and sys.stdin.buffer.readline():
                 yield
         time.sleep(_STDIN_RETRY_S)
+
+
+def _open_browser(stack: ExitStack, address: str) -> None:
+    """Open a private file that redirects to the address, since any user can read a command line.
+
+    The file is removed when its code expires, or when the stack is closed.
+    """
+    try:
+        file = _write_redirect(address)
+    except OSError as error:
+        print_warning(f"cannot open a browser: {error}")
+        return
+    timer = threading.Timer(CODE_LIFETIME_S, stack.callback(partial(file.unlink, missing_ok=True)))
+    stack.callback(timer.cancel)
+    timer.start()
+    # In a thread, since some browsers return only when they are closed.
+    threading.Thread(target=webbrowser.open, args=(file.as_uri(),), daemon=True).start()
+
+
+def _write_redirect(address: str) -> Path:
+    # Ubuntu's browsers are snaps, which can read neither /tmp nor hidden folders.
+    folder = Path.home() if (Path.home() / "snap").is_dir() else None
+    url = html.escape(address)
+    with tempfile.NamedTemporaryFile(
+        "w", encoding="ascii", prefix="skep-dashboard-", suffix=".html", dir=folder, delete=False
+    ) as file:
+        file.write(
+            f'<!doctype html><meta http-equiv="refresh" content="0;url={url}">'
+            f'<title>Skep</title><a href="{url}">Open the dashboard</a>\n'
+        )
+    return Path(file.name)

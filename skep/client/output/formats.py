@@ -1,4 +1,4 @@
-"""The flags --format and -q, and output that follows them, as in `docker`."""
+"""The flags --format and -q, as in `docker`, and tables with aligned columns."""
 
 from __future__ import annotations
 
@@ -6,13 +6,12 @@ import argparse
 import json
 import re
 import sys
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TypeVar
 
 import msgspec
 
-from skep.client.output.table import format_table
-from skep.client.output.terminal import UNSAFE_CHARACTERS, print_lines
+from skep.client.output.terminal import UNSAFE_CHARACTERS, escape, measure_width, print_lines
 
 T = TypeVar("T")
 
@@ -97,3 +96,15 @@ def _parse_format(text: str) -> str:
 
         check_template(text)
     return re.sub(r"^table *(?=\{\{)", "table ", text)  # `docker` takes any number of spaces
+
+
+def format_table(rows: Sequence[Sequence[str]]) -> Iterator[str]:
+    """Yield a line for each row; columns are as wide as their widest cell."""
+    escaped = [[escape(cell).replace("\t", r"\t") for cell in row] for row in rows]
+    widths = [max(map(measure_width, column)) for column in zip(*escaped, strict=True)]
+    for row in escaped:
+        cells = (
+            cell + " " * (width - measure_width(cell))
+            for cell, width in zip(row, widths, strict=True)
+        )
+        yield "   ".join(cells).rstrip()

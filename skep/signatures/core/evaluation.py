@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from msgspec import Struct, field
 
 from skep.api.types.signers import Signer, SigstoreInstance
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 from skep.signatures.core.cosign import parse_cosign_signature
 from skep.signatures.core.errors import SignatureRejected, make_printable
 from skep.signatures.core.keyless import match_identity, prepare_bundle_check

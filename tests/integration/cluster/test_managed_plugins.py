@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.startup.system_stop import STOP_MARKER
+from agent.startup.systemd import STOP_MARKER
 from tests.integration.cluster.docker_host import DOCKER_26, DockerHost
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.lan_registry import reload_daemon, run_lan_registry

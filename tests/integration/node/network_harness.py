@@ -22,12 +22,11 @@ from engine.adapters.overlay.sandbox_nft import SandboxNft
 from engine.adapters.overlay.tracked_flows import KernelFlows
 from engine.events.bus import EventBus
 from engine.keeper.wiring import HostKeeper
+from engine.network_wiring import add_builtin_drivers
 from engine.networks.bridge import build_bridge_spec
-from engine.networks.built_in import add_builtin_drivers
 from engine.networks.env import NetworksEnv
-from engine.networks.restore import restore
+from engine.networks.restore import restore, shut_down
 from engine.networks.sandbox import HOST_NETNS, SandboxRequest
-from engine.networks.shut_down import shut_down
 from engine.networks.store import NetworkStore
 from engine.overlay.driver import OverlayDriver
 from engine.overlay.env import OverlayEnv

@@ -21,22 +21,20 @@ from engine.images.access.views import (
     restrict_to_container,
     restrict_to_task,
 )
-from engine.images.distribution import inspect_distribution
+from engine.images.distribution import inspect_distribution, login, search
 from engine.images.env import ContainerImageRef, ImagesEnv
 from engine.images.import_ import ImportSpec, import_image
 from engine.images.import_url import import_url
-from engine.images.layer_sizes import sum_layer_sizes
 from engine.images.list import list_images
 from engine.images.load import load
-from engine.images.login import login
 from engine.images.prune import prune
 from engine.images.pull import pull
 from engine.images.push import push
 from engine.images.remove import remove
 from engine.images.save import save
-from engine.images.search import search
 from engine.images.store import ImageStore
 from engine.images.tag import tag
+from engine.usages import sum_layer_sizes
 from skep.api.errors import InvalidArgument, NoSuchImage, NotFound, PermissionDenied, SkepError
 from skep.api.types.access import AccessPolicy, AccessScope, Entitlement, Grant
 from skep.api.types.registry import AuthConfig

@@ -30,8 +30,7 @@ from engine.images.push import push
 from engine.images.release import restore
 from engine.images.remove import remove
 from engine.images.save import save
-from engine.images.tag import tag
-from engine.images.tag_index import tag_index
+from engine.images.tag import tag, tag_index
 from skep.api.errors import Conflict, NotFound
 from skep.registry.core.manifest import OCI_CONFIG, OCI_INDEX, Descriptor, Manifest, OciPlatform
 from skep.registry.core.media_types import ACCEPTED_MANIFESTS

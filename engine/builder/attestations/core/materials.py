@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
+from urllib.parse import quote
 
 from engine.builder.attestations.core.capture import ProvenanceCapture, list_required_steps
-from engine.builder.attestations.core.purl import format_image_purl
 from engine.builder.cache.core.keys import list_inputs
 from engine.builder.plan.options import CONTEXT
 from engine.builder.plan.steps import (
@@ -25,8 +25,10 @@ from engine.builder.plan.steps import (
     Source,
     UseImage,
 )
-from engine.core.images.platform import parse_platform
+from engine.core.images.platform import format_platform, normalize_platform, parse_platform
+from skep.api.references import parse_normalized
 from skep.api.url_credentials import redact_credentials
+from skep.registry.core.manifest import OciPlatform
 
 _INPUT_PREFIX, _OCI_LAYOUT_PREFIX = "input:", "oci-layout://"
 _DOCKERFILE = "dockerfile"
@@ -128,3 +130,22 @@ def _add_command(materials: Materials, capture: ProvenanceCapture, command: RunC
             materials.ssh_agents[name] = (
                 materials.ssh_agents.get(name, True) and not mount.is_required
             )
+
+
+def format_image_purl(reference: str, platform: OciPlatform | None) -> str:
+    """Return the purl of an image, such as `pkg:docker/alpine@3.17?platform=linux%2Famd64`.
+
+    Source:  the package-url specification, type `docker`.
+
+    Errors:  InvalidReference.
+    """
+    parsed = parse_normalized(reference)
+    if not parsed.digest:
+        parsed = parsed.with_default_tag()
+    qualifiers = {"digest": parsed.digest}
+    if platform is not None:
+        qualifiers["platform"] = format_platform(normalize_platform(platform))
+    pairs = [f"{key}={quote(value, safe=':')}" for key, value in qualifiers.items() if value]
+    name = quote(parsed.familiar_name, safe="/:")
+    version = f"@{quote(parsed.tag, safe='')}" if parsed.tag else ""
+    return "?".join(filter(None, [f"pkg:docker/{name}{version}", "&".join(pairs)]))

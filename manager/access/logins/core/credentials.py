@@ -12,7 +12,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.access import StoredCredential
 from skep.api.errors import Conflict, InvalidArgument, Unauthenticated
 from skep.api.types.access import Credential, CredentialKind, User
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 MAX_TOKENS_PER_USER: Final = 100
 MAX_CERTIFICATES_PER_USER: Final = 200

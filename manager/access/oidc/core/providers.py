@@ -12,8 +12,8 @@ from skep.api.errors import InvalidArgument
 from skep.api.labels.values import parse_duration
 from skep.api.oidc.discovery import is_loopback_redirect, is_secure_url
 from skep.api.types.providers import LoginProvider, Provider
-from skep.process.durations import SECOND_NS
 from skep.process.printable import sanitize_line
+from skep.process.times import SECOND_NS
 
 DEFAULT_GROUPS_CLAIM: Final = "groups"
 _NAME: Final = re.compile(r"[a-z0-9][a-z0-9_.-]{0,31}")

@@ -8,8 +8,7 @@ from manager.state.objects.node import Node
 from skep.api.types.cluster_events import ClusterEvent, ContainerEventBatch
 from skep.api.types.events import EventMessage
 from skep.api.types.stacks import NAMESPACE_LABEL
-from skep.process.durations import SECOND_NS
-from skep.process.times import to_api_time
+from skep.process.times import SECOND_NS, to_api_time
 
 _MAX_CLOCK_SKEW_NS = SECOND_NS
 

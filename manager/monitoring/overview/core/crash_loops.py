@@ -14,7 +14,7 @@ from manager.state.queries.revisions import revisions_of
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 from skep.api.types.stacks import NAMESPACE_LABEL
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 
 def list_looping_tasks(view: View, service: Service) -> list[Task]:

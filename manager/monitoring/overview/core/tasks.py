@@ -33,7 +33,7 @@ from skep.api.labels.compose import MAY_EXIT
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 from skep.api.types.tasks import CREDENTIALS_EXPIRED, UNHEALTHY, WAITS_FOR_REGISTRY, TaskState
-from skep.process.durations import MINUTE_NS, SECOND_NS
+from skep.process.times import MINUTE_NS, SECOND_NS
 
 SLOW_START_NS: Final = 5 * MINUTE_NS
 """A task that has not started after this time is a problem, even without an error."""

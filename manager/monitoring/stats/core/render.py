@@ -13,7 +13,6 @@ from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.task_state import is_terminal
-from skep.api.engineless import has_engine
 from skep.api.types.cluster_stats import (
     NodeStats,
     ResourceAmount,
@@ -22,10 +21,9 @@ from skep.api.types.cluster_stats import (
     TaskStats,
     UsageHistory,
 )
-from skep.api.types.nodes import NodeState
+from skep.api.types.nodes import NodeState, has_engine
 from skep.api.types.usage import Usage
-from skep.process.durations import SECOND_NS
-from skep.process.times import to_api_time
+from skep.process.times import SECOND_NS, to_api_time
 
 _PROBLEMS = {
     ReportProblem.UNSUPPORTED: "the node sends no statistics: upgrade it to 0.3.0",

@@ -24,7 +24,7 @@ from manager.state.queries.node_status import is_up
 from skep.api.types.cluster_volumes import PublishState
 from skep.api.types.nodes import DrainRequest, DrainState, NodeAvailability
 from skep.api.types.tasks import UNHEALTHY, TaskState
-from skep.process.durations import MINUTE_NS
+from skep.process.times import MINUTE_NS
 
 DEFAULT_DEADLINE_NS: Final = 5 * MINUTE_NS
 _MAX_FORCED_NAMES: Final = 100

@@ -30,7 +30,7 @@ from manager.state.queries.node_status import is_awaited, is_temporarily_down
 from manager.state.queries.task_state import is_refused_by_scheduler
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.tasks import TaskState
-from skep.process.durations import MINUTE_NS, SECOND_NS
+from skep.process.times import MINUTE_NS, SECOND_NS
 
 RETRY_DELAY_NS: Final = 5 * SECOND_NS
 """The time between the failure of a replacement and the next attempt."""

@@ -15,7 +15,7 @@ from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.values import label_error, parse_duration, unquote
 from skep.api.types.gateway import LATENCY_BOUNDS_MS
 from skep.api.types.services import ServiceSpec
-from skep.process.durations import MILLISECOND_NS, SECOND_NS
+from skep.process.times import MILLISECOND_NS, SECOND_NS
 
 COMPARE: Final = "skep.rollout.compare"
 MAX_ERRORS: Final = "skep.rollout.max-errors"

@@ -22,7 +22,7 @@ from manager.rollouts.core.http_split import current_period, is_period_of, is_st
 from manager.rollouts.core.machine import Verdict
 from manager.state.objects.rollout import Rollout
 from skep.api.types.gateway import SideRequestCount
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 _FULL_WEIGHT: Final = 100
 _LATENCY_BATCH_NS: Final = SECOND_NS

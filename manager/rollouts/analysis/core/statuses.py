@@ -15,7 +15,7 @@ from manager.rollouts.analysis.core.criteria import STATUSES
 from manager.rollouts.analysis.core.evidence import Evidence
 from manager.rollouts.analysis.core.results import CheckResult
 from skep.api.types.gateway import RequestCount, StatusClass
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 _MARGINS: Final = {
     StatusClass.REDIRECT: 0.05,

@@ -12,7 +12,7 @@ from typing import Final
 
 from cryptography import x509
 
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 MAX_CERTIFICATES: Final = 500
 

@@ -15,7 +15,7 @@ from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.queries.secret_names import get_kind_name, get_original_name
 from skep.api.types.tasks import TaskSpec
-from skep.process.durations import DAY_NS
+from skep.process.times import DAY_NS
 
 _MAX_WARNING_NS: Final = 14 * DAY_NS
 _MAX_CACHED_VERSIONS: Final = 20_000

@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.values import parse_duration, unquote
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 EXPIRES: Final = "skep.expires"
 

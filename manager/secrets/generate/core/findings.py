@@ -12,7 +12,7 @@ from manager.state.core.query import View
 from manager.state.objects.secret import Secret
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
-from skep.process.durations import MINUTE_NS
+from skep.process.times import MINUTE_NS
 
 _FAILURE_DELAY_NS: Final = MINUTE_NS
 

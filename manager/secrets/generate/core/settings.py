@@ -13,7 +13,7 @@ from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.values import label_error, parse_duration, unquote
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.secrets import SecretSpec
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 DRIVER: Final = "generate"
 FORMAT: Final = "skep.generate"

@@ -27,8 +27,7 @@ from skep.api.audit.core.selection import get_verb
 from skep.api.errors import PermissionDenied
 from skep.api.ids import short_id
 from skep.api.types.audit import AuditRecord
-from skep.process.durations import SECOND_NS
-from skep.process.times import to_api_time
+from skep.process.times import SECOND_NS, to_api_time
 
 MAX_NAME_LENGTH: Final = 256
 MAX_TEXT_LENGTH: Final = 1024

@@ -19,8 +19,7 @@ from typing import Final
 
 from skep.api.types.hazards import HazardKind
 from skep.api.types.projects import StackProject
-from skep.client.compose.core.names import derive_name
-from skep.client.compose.core.namespace import Namespace
+from skep.client.compose.core.namespace import Namespace, derive_name
 from skep.client.compose.core.project_files import (
     MAX_STACK_BYTES,
     MAX_STACK_FILES,

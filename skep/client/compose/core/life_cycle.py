@@ -11,7 +11,7 @@ from skep.api.labels.compose import MAY_EXIT
 from skep.api.types.containers import HealthConfig
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import RestartPolicy
-from skep.process.durations import MINUTE_NS, SECOND_NS
+from skep.process.times import MINUTE_NS, SECOND_NS
 
 START_PERIOD_NS: Final = 5 * MINUTE_NS
 """Compose never stops an unhealthy container. This is half of a deploy's default deadline."""

@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
+import hashlib
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
 from skep.api.types.stacks import NAMESPACE_LABEL
-from skep.client.compose.core.names import derive_name, to_valid_name
 from skep.client.compose.core.report import Location, Report
 from skep.client.compose.core.values import Section
 
 DEFAULT_NETWORK: Final = "default"
 PREDEFINED_NETWORKS: Final = ("default", "bridge", "host", "none")
+
+_MAX_LENGTH: Final = 63
+_DIGEST_LENGTH: Final = 8
+_DNS_NAME: Final = re.compile(r"[a-zA-Z0-9](?:[-_a-zA-Z0-9]{0,61}[a-zA-Z0-9])?")
+_FILE_NAME: Final = re.compile(r"[a-zA-Z0-9](?:[-_.a-zA-Z0-9]{0,62}[a-zA-Z0-9])?")
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,4 +65,17 @@ class Namespace:
         has_twin = key != key.lower() and key.lower() in self.model.get(kind, ())
         if has_twin and kind != "volumes" and name == self.qualify(key):
             return derive_name(name, name)
-        return to_valid_name(kind, name)
+        return _to_valid_name(kind, name)
+
+
+def _to_valid_name(kind: str, name: str) -> str:
+    """Return the name itself if objects of this top-level key may have it, else a derived one."""
+    pattern = _DNS_NAME if kind in ("services", "networks") else _FILE_NAME
+    return name if kind == "volumes" or pattern.fullmatch(name) else derive_name(name, name)
+
+
+def derive_name(text: str, identity: str) -> str:
+    """Return a valid name that resembles `text`, and differs for each identity."""
+    digest = hashlib.sha256(identity.encode(errors="surrogateescape")).hexdigest()[:_DIGEST_LENGTH]
+    stem = re.sub(r"[^-_a-zA-Z0-9]", "-", text)[: _MAX_LENGTH - _DIGEST_LENGTH - 1].strip("-_")
+    return f"{stem}-{digest}" if stem else digest

@@ -12,7 +12,7 @@ from skep.client.compose.core.report import InvalidValue
 from skep.client.compose.core.scalars import reformat_scalar
 from skep.client.compose.core.values import Dictionary, Section, Value
 from skep.client.compose.core.yaml_nodes import OVERRIDE, RESET
-from skep.process.durations import parse_duration_ns
+from skep.process.times import parse_duration_ns
 
 Reader = Callable[[Value], Any]
 

@@ -2,10 +2,9 @@
 
 from msgspec.structs import replace
 
-from agent.health.paused_tasks import check_paused_tasks
+from agent.health.tasks import check_paused_tasks
 from engine.containers.commit import _pause_during_commit
-from engine.containers.pause import pause
-from engine.containers.unpause import unpause
+from engine.containers.pause import pause, unpause
 from tests.unit.engine.containers.conftest import daemon
 from tests.unit.engine.containers.lifecycle import run_container
 

@@ -9,7 +9,7 @@ import pytest
 
 from agent.core.addresses import Interface
 from agent.overlay.mtu import MtuFollower
-from engine.core.overlay.path_mtu import compute_inner_mtu
+from engine.core.overlay.overlay import compute_inner_mtu
 from engine.networks.sandbox import INGRESS_SANDBOX
 from engine.overlay.networks import put_overlay
 from engine.overlay.record import build_overlay_record

@@ -12,7 +12,7 @@ from agent.core.addresses import HostInterfaces, Interface
 from agent.core.node_state import SavedNodeState
 from agent.core.swarm_status import SwarmStatus
 from agent.health.monitor import HealthMonitor
-from agent.ports.ca import SourceAddress
+from agent.ports.certificates import SourceAddress
 from agent.ports.manager_process import ManagerReady
 from agent.swarm.env import SwarmEnv, SwarmMembership
 from agent.swarm.node import NodeEnv, SwarmNode

@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from agent.core.addresses import Interface
-from agent.ports.ca import SourceAddress
+from agent.ports.certificates import SourceAddress
 from agent.swarm.join import join
 from agent.swarm.nat_check import BehindNat
 from skep.api.types.nodes import NodeRole

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 from agent.ports.dispatcher import LogSubscriptionMessage, PublishLogsMessage
-from agent.ports.task_logs import ContainerLogChunk
+from agent.ports.executor import ContainerLogChunk
 from agent.tasks.log_publisher import LogPublisher
 from agent.tasks.runner import TaskRunner
 from skep.api.types.assignments import AssignedTask

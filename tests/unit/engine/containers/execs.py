@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from engine.containers.exec_inspect import exec_inspect
+from engine.containers.exec_instance import exec_inspect
 from engine.containers.exec_start import exec_start
 from skep.api.types.exec import ExecCreateRequest, ExecInspectResponse, ExecStartRequest
 from tests.fakes.client import FakeClient

@@ -7,8 +7,8 @@ import asyncio
 import pytest
 
 from engine.containers.exec_create import exec_create
-from engine.containers.exec_resize import exec_resize
 from engine.containers.exec_start import exec_start
+from engine.containers.resize import exec_resize
 from skep.api.errors import Conflict
 from tests.fakes.client import FakeClient
 from tests.fakes.container_io import ContainerHarness

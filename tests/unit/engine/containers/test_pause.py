@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from engine.containers.pause import pause
+from engine.containers.pause import pause, unpause
 from engine.containers.remove import CannotRemove, remove
-from engine.containers.unpause import unpause
 from engine.core.containers.container_state import Status
 from skep.api.errors import Conflict
 from tests.fakes.node import Daemon

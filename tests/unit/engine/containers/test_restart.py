@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from engine.containers.restart import restart
+from engine.containers.start import restart
 from engine.core.containers.container_state import Status
 from skep.api.types.containers import HostConfig
 from tests.fakes.node import Daemon, settled

@@ -13,8 +13,8 @@ from engine.core.networks.bindings import PortInUse
 from engine.gateway.gateway import Gateway
 from engine.gateway.sandbox import get_gwbridge_addresses, get_overlay_endpoints, has_sandbox
 from engine.networks.open_sandbox import open_sandbox
+from engine.networks.restore import shut_down
 from engine.networks.sandbox import GATEWAY_SANDBOX, HOST_NETNS, SandboxRequest
-from engine.networks.shut_down import shut_down
 from engine.overlay.driver import OverlayDriver
 from engine.overlay.gateway import adopt_gateway
 from skep.api.errors import Internal, Unsupported

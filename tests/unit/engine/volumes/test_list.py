@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from engine.volumes.acquire import acquire
 from engine.volumes.create import create
 from engine.volumes.list import list_volumes
+from engine.volumes.mount import acquire
 from skep.api.errors import InvalidArgument
 from skep.api.filters import Filters
 from tests.unit.engine.volumes.harness import VolumesHarness

@@ -6,8 +6,7 @@ import pytest
 
 from engine.volumes.create import create
 from engine.volumes.env import mountpoint
-from engine.volumes.mount import mount
-from engine.volumes.unmount import unmount
+from engine.volumes.mount import mount, unmount
 from skep.api.errors import Internal
 from tests.unit.engine.volumes.harness import TMPFS, VolumesHarness
 

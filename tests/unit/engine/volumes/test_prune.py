@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from engine.volumes.acquire import acquire
 from engine.volumes.create import create
+from engine.volumes.mount import acquire
 from engine.volumes.prune import prune
 from skep.api.filters import Filters
 from tests.unit.engine.volumes.harness import VolumesHarness

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from engine.volumes.acquire import acquire
 from engine.volumes.create import create
 from engine.volumes.inspect import inspect
-from engine.volumes.release import release
+from engine.volumes.mount import acquire, release
 from engine.volumes.remove import remove
 from skep.api.errors import Conflict, NoSuchVolume
 from tests.unit.engine.volumes.harness import VolumesHarness

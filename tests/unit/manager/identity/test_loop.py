@@ -14,7 +14,7 @@ from manager.identity.core.status import check_signing_keys
 from manager.state.objects.signing_key import SigningKey
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import Conflict, NotFound
-from skep.process.durations import DAY_NS
+from skep.process.times import DAY_NS
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import SmallCluster, small_cluster
 

@@ -8,9 +8,8 @@ from msgspec.structs import replace
 from manager.nodes.update import update_node
 from manager.state.queries.node_status import Registration, mark_down, mark_ready
 from skep.api.cluster_errors import LastManager, NodeWithoutEngine, QuorumLoss, StaleVersion
-from skep.api.engineless import NO_ENGINE
 from skep.api.errors import InvalidArgument
-from skep.api.types.nodes import EngineDescription, NodeDescription, NodeSpec
+from skep.api.types.nodes import NO_ENGINE, EngineDescription, NodeDescription, NodeSpec
 from tests.fakes.small_cluster import SmallCluster, small_cluster
 
 WORKER = NodeSpec(Role="worker", Availability="active")

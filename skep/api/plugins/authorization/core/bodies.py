@@ -9,8 +9,7 @@ import msgspec
 
 from skep.api.access.operation import Operation, Reach
 from skep.api.errors import InvalidArgument
-from skep.api.go_json import build_normalizer
-from skep.api.json_errors import describe_json_error
+from skep.api.go_json import build_normalizer, describe_json_error
 from skep.api.json_keys import check_value_count, strip_ports
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.containers import ContainerConfig, ContainerCreateRequest

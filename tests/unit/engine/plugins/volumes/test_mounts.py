@@ -7,8 +7,7 @@ import pytest
 from agent.adapters.engine_executor import EngineExecutor
 from engine.overlay.state import OverlayState
 from engine.volumes.create import create
-from engine.volumes.mount import mount
-from engine.volumes.unmount import has_plugin_mounts, unmount
+from engine.volumes.mount import has_plugin_mounts, mount, unmount
 from skep.api.errors import SkepError
 from skep.api.types.containers import HostConfig
 from skep.process.tasks import cancel

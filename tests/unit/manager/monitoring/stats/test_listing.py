@@ -7,8 +7,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from skep.api.engineless import NO_ENGINE
-from skep.api.types.nodes import EngineDescription, NodeState, NodeStatus
+from skep.api.types.nodes import NO_ENGINE, EngineDescription, NodeState, NodeStatus
 from skep.api.types.tasks import TaskState, TaskStatus
 from tests.unit.manager.monitoring.stats.harness import StatsHarness, sample
 

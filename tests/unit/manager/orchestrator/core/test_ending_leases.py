@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from skep.api.types.services import ServiceMode, UpdateConfig, UpdateOrder
 from skep.api.types.tasks import LEASE_ENDING, RestartCondition, RestartPolicy, TaskState
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 from tests.unit.manager.orchestrator.core.world import GLOBAL, World, replicas, spec
 
 START_FIRST = UpdateConfig(Parallelism=1, Order=UpdateOrder.START_FIRST)

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from skep.api.types.services import UpdateConfig
 from skep.api.types.tasks import NODE_RESTARTED, RestartPolicy, TaskState
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 from tests.unit.manager.orchestrator.core.world import World, replicas, spec
 
 S = TaskState

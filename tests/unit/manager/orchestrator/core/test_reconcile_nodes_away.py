@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.tasks import Placement, RestartPolicy, TaskState
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 from tests.unit.manager.orchestrator.core.world import GLOBAL, World, replicas, spec
 
 S = TaskState

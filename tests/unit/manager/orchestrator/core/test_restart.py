@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from manager.orchestrator.core.restart import STOP_TIMEOUT_NS
 from skep.api.types.tasks import RestartPolicy, TaskState
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 from tests.unit.manager.orchestrator.core.world import World, end_task, replicas, spec
 
 S = TaskState

@@ -13,7 +13,7 @@ from manager.orchestrator.core.omitted_slots import SlotKey
 from manager.state.objects.task import Task
 from skep.api.types.services import ServiceMode
 from skep.api.types.tasks import RestartPolicy, TaskState
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 from tests.support.examples import scaled
 from tests.unit.manager.orchestrator.core.world import GLOBAL, World, replicas, spec
 

@@ -14,7 +14,7 @@ from skep.api.types.tasks import (
     SpreadOver,
     TaskState,
 )
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 from tests.unit.manager.orchestrator.core.world import GLOBAL, World, replicas, spec
 
 S = TaskState

@@ -37,8 +37,7 @@ from skep.api.types.services import (
     UpdateConfig,
 )
 from skep.api.types.tasks import RestartPolicy, TaskSpec, TaskState, TaskStatus
-from skep.process.durations import SECOND_NS
-from skep.process.times import to_api_time
+from skep.process.times import SECOND_NS, to_api_time
 from tests.unit.manager.orchestrator.core.index_check import IndexCheck
 from tests.unit.manager.scheduler.core.samples import node
 

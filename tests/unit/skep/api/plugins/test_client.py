@@ -13,9 +13,9 @@ from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 from msgspec import Struct
 
+from skep.api.outbound.tls import allow_partial_chain
 from skep.api.plugins.client import PluginClient
 from skep.api.plugins.discovery import PluginDirectories, PluginError
-from skep.api.trust import allow_partial_chain
 from tests.support.certificates import create_context, make_certificates
 from tests.support.secret_plugin import run_plugin
 

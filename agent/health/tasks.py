@@ -1,0 +1,116 @@
+"""Find tasks that look healthy but cannot work: disconnected, paused or stopped ones.
+
+Other nodes keep sending to the task's address. `docker network connect` is no remedy, because it
+gives the container another address.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable, Mapping
+from pathlib import Path
+from typing import Final
+
+from agent.core.assignments import RunningTask
+from agent.core.task_to_container import is_predefined
+from engine.containers.env import ContainersEnv
+from engine.containers.record import ContainerRecord
+from engine.core.containers.container_state import Status
+from skep.api.types.assignments import AssignedNetwork
+from skep.api.types.node_health import NodeProblem
+
+_BRIEF_COMMIT_S: Final = 5.0
+
+_STOPPED: Final = b"T"
+
+
+async def check_disconnected_tasks(
+    list_tasks: Callable[[], Iterable[RunningTask]],
+    list_containers: Callable[[], Iterable[ContainerRecord]],
+) -> list[NodeProblem]:
+    """Return a problem for each task that lacks its endpoint on one of its networks."""
+    records = {record.id: record for record in list_containers() if record.state.has_process}
+    problems = []
+    for running in list_tasks():
+        record = records.get(running.container_id)
+        if record is not None and (names := _list_lost_networks(running, record)):
+            message = (
+                f"task {record.name} was disconnected from its network {', '.join(names)}: replace "
+                f"it with `docker service update --force {running.task.ServiceName}` on a manager"
+            )
+            problems.append(NodeProblem(reason="task-disconnected", message=message))
+    return problems
+
+
+def _list_lost_networks(running: RunningTask, record: ContainerRecord) -> list[str]:
+    attached = [
+        (attachment, network)
+        for attachment in running.task.Networks
+        if (network := running.networks.get(attachment.NetworkID)) is not None
+    ]
+    if any(is_predefined(network) for _, network in attached):
+        return []  # its container gets none of the cluster's networks
+    return [network.Spec.Name for own, network in attached if not _has_endpoint(record, own)]
+
+
+def _has_endpoint(record: ContainerRecord, attachment: AssignedNetwork) -> bool:
+    # On a network such as a macvlan, the node chooses the address.
+    addresses = {address.partition("/")[0] for address in attachment.Addresses}
+    return any(
+        endpoint.NetworkID == attachment.NetworkID
+        and (not addresses or addresses & {endpoint.IPAddress, endpoint.GlobalIPv6Address})
+        for endpoint in record.endpoints.values()
+    )
+
+
+async def check_paused_tasks(env: ContainersEnv) -> list[NodeProblem]:
+    """Return a problem for each paused task, unless `docker commit` has only just paused it."""
+    problems = []
+    for record in env.store.all():
+        if record.state.status is not Status.PAUSED or not record.is_task:
+            continue
+        commit_started_s = env.live.get_or_create(record.id).commit_started_s
+        if commit_started_s is None:
+            message = f"task {record.name} is paused: run `docker unpause {record.name}` there"
+        elif env.clock.now_s() - commit_started_s >= _BRIEF_COMMIT_S:
+            message = (
+                f"`docker commit` has paused task {record.name}: wait until the commit ends, "
+                "and use `--pause=false` next time"
+            )
+        else:
+            continue
+        problems.append(NodeProblem(reason="task-paused", message=message))
+    return problems
+
+
+async def check_stopped_processes(list_pids: Callable[[], Mapping[str, int]]) -> list[NodeProblem]:
+    """Return the problems of the tasks, whose first processes `list_pids` has by task id."""
+    pids = list_pids()
+    return await asyncio.to_thread(_find_stopped, pids) if pids else []
+
+
+def _find_stopped(pids: Mapping[str, int]) -> list[NodeProblem]:
+    problems = []
+    for task_id, pid in pids.items():
+        try:
+            state, monitor_pid = _read_stat(pid)
+            monitor_state, _ = _read_stat(monitor_pid)
+        except OSError:
+            continue  # it has just exited
+        if monitor_state == _STOPPED:
+            message = (
+                f"a signal has stopped the monitor (conmon) of task {task_id}, so the task blocks "
+                f"when it writes output, and cannot end: run `kill -CONT {monitor_pid}` there"
+            )
+        elif state == _STOPPED:
+            message = f"a signal has stopped task {task_id}: run `kill -CONT {pid}` there"
+        else:
+            continue
+        problems.append(NodeProblem(reason="process-stopped", message=message))
+    return problems
+
+
+def _read_stat(pid: int) -> tuple[bytes, int]:
+    """Return a process's state and its parent. Its name, before them, may have any character."""
+    state, parent, _ = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split(None, 2)
+    return state, int(parent)

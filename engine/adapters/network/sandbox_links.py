@@ -1,0 +1,115 @@
+"""Set up a sandbox's special interfaces: loopback, overlay veth pairs, and those of plugins."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import socket
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+
+from engine.adapters.network import namespaces, netlink, netlink_overlay
+from engine.adapters.network.host_links import link_exists, translate_errors
+from engine.adapters.network.netlink_socket import NetlinkSocket
+from engine.adapters.network.netns import enter_network, is_pinned
+from engine.adapters.own_thread import run_in_new_thread
+from engine.ports.network import LinkSpec
+
+_CONNECT_TIMEOUT_S = 10.0
+
+_OWN_NAMESPACE = Path("/proc/thread-self/ns/net")
+
+
+async def connect_loopback(namespace_path: str, port: int) -> socket.socket:
+    """Return a non-blocking socket, connected by IPv4 or else by IPv6. Errors: OSError."""
+    try:
+        return await _connect(namespace_path, socket.AF_INET, ("127.0.0.1", port))
+    except ConnectionRefusedError:
+        with suppress(OSError):  # the namespace may have no IPv6, so the first error says more
+            return await _connect(namespace_path, socket.AF_INET6, ("::1", port))
+        raise
+
+
+async def _connect(
+    namespace_path: str, family: socket.AddressFamily, address: tuple[str, int]
+) -> socket.socket:
+    connection = await run_in_new_thread(
+        partial(_create_socket, namespace_path, family), socket.socket.close
+    )
+    try:
+        async with asyncio.timeout(_CONNECT_TIMEOUT_S):
+            await asyncio.get_running_loop().sock_connect(connection, address)
+    except BaseException:
+        connection.close()
+        raise
+    return connection
+
+
+def _create_socket(namespace_path: str, family: socket.AddressFamily) -> socket.socket:
+    """Create a socket in a namespace, where it stays after the calling thread has ended."""
+    if namespace_path:
+        enter_network(Path(namespace_path))
+    connection = socket.socket(family)
+    connection.settimeout(0)
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return connection
+
+
+def connect_to_overlay(path: Path, link: LinkSpec) -> None:
+    """Create a veth pair between the container's namespace at `path` and the overlay's bridge.
+
+    The container's end stays down.
+    The thread is in the container's namespace before and after.
+    Errors:  OSError; no interface is left behind.
+    """
+    namespace_fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        enter_network(Path(link.bridge_namespace))
+        try:
+            # A socket stays in the namespace where it was opened.
+            overlay_socket = NetlinkSocket()
+        finally:
+            enter_network(path)
+        try:
+            _create_veth(overlay_socket, link, namespace_fd)
+        finally:
+            overlay_socket.close()
+    finally:
+        os.close(namespace_fd)
+
+
+def _create_veth(overlay_socket: NetlinkSocket, link: LinkSpec, namespace_fd: int) -> None:
+    bridge = overlay_socket.index_of(link.bridge)
+    # Delete any veth with this name that was left over from a crash.
+    overlay_socket.send(
+        netlink.delete_link(link.host_name), ignore=netlink_overlay.NOT_FOUND_ERRNOS
+    )
+    overlay_socket.send(
+        netlink.add_veth(link.host_name, bridge, link.name, link.mac, link.mtu, namespace_fd),
+        *netlink_overlay.add_bridge_port(link.host_name, bridge),
+    )
+    index = overlay_socket.index_of(link.host_name)
+    overlay_socket.send(netlink_overlay.add_port_fdb_entry(index, link.mac))
+
+
+def move_in(host: NetlinkSocket, path: Path, link: LinkSpec) -> None:
+    """Move an interface of the host into the namespace at `path`. Errors: NetworkFailed."""
+    action = f"take the interface {link.parent} from the plugin {link.plugin}"
+    with translate_errors(action), path.open("rb") as namespace:
+        index = host.index_of(link.parent)
+        host.send(netlink.move_link(index, link.name, link.mac, namespace.fileno()))
+
+
+def move_out(path: Path, link: LinkSpec) -> None:
+    """Undo `move_in`, if the interface exists. The thread must be in the host's namespace.
+
+    Errors:  NetworkFailed.
+    """
+    if not is_pinned(path):
+        return
+    action = f"return the interface {link.parent} to the plugin {link.plugin}"
+    with _OWN_NAMESPACE.open("rb") as host, namespaces.enter_namespace(path, action) as sandbox:
+        if link_exists(link.name):
+            index = sandbox.index_of(link.name)
+            sandbox.send(netlink.move_link(index, link.parent, "", host.fileno()))
