@@ -6,9 +6,9 @@ from manager.ca.issue import NodeCertificateChain, admit_node, renew_certificate
 from manager.ca.leader import LeaderCA
 from manager.ca.sign import roots_pem
 from manager.ca.status import get_certificate_status
+from manager.caller import caller
 from manager.raft.leadership import Leadership
 from manager.routing.env import ClusterEnv
-from manager.server.rpc_auth import caller
 from manager.state.cluster_object import get_cluster
 from manager.state.queries.compatibility import is_withheld
 from protos.skep.v1.ca_pb2 import (

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from manager.allocator.network_keys import NetworkKeyLoop
+from manager.caller import caller
 from manager.dispatcher.attachments import AttachmentRequest, attach, prune_attachments
 from manager.dispatcher.overlay_messages import split_update
 from manager.dispatcher.overlays import OverlayLoop
 from manager.raft.outcomes import NotLeader
 from manager.rollouts.analysis.core.reports import GatewayReports
-from manager.server.rpc_auth import caller
 from manager.state.queries.cluster_network import network_to_api
 from manager.state.replicated_store import ReplicatedStore
 from protos.overlay import attachment_to_wire, report_from_wire

@@ -10,13 +10,13 @@ from typing import TypeVar
 import msgspec
 
 from manager.allocator.core.host_networks import normalize_host_networks
+from manager.caller import caller
 from manager.dispatcher.agent_sessions import AgentSessions
 from manager.dispatcher.assignments_wire import change_to_wire, status_from_wire
 from manager.dispatcher.core.assign import AssignmentChange
 from manager.dispatcher.core.session_info import SessionInfo, WeightedPeer
 from manager.dispatcher.loop import DispatchLoop
 from manager.raft.outcomes import NotLeader
-from manager.server.rpc_auth import caller
 from manager.state.queries.node_status import Registration
 from protos.connections import from_wire as connections_from_wire
 from protos.skep.v1.dispatcher_pb2 import (

@@ -13,6 +13,7 @@ from manager.health.core.reports import HealthReports
 from manager.health.loop import track_cut_off_nodes
 from manager.leader.run_loops import Loop
 from manager.loops.on_demand import run_on_demand, wait_for_object
+from manager.orchestrator.claims.scheduler_hooks import CLAIM_HOOKS
 from manager.orchestrator.constraint_enforcer import ConstraintEnforcerLoop
 from manager.orchestrator.cron_jobs import CronJobLoop
 from manager.orchestrator.drain.loop import DrainLoop, is_draining
@@ -72,7 +73,7 @@ def create_service_loops(
             store, clock, now_ns, get_cut_off=lambda: tracker.suspected
         ).run,
         "allocate": AllocateLoop(store, clock).run,
-        "schedule": ScheduleLoop(store, clock, now_ns, lambda: tracker.confirmed).run,
+        "schedule": ScheduleLoop(store, clock, now_ns, CLAIM_HOOKS, lambda: tracker.confirmed).run,
         "reap": ReapLoop(store, clock).run,
         "enforce": ConstraintEnforcerLoop(store, clock).run,
         "drains": partial(

@@ -11,9 +11,8 @@ from msgspec.structs import replace
 from manager.logs.core.lines import TIMESTAMP, MergedLogParser
 from manager.logs.core.selection import LogSelector
 from manager.routing.env import ClusterEnv
-from manager.stacks.status import NoSuchStack
 from manager.state.core.query import View
-from manager.state.queries.stacks import list_services
+from manager.state.queries.stacks import NoSuchStack, list_services
 from manager.state.refs import resolve_service
 from skep.api.errors import NotFound, Unavailable
 from skep.api.frames import Stream

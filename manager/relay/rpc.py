@@ -12,9 +12,9 @@ from typing import Final
 import structlog
 from google.protobuf.message import DecodeError
 
+from manager.caller import caller
 from manager.dispatcher.core.session_info import WeightedPeer
 from manager.raft.leadership import Leadership
-from manager.server.rpc_auth import caller
 from protos.skep.v1.relay_pb2 import RelayRequest, RelayResponse
 from skep.api.errors import SkepError, Unavailable
 from skep.process.tasks import cancel, wait_first

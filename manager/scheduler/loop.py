@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
 from itertools import chain, islice
 
 import structlog
@@ -10,14 +11,12 @@ from msgspec.structs import replace
 
 from manager.inventory.core.preference import list_data_nodes
 from manager.loops.controller import NEVER, run_controller
-from manager.orchestrator.claims.core.binding import reserve_node
-from manager.orchestrator.claims.core.homes import may_have_claims
-from manager.orchestrator.claims.core.placement import NO_NODE, explain_pending, pin_or_hold
 from manager.scheduler.core.constraint import is_met
 from manager.scheduler.core.cut_off import CutOffNodes
 from manager.scheduler.core.place import (
     ASSIGNED_MESSAGE,
     CONFIRMED_MESSAGE,
+    NO_NODE,
     Assignment,
     Decision,
     Unschedulable,
@@ -60,6 +59,22 @@ _MAX_RETRY_PAUSE_S = 10.0
 _CUT_OFF_POLL_S = 1.0
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ClaimHooks:
+    """The steps by which claims keep a task with its data. `orchestrator/claims/` supplies them.
+
+    may_apply:  whether a task can have a claim at all.
+    pin:        returns a pending task with the node of its data, or with `NO_NODE`.
+    reserve:    claims an assigned task's node; returns None if its data has another home.
+    explain:    rewrites the reason why a task is pending in terms of its data.
+    """
+
+    may_apply: Callable[[View, Task], bool]
+    pin: Callable[[View, Task], Task]
+    reserve: Callable[[Transaction, Task], Task | None]
+    explain: Callable[[Transaction, Task, str], str]
+
+
 class ScheduleLoop:
     """Runs the scheduler on the store. `now_ns` returns the wall-clock time."""
 
@@ -68,8 +83,10 @@ class ScheduleLoop:
         store: ReplicatedStore,
         clock: Clock,
         now_ns: Callable[[], int],
+        claims: ClaimHooks,
         get_cut_off: Callable[[], CutOffNodes] = CutOffNodes,
     ) -> None:
+        self._claims = claims
         self._get_cut_off = get_cut_off
         self._store = store
         self._clock = clock
@@ -165,8 +182,8 @@ class ScheduleLoop:
         view = self._store.view()
         if task.status.State is not TaskState.PENDING or not (task.slot or task.one_off):
             self._pins.pop(task.id, None)
-        elif may_have_claims(view, task):
-            task = pin_or_hold(view, task)
+        elif self._claims.may_apply(view, task):
+            task = self._claims.pin(view, task)
             self._pins[task.id] = task.node_id
         return task
 
@@ -235,7 +252,7 @@ class ScheduleLoop:
             for start in range(0, len(decisions), _CHUNK_SIZE)
         ]
         stale_ids = await self._store.batch(
-            build_decisions_change(chunk, self._scheduler.node) for chunk in chunks
+            build_decisions_change(chunk, self._scheduler.node, self._claims) for chunk in chunks
         )
         view = self._store.view()
         for task_id in (stale_id for chunk in stale_ids for stale_id in chunk):
@@ -279,7 +296,7 @@ def create_scheduler(get_view: Callable[[], View]) -> Scheduler:
 
 
 def build_decisions_change(
-    decisions: list[Decision], cached_node: Callable[[str], Node | None]
+    decisions: list[Decision], cached_node: Callable[[str], Node | None], claims: ClaimHooks
 ) -> Callable[[Transaction], list[str]]:
     """Return a change that commits decisions, and returns the task ids of stale decisions.
 
@@ -299,12 +316,12 @@ def build_decisions_change(
             task = tasks.get(decision.task_id)
             if isinstance(decision, Unschedulable):
                 if task is not None and task.status.State is TaskState.PENDING:
-                    _record_reason(tx, task, explain_pending(tx, task, decision.reason))
+                    _record_reason(tx, task, claims.explain(tx, task, decision.reason))
             elif (
                 task is not None
                 and validator.is_still_valid(task, nodes.get(decision.node_id))
                 and (not has_policy or _is_allowed_by_scope(tx, task, decision.node_id))
-                and (assigned := _reserve(tx, _assign(task, decision, statuses)))
+                and (assigned := _reserve(tx, _assign(task, decision, statuses), claims))
             ):
                 tasks.update(assigned)
             else:
@@ -314,13 +331,13 @@ def build_decisions_change(
     return change
 
 
-def _reserve(tx: Transaction, task: Task) -> Task | None:
+def _reserve(tx: Transaction, task: Task, claims: ClaimHooks) -> Task | None:
     """Reserve an assigned task's claim and cluster volumes; write nothing if either is taken."""
     if not list_cluster_mounts(task.spec):
-        return reserve_node(tx, task)
+        return claims.reserve(tx, task)
     if volume_placement.explain_unfit(tx, task, tx.nodes.require(task.node_id)):
         return None
-    claimed = reserve_node(tx, task)
+    claimed = claims.reserve(tx, task)
     return claimed and volume_placement.reserve_volumes(tx, claimed)
 
 

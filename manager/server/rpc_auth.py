@@ -7,12 +7,12 @@ The interceptor sees every call. The client certificate identifies the caller; t
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from contextvars import ContextVar
 from datetime import UTC, datetime
 from typing import Protocol
 
 import structlog
 
+from manager.caller import current_caller
 from manager.raft.transport.interface import NodeRemoved
 from manager.server.rpc_roles import ROLES_BY_METHOD
 from skep.api.errors import Forbidden
@@ -23,8 +23,6 @@ from skep.pki.trust import AuthenticatedPeer, TrustStore, authenticate_peer
 from skep.transport.server import ServerCall, ServerConnection
 
 log = structlog.get_logger(__name__)
-
-_caller: ContextVar[Identity] = ContextVar("caller")
 
 
 class NotAllowed(Forbidden):
@@ -41,11 +39,6 @@ class NodeLookup(Protocol):
     def is_worker(self, node_id: str) -> bool:
         """Whether the node is known to be a worker, whatever its certificate says."""
         ...
-
-
-def caller() -> Identity:
-    """Return the identity of the current RPC's client; JOINING_IDENTITY for a joining node."""
-    return _caller.get()
 
 
 class AuthInterceptor:
@@ -78,7 +71,7 @@ class AuthInterceptor:
         if identity.role not in self._methods.get(method, ()):
             log.warning("rpc.refused", method=method, node_id=identity.node_id, role=identity.role)
             raise NotAllowed(f"{identity.role} may not call {method}")
-        _caller.set(identity)
+        current_caller.set(identity)
 
     def _authenticate(self, connection: ServerConnection) -> Identity:
         peer = self._verify_certificate(connection)

@@ -20,13 +20,14 @@ from manager.services.references import (
     list_mount_type_warnings,
     resolve_networks,
 )
+from manager.services.trials import admit_image
 from manager.state.core.service_spec import normalize_spec
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import JobRun, Service
 from manager.state.queries.compatibility import get_level
 from manager.state.queries.revisions import record_revision
 from manager.state.queries.secret_versions import describe_older_versions
-from manager.trust.admission import ImageChange, admit_image
+from manager.trust.admission import ImageChange
 from skep.api.access.principal import SYSTEM, Principal
 from skep.api.ids import new_object_id
 from skep.api.types.services import ServiceCreateResponse, ServiceSpec

@@ -14,7 +14,9 @@ from manager.orchestrator.core.kept_secrets import (
 from manager.orchestrator.core.spec_versions import with_new_spec
 from manager.rollouts.core.changes import supersede_rollout
 from manager.routing.env import ClusterEnv
+from manager.services.core.revision_diff import diff_revisions
 from manager.services.references import check_ports, check_references
+from manager.services.trials import admit_image
 from manager.services.update import (
     build_rollback_response,
     find_current_service,
@@ -29,11 +31,11 @@ from manager.state.queries.revisions import record_revision, revisions_of
 from manager.state.queries.rollouts import active_rollout, as_revision, with_revision_labels
 from manager.state.queries.secret_versions import find_newest_versions
 from manager.state.refs import resolve_service
-from manager.trust.admission import ImageAdmission, ImageChange, admit_image
+from manager.trust.admission import ImageAdmission, ImageChange
 from manager.upgrades.core.features import IMMEDIATE_ROLLBACKS, FeatureUnavailable
 from skep.api.access.principal import Principal
 from skep.api.errors import NotFound
-from skep.api.types.revisions import ServiceRevision
+from skep.api.types.revisions import RevisionDiff, ServiceRevision
 from skep.api.types.services import ServiceUpdateResponse
 from skep.process.times import to_api_time
 
@@ -163,3 +165,12 @@ def with_revision(
     check_ports(tx, spec, service.id)
     check_certificate(tx, spec, service)
     return replace(with_new_spec(service, spec, tx.now_ns), registry_auth=revision.registry_auth)
+
+
+def compare_service_revisions(env: ClusterEnv, ref: str, old: int, new: int) -> RevisionDiff:
+    """Compare two revisions of a service. Errors: NotFound."""
+    view = env.store.view()
+    service = resolve_service(view.services, ref)
+    name = service.spec.Name
+    revisions = {r.number: {name: r.spec} for r in revisions_of(view, service.id)}
+    return diff_revisions(f"service {name}", revisions, old, new)

@@ -16,9 +16,12 @@ from manager.services.create import create_service
 from manager.services.inspect import inspect_service
 from manager.services.list import list_services
 from manager.services.remove import remove_service
-from manager.services.revisions import list_revisions, roll_back_to_revision
+from manager.services.revisions import (
+    compare_service_revisions,
+    list_revisions,
+    roll_back_to_revision,
+)
 from manager.services.update import AuthSource, roll_back_service, update_service
-from manager.stacks.compare import compare_service_revisions
 from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import EmptyResponse, JsonResponse, get_header
 from skep.api.http.lists import PageResponse, describe_list, parse_page

@@ -1,7 +1,7 @@
-"""Judge a request early: before it reaches Vault or a registry, or an error quotes a hidden value.
+"""Admit a request early: before it reaches a registry, or an error quotes a hidden value.
 
 The store of a restricted user passes each draft to `admit_changes`. The request's own transaction
-is judged again, so a trial only keeps a refused request from having effects.
+is checked again, so a trial only keeps a refused request from having effects.
 """
 
 from __future__ import annotations
@@ -9,33 +9,29 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from manager.access.admission.core.hidden_values import restore_values
-from manager.access.admission.core.references import check_new_contents
 from manager.access.admission.core.services import only_scales_or_restarts
 from manager.autoscale.core.count import keep_count
 from manager.routing.env import ClusterEnv
-from manager.secrets.core.versions import make_current
 from manager.services.references import resolve_networks
 from manager.state.core.query import View
 from manager.state.core.service_spec import normalize_spec
-from manager.state.core.tables import SECRETS
 from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner
-from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
-from manager.state.queries.secret_versions import list_versions
+from manager.trust.admission import ImageAdmission, ImageChange, check_changes, has_new_image
+from manager.trust.core.checks import get_policy
 from skep.api.access.redactor import hide_values
 from skep.api.access.rights import Rights
+from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.ids import new_object_id
-from skep.api.types.contents import Cause
-from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec
-from skep.api.types.stacks import NAMESPACE_LABEL, StackSpec
+from skep.signatures.core.rules import UntrustedImage
 
 
-async def try_service(
+async def _try_service(
     env: ClusterEnv, spec: ServiceSpec, auth: str, stored: Service | None
 ) -> None:
-    """Judge a service's new spec; `stored` is None for a new service.
+    """Check a restricted user's right to a service's new spec; `stored` is None if it is new.
 
     Errors:  PermissionDenied, and those of a missing service or network.
     """
@@ -67,25 +63,11 @@ def try_hidden_update(
     return restored
 
 
-def try_stack_contents(view: View, rights: Rights, stack: StackSpec) -> None:
-    """Refuse other scopes' secrets and configs: a plan would tell whether their data match.
-
-    Errors:  PermissionDenied.
-    """
-    for name in (secret.Name for secret in stack.Secrets):
-        for secret in (*view.secrets.by(name=name), *list_versions(view.secrets, name)):
-            rights.require("update", "secret", get_owner(secret), name)
-    for name in (config.Name for config in stack.Configs):
-        for config in (*view.configs.by(name=name), *list_versions(view.configs, name)):
-            rights.require("update", "config", get_owner(config), name)
-    for spec in stack.Services:
-        labels = {**spec.Labels, NAMESPACE_LABEL: stack.Name}
-        check_new_contents(view, rights, replace(spec, Labels=labels))
-
-
-async def try_secret(env: ClusterEnv, spec: SecretSpec) -> None:
-    """Judge a secret, or a new version of it, before it has a value. Errors: PermissionDenied."""
-    secret = Secret(id=new_object_id(), spec=spec)
-    await env.store.dry_run(
-        lambda tx: make_current(tx, SECRETS, secret, spec.Labels, author="", cause=Cause.SYNCED)
-    )
+async def admit_image(env: ClusterEnv, change: ImageChange) -> ImageAdmission:
+    """Check the image of one service. Errors: UntrustedImage, PermissionDenied."""
+    if env.rights is not UNRESTRICTED and has_new_image(change) and get_policy(env.store.view()):
+        await _try_service(env, change.spec, change.auth, change.service)
+    (admission,) = await check_changes(env, [change])
+    if admission.is_refused:
+        raise UntrustedImage(admission.violation)
+    return admission

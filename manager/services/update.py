@@ -12,7 +12,11 @@ from manager.allocator.core.vips import is_on_ingress
 from manager.autoscale.core.count import is_count_change, keep_count, resolve_count, without_count
 from manager.gateway.core.admission import admit_route_change
 from manager.gateway.core.certificate_admission import check_certificate
-from manager.gateway.core.warnings import iter_gateway_warnings, iter_outage_warnings
+from manager.gateway.core.warnings import (
+    iter_canary_weight_warnings,
+    iter_gateway_warnings,
+    iter_outage_warnings,
+)
 from manager.orchestrator.claims.core.overlap import check_overlap, starts_first_by_default
 from manager.orchestrator.claims.core.warnings import list_update_warnings
 from manager.orchestrator.core.blocked_update import explain_blocked_update
@@ -34,7 +38,7 @@ from manager.services.references import (
     list_mount_type_warnings,
     resolve_networks,
 )
-from manager.services.trials import try_hidden_update
+from manager.services.trials import admit_image, try_hidden_update
 from manager.state.core.secret_references import without_versions
 from manager.state.core.service_spec import normalize_spec
 from manager.state.core.tables import SERVICES
@@ -48,7 +52,7 @@ from manager.state.queries.secret_versions import describe_older_versions
 from manager.state.queries.stacks import has_new_defaults
 from manager.state.refs import resolve_service
 from manager.state.versions import effective_version
-from manager.trust.admission import ImageChange, admit_image
+from manager.trust.admission import ImageChange
 from skep.api.access.principal import SYSTEM, Principal
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.cluster_errors import (
@@ -172,6 +176,7 @@ def store_update(
         *admit_route_change(tx, service.spec, stored),
         *([] if has_same_tasks(service.spec, stored.spec) else check_overlap(tx, stored)),
         *admit_rollout(tx, stored, previous_rollout),
+        *iter_canary_weight_warnings(tx, stored, previous_rollout),
         *_warn_if_blocked(tx, stored),
         *list_address_warnings(stored.spec, tx.nodes),
         *([] if is_on_ingress(service.spec) else list_ingress_warnings(stored.spec, tx.networks)),

@@ -1,12 +1,10 @@
-"""Show the differences between two revisions, in the form of a plan's changes."""
+"""Show the differences between two revisions of a stack, in the form of a plan's changes."""
 
 from __future__ import annotations
 
 from manager.routing.env import ClusterEnv
 from manager.services.core.revision_diff import diff_revisions
 from manager.stacks.status import require_revisions
-from manager.state.queries.revisions import revisions_of
-from manager.state.refs import resolve_service
 from skep.api.types.revisions import RevisionDiff
 
 
@@ -18,12 +16,3 @@ def compare_stack_revisions(env: ClusterEnv, stack: str, old: int, new: int) -> 
         if revision.snapshot.services
     }
     return diff_revisions(f"stack {stack}", revisions, old, new)
-
-
-def compare_service_revisions(env: ClusterEnv, ref: str, old: int, new: int) -> RevisionDiff:
-    """Compare two revisions of a service. Errors: NotFound."""
-    view = env.store.view()
-    service = resolve_service(view.services, ref)
-    name = service.spec.Name
-    revisions = {r.number: {name: r.spec} for r in revisions_of(view, service.id)}
-    return diff_revisions(f"service {name}", revisions, old, new)

@@ -11,12 +11,12 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from manager.access.admission.core.references import check_new_contents
 from manager.access.core.redaction import hide_service_names
 from manager.rollouts.analysis.core.monitor import RolloutMonitor
 from manager.routing.env import ClusterEnv
 from manager.secrets.complete_spec import complete_spec, move_options_to_labels
 from manager.secrets.generate.core.settings import is_generated
-from manager.services import trials
 from manager.stacks.apply import apply_spec
 from manager.stacks.changeset import Changeset, describe_fault
 from manager.stacks.core.admission import check_deadline, check_stack_spec
@@ -32,10 +32,13 @@ from manager.stacks.transitions import start_revision
 from manager.state.core.errors import ChangeTooLarge
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
+from manager.state.objects.owners import get_owner
 from manager.state.objects.stack import StackRevision, StackSnapshot
+from manager.state.queries.secret_versions import list_versions
 from manager.state.queries.stacks import find_latest
 from manager.trust.core.checks import get_policy
 from skep.api.access.principal import Principal
+from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import Conflict, InvalidArgument, PermissionDenied, SkepError, Unavailable
@@ -47,6 +50,7 @@ from skep.api.types.stacks import (
     StackDeployRequest,
     StackDeployResponse,
     StackPlan,
+    StackSpec,
 )
 from skep.vault.core.sources import is_synced
 
@@ -107,7 +111,7 @@ async def _prepare_request(env: ClusterEnv, request: StackDeployRequest) -> Stac
     check_notes(request.Message, request.Commit, request.CheckoutCommit)
     check_deadline(request.Deadline)
     if env.rights is not UNRESTRICTED:
-        trials.try_stack_contents(env.store.view(), env.rights, stack)
+        _check_content_rights(env.store.view(), env.rights, stack)
         await _try_without_requests(env, request)
     if not any(secret.Driver for secret in stack.Secrets):
         return request
@@ -124,6 +128,22 @@ async def _prepare_request(env: ClusterEnv, request: StackDeployRequest) -> Stac
     if faults:
         raise StackRefused(stack.Name, faults)
     return replace(request, Spec=replace(stack, Secrets=secrets))
+
+
+def _check_content_rights(view: View, rights: Rights, stack: StackSpec) -> None:
+    """Refuse other scopes' secrets and configs: a plan would tell whether their data match.
+
+    Errors:  PermissionDenied.
+    """
+    for name in (secret.Name for secret in stack.Secrets):
+        for secret in (*view.secrets.by(name=name), *list_versions(view.secrets, name)):
+            rights.require("update", "secret", get_owner(secret), name)
+    for name in (config.Name for config in stack.Configs):
+        for config in (*view.configs.by(name=name), *list_versions(view.configs, name)):
+            rights.require("update", "config", get_owner(config), name)
+    for spec in stack.Services:
+        labels = {**spec.Labels, NAMESPACE_LABEL: stack.Name}
+        check_new_contents(view, rights, replace(spec, Labels=labels))
 
 
 async def _try_without_requests(env: ClusterEnv, request: StackDeployRequest) -> None:

@@ -15,7 +15,7 @@ from manager.stacks.core.progress import ServiceProgress, assess_deploy
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
-from manager.state.queries.stacks import find_latest, list_revisions, list_services
+from manager.state.queries.stacks import NoSuchStack, find_latest, list_revisions, list_services
 from skep.api.errors import NotFound
 from skep.api.types.stacks import (
     NAMESPACE_LABEL,
@@ -29,13 +29,6 @@ from skep.process.times import to_api_time
 
 _TaskCounts = Mapping[str, tuple[int, int]]
 """The running and desired tasks by service id, where the caller knows them."""
-
-
-class NoSuchStack(NotFound):
-    """No service and no revision belongs to a stack of this name."""
-
-    def __init__(self, stack: str) -> None:
-        super().__init__(f"stack {stack} not found")
 
 
 def list_stacks(env: ClusterEnv) -> list[StackStatus]:

@@ -11,7 +11,6 @@ from msgspec import Struct
 
 from manager.raft.outcomes import NotDone
 from manager.routing.env import ClusterEnv
-from manager.services import trials
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import ImageCheck, Service
 from manager.trust.core.checks import (
@@ -31,7 +30,7 @@ from skep.api.references import Reference
 from skep.api.types.services import ServiceSpec
 from skep.api.types.trust import TrustMode, TrustPolicy
 from skep.registry.access import check_registry
-from skep.signatures.core.rules import RuleMatch, UntrustedImage
+from skep.signatures.core.rules import RuleMatch
 
 TIMEOUT_S: Final = 20.0
 """The limit for all checks of one request. A follower waits 30 s for the leader's response."""
@@ -109,22 +108,12 @@ class ImageAdmission(Struct, frozen=True):
         return [*filter(None, (self.violation, self.reminder))]
 
 
-async def admit_image(env: ClusterEnv, change: ImageChange) -> ImageAdmission:
-    """Check the image of one service. Errors: UntrustedImage, PermissionDenied."""
-    if env.rights is not UNRESTRICTED and _has_new_image(change) and get_policy(env.store.view()):
-        await trials.try_service(env, change.spec, change.auth, change.service)
-    (admission,) = await check_changes(env, [change])
-    if admission.is_refused:
-        raise UntrustedImage(admission.violation)
-    return admission
-
-
 async def check_changes(env: ClusterEnv, changes: Sequence[ImageChange]) -> list[ImageAdmission]:
     """Return the decision for each change. An image that its service has already is not checked."""
     policy = get_policy(env.store.view())
     if policy is None:
         return [ImageAdmission(None)] * len(changes)
-    new = {index: change for index, change in enumerate(changes) if _has_new_image(change)}
+    new = {index: change for index, change in enumerate(changes) if has_new_image(change)}
     admissions = await check_images(env, policy, [*new.values()]) if new else []
     by_index = dict(zip(new, admissions, strict=True))
     mirrors, now_ns = await list_mirrors(env), env.store.now_ns()
@@ -203,7 +192,8 @@ async def try_verify(
         return error.message[:_MAX_PROBLEM_LENGTH]
 
 
-def _has_new_image(change: ImageChange) -> bool:
+def has_new_image(change: ImageChange) -> bool:
+    """Return whether a change creates a service, or gives it another image."""
     return change.service is None or get_image(change.service.spec) != get_image(change.spec)
 
 

@@ -8,8 +8,8 @@ from collections.abc import AsyncIterator, Callable
 import structlog
 from google.protobuf.message import DecodeError
 
+from manager.caller import caller
 from manager.raft.outcomes import NotLeader
-from manager.server.rpc_auth import caller
 from manager.tunnel.broker import NodeBroker
 from manager.tunnel.core.orders import DialMessage
 from manager.tunnel.tunnels import Tunnels

@@ -7,8 +7,8 @@ from contextlib import aclosing
 
 import msgspec
 
+from manager.caller import caller
 from manager.inventory.reports import store_report
-from manager.server.rpc_auth import caller
 from manager.state.replicated_store import ReplicatedStore
 from manager.volumes import node_feed
 from protos.skep.v1.dispatcher_pb2 import ApiValue, VolumesReportResponse, VolumesWatchRequest

@@ -16,6 +16,7 @@ from manager.dispatcher.loop import DispatchLoop
 from manager.health.core.cut_off import CutOffTracker
 from manager.health.loop import track_cut_off_nodes
 from manager.leader.service_loops import record_rollout_series
+from manager.orchestrator.claims.scheduler_hooks import CLAIM_HOOKS
 from manager.orchestrator.constraint_enforcer import ConstraintEnforcerLoop
 from manager.orchestrator.cron_jobs import CronJobLoop
 from manager.orchestrator.loop import OrchestrateLoop
@@ -178,7 +179,7 @@ class ServiceCluster:
             lambda: track_cut_off_nodes(store, clock, self.sessions.health, tracker),
             OrchestrateLoop(store, clock, store.now_ns, get_cut_off=lambda: tracker.suspected).run,
             AllocateLoop(store, clock).run,
-            ScheduleLoop(store, clock, store.now_ns, lambda: tracker.confirmed).run,
+            ScheduleLoop(store, clock, store.now_ns, CLAIM_HOOKS, lambda: tracker.confirmed).run,
             ReapLoop(store, clock).run,
             RetentionLoop(store, clock, SECRETS).run,
             ConstraintEnforcerLoop(store, clock).run,

@@ -10,7 +10,8 @@ from datetime import UTC, datetime
 import grpc
 import grpc.aio
 
-from manager.server.rpc_auth import AuthInterceptor, caller
+from manager.caller import caller
+from manager.server.rpc_auth import AuthInterceptor
 from manager.server.tls import ServerTLS
 from protos.errors import translate_rpc_errors
 from skep.api.cluster_errors import NoSuchNode

@@ -1,7 +1,6 @@
 """Admission: judge each write of a restricted user, on the final objects, inside its transaction.
 
     changes.py             the entry point: give each changed object to the rule of its kind
-    trials.py              judge a request before it reaches Vault or a registry, or is validated
     core/review.py         the transaction under review, and the user's rights
     core/owners.py         choose, keep and store owners; the names of new objects
     core/services.py       the rule for services

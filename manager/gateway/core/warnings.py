@@ -23,7 +23,7 @@ from manager.state.objects.node import Node
 from manager.state.objects.rollout import Rollout
 from manager.state.objects.service import Service
 from manager.state.queries.node_status import is_up
-from manager.state.queries.rollouts import active_rollout
+from manager.state.queries.rollouts import active_rollout, find_started_rollout, stable_service
 from skep.api.labels.tasks import has_same_template
 from skep.api.types.cluster_networks import EndpointSpec, PublishMode, ResolutionMode
 from skep.api.types.gateway import GatewayReport
@@ -36,10 +36,16 @@ _RELEASES_WITHOUT_GATEWAY: Final = ("0.1.", "0.2.")
 
 
 def iter_canary_weight_warnings(
-    tx: Transaction, service: Service, stable_spec: ServiceSpec, rollout: Rollout
+    tx: Transaction, service: Service, previous: Rollout | None
 ) -> Iterator[str]:
-    """Yield a warning, with a remedy, for each reason why traffic will ignore the canary weight."""
-    spec = service.spec
+    """Yield a warning, with a remedy, for each reason why traffic will ignore the canary weight.
+
+    previous: the service's last rollout before the update, which may have started a new one.
+    """
+    rollout = find_started_rollout(tx, service.id, previous)
+    if rollout is None:
+        return
+    spec, stable_spec = service.spec, stable_service(tx, service, rollout).spec
     if not rollout.is_global:  # a global rollout applies the share to nodes as well
         yield from _iter_host_port_warnings(tx, spec, stable_spec)
     traefik = traefik_labels(spec.Labels)

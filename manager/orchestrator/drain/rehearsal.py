@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from manager.allocator.core.tasks import allocate_task
 from manager.orchestrator.claims.core.placement import pin_to_claim
+from manager.orchestrator.claims.scheduler_hooks import CLAIM_HOOKS
 from manager.orchestrator.core.apply_actions import apply_actions
 from manager.orchestrator.core.reconcile import reconcile
 from manager.orchestrator.drain.core.lifecycle import advance_drain, request_drain
@@ -145,7 +146,8 @@ class _Rehearsal:
     def _schedule(self) -> None:
         self._publish_changes()
         decisions = [*chain.from_iterable(self._scheduler.schedule(self._tx.now_ns))]
-        for task_id in build_decisions_change(decisions, self._scheduler.node)(self._tx):
+        commit = build_decisions_change(decisions, self._scheduler.node, CLAIM_HOOKS)
+        for task_id in commit(self._tx):
             self._scheduler.undo_decision(
                 pin_to_claim(self._view, self._view.tasks.require(task_id))
             )

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
 
+from manager.caller import caller
 from manager.raft.core.messages import Message
 from manager.raft.inbound import PeerReceiver
 from manager.raft.transport.wire import from_wire
-from manager.server.rpc_auth import caller
 from protos.skep.v1.raft_pb2 import (
     Greeting,
     SnapshotChunk,

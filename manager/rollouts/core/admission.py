@@ -9,14 +9,13 @@ from collections.abc import Iterator
 
 from manager.allocator.core.vips import get_network_attachments
 from manager.autoscale.core.count import is_scaled_automatically
-from manager.gateway.core.warnings import iter_canary_weight_warnings
 from manager.orchestrator.core.replicated import get_replicas
 from manager.state.core.node_local import NODE_LOCAL_NETWORKS
 from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.queries.revisions import revisions_of
-from manager.state.queries.rollouts import active_rollout, stable_service
+from manager.state.queries.rollouts import find_started_rollout, stable_service
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.tasks import has_same_template
 from skep.api.types.cluster_networks import EndpointSpec, PublishMode, ResolutionMode
@@ -29,8 +28,8 @@ def admit_rollout(tx: Transaction, service: Service, previous: Rollout | None) -
     previous: the service's last rollout before the update.
     Errors:  InvalidSpec.
     """
-    rollout = active_rollout(tx, service.id)
-    if rollout is None or (previous is not None and previous.canary == rollout.canary):
+    rollout = find_started_rollout(tx, service.id, previous)
+    if rollout is None:
         return []
     stable = stable_service(tx, service, rollout).spec
     _check_shared_endpoint(tx, stable, service.spec)
@@ -50,7 +49,7 @@ def admit_rollout(tx: Transaction, service: Service, previous: Rollout | None) -
             f"this version was aborted as revision {previous.canary}, and is tried again: "
             f"{previous.reason}"
         )
-    return [*warnings, *iter_canary_weight_warnings(tx, service, stable, rollout)]
+    return warnings
 
 
 def _retries_aborted_revision(tx: Transaction, service: Service, previous: Rollout) -> bool:

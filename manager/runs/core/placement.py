@@ -8,10 +8,11 @@ from manager.inventory.core.locations import locate_volume
 from manager.inventory.core.mounts import VolumeMount, list_service_mounts
 from manager.orchestrator.claims.core.homes import get_service_user
 from manager.orchestrator.claims.core.labels import is_stateful
-from manager.orchestrator.claims.core.placement import NO_NODE, Home, explain_split, find_home
+from manager.orchestrator.claims.core.placement import Home, explain_split, find_home
 from manager.orchestrator.core.global_ import meets_constraints
 from manager.orchestrator.core.replicated import get_replicas
 from manager.orchestrator.core.slots import is_global
+from manager.scheduler.core.place import NO_NODE
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
 from manager.state.objects.owners import get_owner

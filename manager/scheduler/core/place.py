@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from typing import Final
 
 from msgspec import Struct
 
@@ -14,6 +15,8 @@ from manager.scheduler.core.requirements import Requirements
 from manager.scheduler.core.spread import DecisionTree, ServiceLoad
 from skep.api.types.resources import GenericResource
 
+NO_NODE: Final = "-"
+"""The node of a task that must wait wherever it is: no node has this id."""
 ASSIGNED_MESSAGE = "scheduler assigned task to node"
 CONFIRMED_MESSAGE = "scheduler confirmed task can run on preassigned node"
 

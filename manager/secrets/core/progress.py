@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Final
 
-from manager.monitoring.events.core.updates import get_node_name
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.dependencies import describe_unmet_dependencies
 from manager.orchestrator.core.reload_progress import (
@@ -147,7 +146,7 @@ def _find_obstacle(view: View, service: Service, tasks: list[Task]) -> str:
     if service.spec.Mode.Global is not None and not is_updating(service):
         for node in filter(None, (view.nodes.get(task.node_id) for task in tasks)):
             if node.spec.Availability == NodeAvailability.PAUSE:
-                return f"node {get_node_name(node)} is paused, and keeps its task"
+                return f"node {node.description.Hostname} is paused, and keeps its task"
     if any(
         task.consecutive_early_exits and task.status.State < TaskState.RUNNING for task in tasks
     ):

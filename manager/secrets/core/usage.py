@@ -10,7 +10,6 @@ from msgspec.structs import replace
 from manager.gateway.core.ca_labels import CA_LABELS, get_swarm_labels
 from manager.gateway.core.certificate_label import CERTIFICATE, get_certificate_settings
 from manager.gateway.core.certificate_secrets import load_secret_certificate
-from manager.monitoring.events.core.updates import get_node_name
 from manager.orchestrator.core.dirty import is_canary_task
 from manager.orchestrator.core.reload_progress import list_notified_ids
 from manager.secrets.core.label_references import SWARM_REFERRER, iter_label_uses
@@ -127,7 +126,7 @@ def _iter_task_uses(view: View, base_uses: Mapping[str, VersionUse]) -> Iterator
                 Service=task.service_name,
                 Use=side,
                 Task=task.name,
-                Node="" if node is None else get_node_name(node),
+                Node="" if node is None else node.description.Hostname,
                 State="stopping" if is_stopping else task.status.State.value,
             )
 

@@ -21,14 +21,15 @@ from manager.secrets.vault.core.groups import (
 from manager.secrets.vault.core.plan import SyncMember, SyncPlan, build_data, plan_sync
 from manager.secrets.vault.core.problems import describe_problems, store_problems
 from manager.secrets.vault.core.reading import VaultReading
-from manager.services import trials
 from manager.state.core.query import View
+from manager.state.core.tables import SECRETS
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import Conflict
 from skep.api.ids import new_object_id
 from skep.api.types.contents import Cause, RotateResponse
+from skep.api.types.secrets import SecretSpec
 from skep.vault.core.sources import MODE, VaultSource, parse_source
 from skep.vault.core.values import UnusableValue
 
@@ -120,8 +121,16 @@ def apply_plan(
 async def _read(env: ClusterEnv, secret: Secret, group: SyncGroup) -> VaultReading:
     """Read a secret's path, unless the user could not store the value."""
     if env.rights is not UNRESTRICTED:
-        await trials.try_secret(env, secret.spec)
+        await _try_secret(env, secret.spec)
     vault = env.vault()
     if vault is None:
         raise NotLeader
     return await vault.read(*group, is_polling=False)
+
+
+async def _try_secret(env: ClusterEnv, spec: SecretSpec) -> None:
+    """Judge a secret, or a new version of it, before it has a value. Errors: PermissionDenied."""
+    secret = Secret(id=new_object_id(), spec=spec)
+    await env.store.dry_run(
+        lambda tx: make_current(tx, SECRETS, secret, spec.Labels, author="", cause=Cause.SYNCED)
+    )

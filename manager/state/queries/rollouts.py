@@ -25,6 +25,14 @@ def active_rollout(view: View | Transaction, service_id: str) -> Rollout | None:
     return None if rollout is None or rollout.is_finished else rollout
 
 
+def find_started_rollout(
+    view: View | Transaction, service_id: str, previous: Rollout | None
+) -> Rollout | None:
+    """Return the rollout that an update has just started; `previous` is the last one before it."""
+    rollout = active_rollout(view, service_id)
+    return None if rollout and previous and previous.canary == rollout.canary else rollout
+
+
 def stable_service(view: View | Transaction, service: Service, rollout: Rollout) -> Service:
     """Return the service with the task template of the stable revision.
 

@@ -10,6 +10,7 @@ from manager.state.core.secret_references import secret_and_config_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
+from skep.api.errors import NotFound
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL, StackDefaults
 
@@ -67,3 +68,10 @@ def _iter_needed_ids(revision: StackRevision) -> Iterator[str]:
         yield content.id
     for saved in revision.baseline.services.values():
         yield from secret_and_config_ids(saved.spec.TaskTemplate)
+
+
+class NoSuchStack(NotFound):
+    """No service and no revision belongs to a stack of this name."""
+
+    def __init__(self, stack: str) -> None:
+        super().__init__(f"stack {stack} not found")

@@ -21,6 +21,7 @@ from manager.orchestrator.claims.core.homes import (
 )
 from manager.orchestrator.claims.core.mounts import describe_data
 from manager.orchestrator.claims.core.serving import describe_serving, find_serving_task
+from manager.scheduler.core.place import NO_NODE
 from manager.state.objects.claim import Claim
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
@@ -29,8 +30,6 @@ from manager.state.queries.targets import is_member
 from skep.api.types.nodes import NodeAvailability, NodeState
 from skep.api.types.tasks import TaskState
 
-NO_NODE: Final = "-"
-"""The node of a task that must wait wherever it is: no node has this id."""
 WAITS_FOR_DATA: Final = ("waits for the volume ", "waits for the folder ", "waits for its volume")
 """The starts of the reasons for which a task waits for its data."""
 _MAX_NAMED_CLAIMS: Final = 20

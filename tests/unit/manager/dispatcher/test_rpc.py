@@ -10,11 +10,11 @@ from typing import Any
 import msgspec
 import pytest
 
+from manager.caller import current_caller
 from manager.dispatcher.agent_sessions import AgentSessions, NoSession
 from manager.dispatcher.core.session_info import WeightedPeer, build_cluster_info
 from manager.dispatcher.rpc import DispatcherService
 from manager.raft.outcomes import NotLeader
-from manager.server import rpc_auth
 from manager.state.objects.cluster import Cluster
 from manager.state.objects.node import ManagerMember, Node
 from protos.skep.v1.dispatcher_pb2 import (
@@ -52,7 +52,7 @@ def _create_dispatcher(cluster: SmallCluster) -> tuple[DispatcherService, AgentS
 
 
 def _call_as(node_id: str) -> None:
-    rpc_auth._caller.set(Identity(node_id, CertificateRole.WORKER, "c1"))
+    current_caller.set(Identity(node_id, CertificateRole.WORKER, "c1"))
 
 
 async def _first(session: Awaitable[Any]) -> SessionMessage:

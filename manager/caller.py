@@ -1,0 +1,14 @@
+"""The client of the current gRPC call, which `server/rpc_auth.py` has authenticated."""
+
+from __future__ import annotations
+
+from contextvars import ContextVar
+
+from skep.pki.certificates import Identity
+
+current_caller: ContextVar[Identity] = ContextVar("caller")
+
+
+def caller() -> Identity:
+    """Return the identity of the current RPC's client; JOINING_IDENTITY for a joining node."""
+    return current_caller.get()
