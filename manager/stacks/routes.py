@@ -9,11 +9,10 @@ from fastapi import APIRouter, Request
 from manager.monitoring.summaries.task_index import Indexes
 from manager.routing.arguments import DIFF_QUERY, Query, body
 from manager.routing.envs import Cluster
-from manager.stacks.compare import compare_stack_revisions
 from manager.stacks.core.history import get_settings
 from manager.stacks.deploy import deploy_stack, plan_stack
 from manager.stacks.rollback import plan_rollback, roll_back_stack
-from manager.stacks.status import list_history, list_stacks, report_stack
+from manager.stacks.status import compare_stack_revisions, list_history, list_stacks, report_stack
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import JsonResponse

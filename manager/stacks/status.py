@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from manager.monitoring.summaries.index_cache import TaskIndexCache
 from manager.routing.env import ClusterEnv
+from manager.services.core.revision_diff import diff_revisions
 from manager.services.render import compute_service_status
 from manager.stacks.core.machine import advance
 from manager.stacks.core.progress import ServiceProgress, assess_deploy
@@ -17,6 +18,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
 from manager.state.queries.stacks import NoSuchStack, find_latest, list_revisions, list_services
 from skep.api.errors import NotFound
+from skep.api.types.revisions import RevisionDiff
 from skep.api.types.stacks import (
     NAMESPACE_LABEL,
     DeployState,
@@ -26,6 +28,17 @@ from skep.api.types.stacks import (
     StackStatus,
 )
 from skep.process.times import to_api_time
+
+
+def compare_stack_revisions(env: ClusterEnv, stack: str, old: int, new: int) -> RevisionDiff:
+    """Compare two revisions of a stack. A failed deploy keeps no specs. Errors: NotFound."""
+    revisions = {
+        revision.number: {name: saved.spec for name, saved in revision.snapshot.services.items()}
+        for revision in require_revisions(env.store.view(), stack)
+        if revision.snapshot.services
+    }
+    return diff_revisions(f"stack {stack}", revisions, old, new)
+
 
 _TaskCounts = Mapping[str, tuple[int, int]]
 """The running and desired tasks by service id, where the caller knows them."""
