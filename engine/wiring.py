@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 
 import structlog
 
+from engine import plugin_wiring
 from engine.adapters.database import open_records
 from engine.adapters.host import LinuxHost
 from engine.adapters.images.blobs import FileBlobStore
@@ -52,7 +53,6 @@ from engine.networks.env import NetworksEnv
 from engine.networks.restore import shut_down as shut_down_networks
 from engine.overlay.env import OverlayEnv
 from engine.overlay.gateway import adopt_gateway
-from engine.plugins import wiring as plugins_wiring
 from engine.plugins.catalog import PluginCatalog
 from engine.ports.cluster import ClusterProvider, NoCluster
 from engine.ports.host import HostInfo
@@ -161,7 +161,7 @@ async def start(settings: LiveSettings, cluster: ClusterProvider | None = None) 
         resources.push_async_callback(engine.plugins.close)
         await engine.plugins.restore(
             settings.current.data_root,
-            lambda: plugins_wiring.create_plugins_env(env, engine.plugins),
+            lambda: plugin_wiring.create_plugins_env(env, engine.plugins),
         )
         await restore_volumes(env.volumes)
         if not await engine.records.load("network"):  # each complete start stores some

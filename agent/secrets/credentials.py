@@ -14,7 +14,7 @@ from agent.core.task_files import TaskFileMount
 from agent.core.task_to_container import TemplateNodeInfo, build_template_context
 from agent.ports.task_files import CredentialFiles
 from agent.secrets.env import IDENTITY_SUFFIX, LEASES_SUFFIX, CredentialsEnv
-from agent.secrets.identity.token_file import TokenFile, TokenIssuer
+from agent.secrets.identity_token import TokenFile, TokenIssuer
 from agent.secrets.leases import delivery
 from agent.secrets.leases.task_leases import TaskLeases, VaultPool, revoke_all
 from agent.secrets.notices import TaskNotices

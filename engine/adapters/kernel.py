@@ -9,6 +9,7 @@ import re
 import stat
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 
@@ -17,7 +18,6 @@ from engine.core.runtime.capabilities import ALL
 from engine.core.runtime.cdi import CdiSpec
 from engine.core.runtime.kernel_features import Device, KernelFeatures
 from engine.core.runtime.oci_limits import parse_cpuset
-from engine.rootless import features as rootless_features
 from skep.api.errors import InvalidArgument
 from skep.process import linux
 
@@ -75,7 +75,7 @@ class LinuxKernel:
     @cached_property
     def _features(self) -> KernelFeatures:
         if linux.IS_ROOTLESS:
-            return rootless_features.restrict_features(read_features())
+            return _restrict_features(read_features())
         return read_features()
 
 
@@ -262,3 +262,31 @@ def _read_propagation(path: str) -> tuple[str, str]:
                 "private",
             )
     return mount_point, "slave" if mode == "master" else mode
+
+
+def _restrict_features(features: KernelFeatures) -> KernelFeatures:
+    """Return the features of a rootless daemon."""
+    features = replace(
+        features,
+        is_rootless=True,
+        has_apparmor=False,
+        has_systemd_cgroups=False,
+        may_raise_limits=False,
+        max_gid=_count_mapped_gids() - 1,
+    )
+    if linux.HAS_CGROUPS:
+        return features
+    return replace(
+        features,
+        has_cgroups=False,
+        controllers=frozenset(),
+        has_swap_limit=False,
+        has_swappiness=False,
+        has_oom_kill_disable=False,
+        has_blkio_weight=False,
+    )
+
+
+def _count_mapped_gids() -> int:
+    lines = Path("/proc/self/gid_map").read_text().splitlines()
+    return sum(int(line.split()[2]) for line in lines)

@@ -25,6 +25,7 @@ from engine.core.containers import create_checks
 from engine.core.containers.container_state import LifecycleState
 from engine.core.containers.ignored_options import list_ignored_options
 from engine.core.containers.merge import command_line, merge
+from engine.core.runtime import docker_paths
 from engine.core.runtime.docker_socket import is_limited_socket
 from engine.core.runtime.environment import check_cwd
 from engine.core.runtime.mount_points import plan_mounts, volumes_from_names
@@ -34,7 +35,6 @@ from engine.core.runtime.mount_record import (
     with_data_root_propagation,
     with_shallow_read_only,
 )
-from engine.docker_files.core import redirect
 from engine.images.record import ImageRecord
 from engine.images.select_platform import describe_manifest
 from engine.networks.publish import may_publish
@@ -158,7 +158,7 @@ def _plan_mounts(
     }
     mounts = _name_anonymous_volumes(plan_mounts(host_config, config.Volumes, volumes_from, adjust))
     if (settings := env.settings.current).docker_paths:
-        mounts = redirect.redirect_mounts(
+        mounts = docker_paths.redirect_mounts(
             mounts, PurePosixPath(data_root), has_json_logs=settings.json_log_files
         )
     return [_resolve_image_mount(env, mount) for mount in mounts]

@@ -4,7 +4,7 @@
     json_logs.py    follow each container's log, and copy it as JSON lines
     json_file.py    append to one JSON log exactly once, and rotate it
     journal.py      the write-ahead journal of that file
-    core/           convert log records; render config.v2.json; redirect bind mounts
+    core/           convert log records; render config.v2.json
 
 Decision 0061 explains the design.
 """

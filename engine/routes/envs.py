@@ -12,7 +12,6 @@ from starlette.requests import Request
 
 from engine.access.containers import ContainerGuard
 from engine.access.stores import restrict_containers, restrict_volumes
-from engine.access.system import restrict_system
 from engine.builder.access.views import restrict_builds
 from engine.builder.buildkit.server import BuildKitServer
 from engine.builder.env import BuildEnv
@@ -20,6 +19,7 @@ from engine.containers.env import ContainersEnv
 from engine.images.access.views import restrict_images
 from engine.images.env import ImagesEnv
 from engine.system.env import SystemEnv
+from engine.system_views import restrict_system
 from engine.trust.enforcer import TrustEnforcer
 from engine.volumes.env import VolumesEnv
 from skep.api.access.operation import Action

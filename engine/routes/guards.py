@@ -7,10 +7,10 @@ from functools import partial
 from starlette.requests import Request
 
 from engine.access.containers import ContainerGuard
-from engine.access.system import present_event
 from engine.access.volumes import VolumeGuard
 from engine.events.bus import EventCheck
 from engine.images.access.views import check_removable
+from engine.system_views import present_event
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.http.principals import get_rights
 

@@ -4,8 +4,8 @@ from pathlib import PurePosixPath
 
 import pytest
 
+from engine.core.runtime.docker_paths import redirect_mounts
 from engine.core.runtime.mount_record import MountRecord
-from engine.docker_files.core.redirect import redirect_mounts
 
 
 def redirect(source, root="/skep", **fields):

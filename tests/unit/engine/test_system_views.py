@@ -2,8 +2,8 @@
 
 from functools import partial
 
-from engine.access.system import present_event
 from engine.events.batches import read_batch
+from engine.system_views import present_event
 from tests.fakes.access import build_rights
 from tests.fakes.node_api import POLICY
 
