@@ -21,18 +21,23 @@ class MessageTooLarge(InvalidArgument):
 
     grpc = "RESOURCE_EXHAUSTED"
 
-    def __init__(self, size_bytes: int) -> None:
-        super().__init__(f"message larger than max ({size_bytes} vs. {MESSAGE_LIMIT_BYTES})")
+    def __init__(self, size_bytes: int, limit_bytes: int) -> None:
+        super().__init__(f"message larger than max ({size_bytes} vs. {limit_bytes})")
 
 
-def pack_message(message: bytes) -> bytes:
-    """Return a message with its prefix. Errors: MessageTooLarge."""
-    if len(message) > MESSAGE_LIMIT_BYTES:
-        raise MessageTooLarge(len(message))
+def add_prefix(message: bytes) -> bytes:
+    """Return a message of any size with its prefix."""
     return _PREFIX.pack(0, len(message)) + message
 
 
-def peek_message(data: bytearray) -> bytes | None:
+def pack_message(message: bytes) -> bytes:
+    """Return a message for another node, with its prefix. Errors: MessageTooLarge."""
+    if len(message) > MESSAGE_LIMIT_BYTES:
+        raise MessageTooLarge(len(message), MESSAGE_LIMIT_BYTES)
+    return add_prefix(message)
+
+
+def peek_message(data: bytearray, limit_bytes: int = MESSAGE_LIMIT_BYTES) -> bytes | None:
     """Return the first message in a stream's data; None if it is incomplete.
 
     Errors:  MessageTooLarge as soon as the prefix has arrived; Unsupported if it is compressed.
@@ -42,7 +47,7 @@ def peek_message(data: bytearray) -> bytes | None:
     is_compressed, size_bytes = _PREFIX.unpack_from(data)
     if is_compressed:
         raise Unsupported("the message is compressed; send it without compression")
-    if size_bytes > MESSAGE_LIMIT_BYTES:
-        raise MessageTooLarge(size_bytes)
+    if size_bytes > limit_bytes:
+        raise MessageTooLarge(size_bytes, limit_bytes)
     end = PREFIX_BYTES + size_bytes
     return bytes(data[PREFIX_BYTES:end]) if len(data) >= end else None

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import math
 import re
+from collections.abc import Mapping
 from functools import lru_cache
 from typing import Final
 from urllib.parse import quote_from_bytes, unquote
@@ -18,12 +19,13 @@ from skep.transport.core.header_blocks import Headers, encode_block
 RELAYED_USER_AGENT: Final = "skep-relayed"
 """Starts the user agent of a client whose connection passes a follower's relay."""
 
-_CODES: Final = (
+STATUS_CODES: Final = (
     "OK", "CANCELLED", "UNKNOWN", "INVALID_ARGUMENT", "DEADLINE_EXCEEDED", "NOT_FOUND",
     "ALREADY_EXISTS", "PERMISSION_DENIED", "RESOURCE_EXHAUSTED", "FAILED_PRECONDITION", "ABORTED",
     "OUT_OF_RANGE", "UNIMPLEMENTED", "INTERNAL", "UNAVAILABLE", "DATA_LOSS", "UNAUTHENTICATED",
 )  # fmt: skip
-_CODES_BY_NUMBER: Final = {str(number): code for number, code in enumerate(_CODES)}
+"""The number of a code is its index."""
+_CODES_BY_NUMBER: Final = {str(number): code for number, code in enumerate(STATUS_CODES)}
 _CONTENT_TYPE: Final = ("content-type", "application/grpc")
 _UNESCAPED_CHARACTERS: Final = bytes(range(0x20, 0x7F)).replace(b"%", b"")
 _DETAILS_LIMIT_BYTES: Final = 7_000  # grpcio may refuse trailers of more than 8 KiB
@@ -41,9 +43,13 @@ def encode_request_headers(authority: str, path: str, timeout_s: float | None) -
     headers = [(":method", "POST"), (":scheme", "https"), (":path", path)]
     headers += [(":authority", authority), _CONTENT_TYPE, ("te", "trailers")]
     if timeout_s is not None:
-        timeout_ms = min(max(math.ceil(timeout_s * 1000), 1), _MAX_TIMEOUT_MS)
-        headers.append(("grpc-timeout", f"{timeout_ms}m"))
+        headers.append(("grpc-timeout", format_timeout(timeout_s)))
     return encode_block(headers)
+
+
+def format_timeout(timeout_s: float) -> str:
+    """Return the value of the header `grpc-timeout`."""
+    return f"{min(max(math.ceil(timeout_s * 1000), 1), _MAX_TIMEOUT_MS)}m"
 
 
 @lru_cache(256)
@@ -57,9 +63,9 @@ def parse_timeout(text: str) -> float:
 def encode_error_trailers(error: SkepError) -> bytes:
     """Return the header block that ends a failed call."""
     details = to_status_details(error)
-    while len(escaped := _escape(details)) > _DETAILS_LIMIT_BYTES:
+    while len(escaped := escape_message(details)) > _DETAILS_LIMIT_BYTES:
         details = details[: len(details) // 2] + "…"
-    status = str(_CODES.index(to_status_code(error)))
+    status = str(STATUS_CODES.index(to_status_code(error)))
     return encode_block(
         [("grpc-status", status), ("grpc-message", escaped), *to_trailing_metadata(error)]
     )
@@ -67,11 +73,16 @@ def encode_error_trailers(error: SkepError) -> bytes:
 
 def parse_error(trailers: Headers) -> SkepError | None:
     """Return the error with which a call ended; None if it succeeded."""
+    code, message = parse_status(trailers)
+    return None if code == "OK" else from_status(code, message, trailers)
+
+
+def parse_status(trailers: Mapping[str, str]) -> tuple[str, str]:
+    """Return the name of the status code in a call's trailers, and the status message."""
     code = _CODES_BY_NUMBER.get(trailers.get("grpc-status", ""), "UNKNOWN")
-    if code == "OK":
-        return None
-    return from_status(code, unquote(trailers.get("grpc-message", "")), trailers)
+    return code, unquote(trailers.get("grpc-message", ""))
 
 
-def _escape(details: str) -> str:
+def escape_message(details: str) -> str:
+    """Return the value of the trailer `grpc-message`."""
     return quote_from_bytes(details.encode(errors="replace"), _UNESCAPED_CHARACTERS)

@@ -1,4 +1,4 @@
-"""gRPC client and server on an existing connection, over HTTP/2 with prior knowledge.
+"""gRPC for other programs (BuildKit's clients, CSI plugins) on an open connection, through `h2`.
 
 grpcio is not used: it cannot adopt an existing connection, and it spends about 0.1 ms of CPU per
 message, while a large build context has hundreds of thousands of messages.

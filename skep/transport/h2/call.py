@@ -10,7 +10,8 @@ from google.protobuf.message import Message
 from skep.api.access.request import AccessRequest
 from skep.api.errors import InvalidArgument, SkepError, Unavailable
 from skep.process.notifier import Notifier
-from skep.transport.h2.messages import MessageReader, pack_message
+from skep.transport.core.messages import PREFIX_BYTES, add_prefix, peek_message
+from skep.transport.h2.limits import ProtocolViolation
 
 if TYPE_CHECKING:
     from skep.transport.h2.connection import Http2Connection
@@ -37,12 +38,13 @@ class Call:
         self._connection = connection
         self.stream_id = stream_id
         self.headers = headers
+        self.trailers: dict[str, str] = {}
         self.access: AccessRequest | None = None
         self.render: Callable[[Message], Message] = _keep
         """Returns a response as the caller may see it."""
         self.unsent = bytearray()
         self.end_stream: Callable[[], None] | None = None
-        self._reader = MessageReader(MESSAGE_LIMIT_BYTES)
+        self._pending = bytearray()
         self._messages: list[bytes] = []
         self._unacknowledged_bytes = 0  # received, and not yet returned to the peer's window
         self._delivered_bytes = 0  # the portion that the last `receive` returned
@@ -54,7 +56,7 @@ class Call:
     @property
     def pending_bytes(self) -> int:
         """The size of the incomplete message that the call holds."""
-        return self._reader.pending_bytes
+        return len(self._pending)
 
     def header(self, name: str) -> str:
         """Return the first value of a header, "" if it is absent."""
@@ -63,7 +65,7 @@ class Call:
     def send_nowait(self, *messages: bytes) -> None:
         """Queue messages, without waiting for the peer's window."""
         if not self.is_ended:
-            self.unsent += b"".join(map(pack_message, messages))
+            self.unsent += b"".join(map(add_prefix, messages))
             self._connection.flush(self)
 
     def finish(self) -> None:
@@ -112,10 +114,16 @@ class Call:
     def feed(self, data: bytes) -> None:
         """Accept the payload of a DATA frame. Errors: ProtocolViolation."""
         self._unacknowledged_bytes += len(data)
-        if messages := self._reader.feed(data):
-            self._messages += messages
+        self._pending += data
+        try:
+            while (message := peek_message(self._pending, MESSAGE_LIMIT_BYTES)) is not None:
+                self._messages.append(message)
+                del self._pending[: PREFIX_BYTES + len(message)]
+        except SkepError as error:
+            raise ProtocolViolation(error.message) from error
+        if self._messages:
             self._changed.notify()
-        elif not self._messages:
+        else:
             # A message may be longer than the window.
             self._acknowledge(self._unacknowledged_bytes - self._delivered_bytes)
 

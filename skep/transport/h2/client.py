@@ -1,7 +1,7 @@
-"""The gRPC client, with which the daemon calls the services of a BuildKit session.
+"""The gRPC client, which calls the services of a BuildKit session, and CSI plugins.
 
-The roles are reversed here: the peer is the gRPC server, but error messages call it "the client",
-because it is the user's Docker client.
+In a session the roles are reversed: the peer is the gRPC server, but error messages call it "the
+client", because it is the user's Docker client.
 """
 
 from __future__ import annotations
@@ -16,7 +16,12 @@ from h2.exceptions import ProtocolError
 
 from skep.api.errors import SkepError, Unavailable
 from skep.transport.h2.call import Call, Headers
-from skep.transport.h2.connection import CONNECTION_CLOSED, ByteTransport, Http2Connection
+from skep.transport.h2.connection import (
+    CONNECTION_CLOSED,
+    ByteTransport,
+    Http2Connection,
+    PeerClosed,
+)
 from skep.transport.h2.status import parse_trailers
 
 _STREAM_TIMEOUT_S = 600
@@ -80,7 +85,7 @@ class GrpcClient(Http2Connection):
             raise Unavailable(
                 f"the client accepts only {settings.max_concurrent_streams} concurrent calls"
             ) from None
-        raise Unavailable(CONNECTION_CLOSED)
+        raise PeerClosed(CONNECTION_CLOSED)
 
     def _end_call(self, stream_id: int, error: SkepError | None) -> None:
         """End the call and reset its stream, which would otherwise count as open for the peer."""
@@ -89,8 +94,9 @@ class GrpcClient(Http2Connection):
         super()._end_call(stream_id, error)
 
     def _on_headers(self, stream_id: int, headers: Headers, *, is_last: bool) -> None:
-        if is_last:
-            self._end_call(stream_id, parse_trailers(dict(headers)))
+        if is_last and (call := self._calls.get(stream_id)):
+            call.trailers.update(headers)
+            self._end_call(stream_id, parse_trailers(call.trailers))
 
     def _on_stream_ended(self, call: Call) -> None:
         self._end_call(call.stream_id, Unavailable("the client ended a call without a status"))
@@ -99,5 +105,5 @@ class GrpcClient(Http2Connection):
         self._is_draining = True
         for stream_id in list(self._calls):
             if stream_id > last_stream_id:
-                self._end_call(stream_id, Unavailable(CONNECTION_CLOSED))
+                self._end_call(stream_id, PeerClosed(CONNECTION_CLOSED))
         self._capacity_changed.notify()

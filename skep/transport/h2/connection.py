@@ -18,6 +18,7 @@ from h2.settings import SettingCodes, Settings
 from skep.api.errors import SkepError, Unavailable
 from skep.process.notifier import Notifier
 from skep.process.tasks import cancel
+from skep.transport.core.frames import MAX_31_BITS, PREFACE
 from skep.transport.h2.call import WINDOW_BYTES, Call, Headers
 from skep.transport.h2.data_frames import merge_data_frames
 from skep.transport.h2.limits import (
@@ -32,8 +33,6 @@ from skep.transport.h2.limits import (
 CONNECTION_CLOSED = "the client closed the connection"
 MAX_CALLS = 1000
 
-_PREFACE_BYTES = 24
-_MAX_WINDOW_BYTES = (1 << 31) - 1
 _READ_BYTES = 256 << 10
 _SEND_BUFFER_BYTES = 256 << 10  # above this, DATA stays queued in its call
 _UNSENT_LIMIT_BYTES = 16 << 20
@@ -47,8 +46,12 @@ _SETTINGS = {
 }
 
 
+class PeerClosed(Unavailable):
+    """The peer closed the connection, or reset the stream, before the call had a status."""
+
+
 class ByteTransport(Protocol):
-    """The byte stream under a connection: a hijacked socket, or a tunnel inside a call."""
+    """The byte stream under a connection: a socket, or a tunnel inside a call."""
 
     async def read(self, limit: int = 65536) -> bytes:
         """Return the next bytes, about `limit` at most; b"" at EOF."""
@@ -63,7 +66,7 @@ class Http2Connection(ABC):
     def __init__(self, transport: ByteTransport, *, is_client: bool) -> None:
         self._transport = transport
         self._h2 = _start_h2(is_client=is_client)
-        self._batcher = FrameBatcher(0 if is_client else _PREFACE_BYTES)
+        self._batcher = FrameBatcher(0 if is_client else len(PREFACE))
         self._calls: dict[int, Call] = {}
         self._blocked_calls: dict[int, Call] = {}  # blocked by flow control or a full buffer
         self._is_closed = False
@@ -76,7 +79,7 @@ class Http2Connection(ABC):
     async def serve(self) -> None:
         """Exchange frames until the peer disconnects or violates the protocol."""
         writer = asyncio.create_task(self._write_loop(), name="http2:write")
-        error: SkepError = Unavailable(CONNECTION_CLOSED)
+        error: SkepError = PeerClosed(CONNECTION_CLOSED)
         try:
             with suppress(ConnectionError):
                 await self._read_loop()
@@ -201,7 +204,7 @@ class Http2Connection(ABC):
             case events.StreamEnded() if call := self._calls.get(event.stream_id):
                 self._on_stream_ended(call)
             case events.StreamReset():
-                self._end_call(event.stream_id, Unavailable("the client closed the stream"))
+                self._end_call(event.stream_id, PeerClosed("the client closed the stream"))
             case events.WindowUpdated(stream_id=0):
                 self._flush_calls()
             case events.WindowUpdated() if call := self._calls.get(event.stream_id):
@@ -221,8 +224,8 @@ class Http2Connection(ABC):
     def _refill_connection_window(self) -> None:
         """Keep the connection's window so large that only the streams' windows limit the peer."""
         window = self._h2.inbound_flow_control_window
-        if window < _MAX_WINDOW_BYTES // 2:
-            self._h2.increment_flow_control_window(_MAX_WINDOW_BYTES - window)
+        if window < MAX_31_BITS // 2:
+            self._h2.increment_flow_control_window(MAX_31_BITS - window)
         self._queue_output()
 
     def _check_pending_bytes(self) -> None:

@@ -10,11 +10,20 @@ import hpack
 from h2.errors import ErrorCodes
 from h2.exceptions import ProtocolError
 
+from skep.transport.core.frames import (
+    CONTINUATION,
+    DATA,
+    FRAME_HEADER,
+    GOAWAY,
+    HEADERS,
+    MAX_31_BITS,
+    SETTINGS,
+)
+
 FRAME_LIMIT_BYTES = 256 << 10
 HEADERS_LIMIT_BYTES = 64 << 10
-FRAME_HEADER_BYTES = 9
+FRAME_HEADER_BYTES = FRAME_HEADER.size
 
-_DATA, _HEADERS, _SETTINGS, _GOAWAY, _CONTINUATION = 0, 1, 4, 7, 9  # RFC 9113, section 6
 # Estimated CPU costs, in units of the cost of processing one byte of DATA.
 _WORK_PER_BATCH = 128 << 10
 _FRAME_WORK, _HEADER_BYTE_WORK, _STREAM_WORK = 1024, 128, 16
@@ -65,13 +74,13 @@ class FrameBatcher:
             if payload_start + size > len(data):
                 break
             # A valid GOAWAY is on stream 0, and starts with the 31-bit last stream ID.
-            if kind == _GOAWAY and size >= 8 and not any(data[offset + 5 : payload_start]):
+            if kind == GOAWAY and size >= 8 and not any(data[offset + 5 : payload_start]):
                 yield data[start:offset]
-                yield int.from_bytes(data[payload_start : payload_start + 4]) & 0x7FFFFFFF
+                yield int.from_bytes(data[payload_start : payload_start + 4]) & MAX_31_BITS
                 start, work = payload_start + size, 0
             offset = payload_start + size
             work += _FRAME_WORK + (
-                size if kind == _DATA else _estimate_control_work(kind, size, streams)
+                size if kind == DATA else _estimate_control_work(kind, size, streams)
             )
             if work > _WORK_PER_BATCH:
                 yield data[start:offset]
@@ -82,9 +91,9 @@ class FrameBatcher:
 
 
 def _estimate_control_work(kind: int, size: int, streams: Sized) -> int:
-    if kind == _SETTINGS:
+    if kind == SETTINGS:
         return _WORK_PER_BATCH  # h2 iterates over every setting that the peer has ever sent
-    byte_work = _HEADER_BYTE_WORK if kind in {_HEADERS, _CONTINUATION} else 1
+    byte_work = _HEADER_BYTE_WORK if kind in {HEADERS, CONTINUATION} else 1
     return size * byte_work + len(streams) * _STREAM_WORK
 
 

@@ -7,13 +7,13 @@ import base64
 from collections.abc import Callable, Coroutine, Mapping
 from functools import partial
 from typing import Any
-from urllib.parse import quote
 
 import structlog
 from h2.errors import ErrorCodes
 
 from skep.api.errors import Internal, SkepError, Unsupported
 from skep.process.tasks import cancel
+from skep.transport.core.metadata import escape_message
 from skep.transport.h2.call import Call, Headers
 from skep.transport.h2.connection import MAX_CALLS, ByteTransport, Http2Connection
 
@@ -24,7 +24,6 @@ Handler = Callable[[Call], Coroutine[Any, Any, None]]
 
 _RESPONSE_HEADERS = [(":status", "200"), ("content-type", "application/grpc")]
 _OK_TRAILERS = [("grpc-status", "0")]
-_UNESCAPED_CHARACTERS = "".join(map(chr, range(0x20, 0x7F))).replace("%", "")  # in grpc-message
 
 
 class GrpcServer(Http2Connection):
@@ -101,7 +100,7 @@ class GrpcServer(Http2Connection):
         code, message, details = self._to_status(error)
         return [
             ("grpc-status", str(code)),
-            ("grpc-message", quote(message, safe=_UNESCAPED_CHARACTERS)),
+            ("grpc-message", escape_message(message)),
             ("grpc-status-details-bin", base64.b64encode(details).decode().rstrip("=")),
         ]
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from urllib.parse import unquote
 
 from skep.api.errors import (
     Conflict,
@@ -17,15 +16,10 @@ from skep.api.errors import (
     Unavailable,
     Unsupported,
 )
+from skep.transport.core.metadata import STATUS_CODES, parse_status
 
-# Source: gRPC, "Status codes and their use in gRPC"; a code is its index here.
-_CODES = (
-    "OK", "CANCELLED", "UNKNOWN", "INVALID_ARGUMENT", "DEADLINE_EXCEEDED", "NOT_FOUND",
-    "ALREADY_EXISTS", "PERMISSION_DENIED", "RESOURCE_EXHAUSTED", "FAILED_PRECONDITION", "ABORTED",
-    "OUT_OF_RANGE", "UNIMPLEMENTED", "INTERNAL", "UNAVAILABLE", "DATA_LOSS", "UNAUTHENTICATED",
-)  # fmt: skip
-CANCELLED = _CODES.index("CANCELLED")
-UNKNOWN = _CODES.index("UNKNOWN")
+CANCELLED = STATUS_CODES.index("CANCELLED")
+UNKNOWN = STATUS_CODES.index("UNKNOWN")
 _ERROR_CLASS_BY_CODE: Mapping[str, type[SkepError]] = {
     "INVALID_ARGUMENT": InvalidArgument,
     "DEADLINE_EXCEEDED": Expired,
@@ -42,24 +36,17 @@ _ERROR_CLASS_BY_CODE: Mapping[str, type[SkepError]] = {
 
 def to_grpc_code(error: SkepError) -> int:
     """Return the number of an error's gRPC code."""
-    return _CODES.index(error.grpc) or UNKNOWN
+    return STATUS_CODES.index(error.grpc) or UNKNOWN
 
 
 def parse_trailers(trailers: Mapping[str, str]) -> SkepError | None:
     """Return the error in a call's trailers, None for success."""
-    code = trailers.get("grpc-status", "")
-    if code == "0":
-        return None
-    if not code:
+    if not trailers.get("grpc-status"):
         return Unavailable(
             f"the client sent no gRPC status (HTTP status {trailers.get(':status', 'none')})"
         )
-    name = (
-        _CODES[int(code)]
-        if code.isdecimal() and len(code) < 3 and int(code) < len(_CODES)
-        else "UNKNOWN"
-    )
-    message = unquote(trailers.get("grpc-message", ""))
-    return _ERROR_CLASS_BY_CODE.get(name, Internal)(
-        message or f"the client's gRPC status is {name}"
-    )
+    code, message = parse_status(trailers)
+    if code == "OK":
+        return None
+    error_class = _ERROR_CLASS_BY_CODE.get(code, Internal)
+    return error_class(message or f"the client's gRPC status is {code}")

@@ -114,7 +114,7 @@ async def test_unknown_method_is_unsupported(client: GrpcClient) -> None:
 
 
 async def test_oversized_message_closes_the_connection(client: GrpcClient) -> None:
-    with pytest.raises(Unavailable, match="the limit is"):
+    with pytest.raises(Unavailable, match="message larger than max"):
         await exchange_messages(client, "/t/echo", [bytes(MESSAGE_LIMIT_BYTES + 1)])
 
 

@@ -26,10 +26,10 @@ from bench.fuzz.http2_frames import (
 from bench.fuzz.targets.builds import FRAME_WORDS, serve_frames
 from skep.api.errors import SkepError, Unavailable
 from skep.process.tasks import cancel
+from skep.transport.core.messages import pack_message
 from skep.transport.h2.call import Call
 from skep.transport.h2.client import GrpcClient
 from skep.transport.h2.connection import MAX_CALLS, Http2Connection
-from skep.transport.h2.messages import pack_message
 from skep.transport.h2.server import GrpcServer
 from tests.fakes.carrier import SocketTransport
 

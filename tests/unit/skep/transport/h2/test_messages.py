@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from itertools import cycle
 
 import pytest
@@ -9,10 +10,17 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from bench.fuzz.http2_frames import FrameType, pack
+from skep.transport.core.messages import pack_message
+from skep.transport.h2.call import MESSAGE_LIMIT_BYTES, Call
+from skep.transport.h2.client import GrpcClient
 from skep.transport.h2.limits import FRAME_LIMIT_BYTES, FrameBatcher, ProtocolViolation
-from skep.transport.h2.messages import MessageReader, pack_message
 
 CHUNK_SIZES = st.lists(st.integers(1, 50), min_size=1, max_size=20)
+
+
+def new_call() -> Call:
+    """Return a call on a connection that is never served."""
+    return Call(GrpcClient(transport=None), 1, ())
 
 
 def split(data: bytes, sizes: list[int]) -> list[bytes]:
@@ -48,9 +56,13 @@ def test_flood_of_empty_frames_is_cut_into_small_batches() -> None:
 @given(st.lists(st.binary(max_size=60), max_size=8), CHUNK_SIZES)
 def test_messages_may_be_split_at_any_byte(messages: list[bytes], sizes: list[int]) -> None:
     wire = b"".join(map(pack_message, messages))
-    reader = MessageReader(60)
+    call = new_call()
 
-    assert [message for chunk in split(wire, sizes) for message in reader.feed(chunk)] == messages
+    for chunk in split(wire, sizes):
+        call.feed(chunk)
+    call.end_input()
+
+    assert asyncio.run(call.receive()) == messages
 
 
 def test_oversized_frame_is_rejected_by_its_header() -> None:
@@ -60,7 +72,9 @@ def test_oversized_frame_is_rejected_by_its_header() -> None:
         list(FrameBatcher().feed(header, streams=()))
 
 
-@pytest.mark.parametrize("prefix", [b"\x01\0\0\0\x01x", b"\0\0\0\0\x0bx"])
+@pytest.mark.parametrize(
+    "prefix", [b"\x01\0\0\0\x01x", b"\0" + (MESSAGE_LIMIT_BYTES + 1).to_bytes(4)]
+)
 def test_compressed_or_oversized_message_is_rejected(prefix: bytes) -> None:
     with pytest.raises(ProtocolViolation):
-        MessageReader(10).feed(prefix)
+        new_call().feed(prefix)
