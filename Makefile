@@ -105,7 +105,7 @@ dashboard: environment dashboard-tools ## build skep/dashboard/static from skep/
 	$(BIN)/python packaging/dashboard_types.py
 	$(NPM_RUN) build
 
-protos: environment ## generate the gRPC stubs
+protos: environment ## generate the protobuf message classes
 	packaging/protos.sh
 
 sim: environment ## consensus under seeded faults; SEEDS=1000 FIRST=1

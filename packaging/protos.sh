@@ -1,24 +1,21 @@
 #!/usr/bin/env bash
-# Generate the stubs of protos/, beside their .proto files; for BuildKit and CSI only the messages,
-# because grpcio neither serves nor calls their services.
+# Generate the message classes of protos/, beside their .proto files. Services need no generated
+# code: skep/transport reads their methods from the descriptors.
 #   protos.sh            write them
-#   protos.sh --check    exit 1 if the committed stubs are out of date
+#   protos.sh --check    exit 1 if the committed files are out of date
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 shopt -s nullglob
 folders=(protos/skep/v1 protos/buildkit protos/csi)
-sources=(protos/skep/v1/*.proto)
-messages=(protos/buildkit/*.proto protos/csi/*.proto)
 target=.
 if [ "${1:-}" = --check ]; then
     target=$(mktemp -d)
     trap 'rm -rf "$target"' EXIT
 fi
 
-generate() { .venv/bin/python -m grpc_tools.protoc -I. --python_out="$target" --pyi_out="$target" "$@"; }
-[ ${#sources[@]} -eq 0 ] || generate --grpc_python_out="$target" "${sources[@]}"
-[ ${#messages[@]} -eq 0 ] || generate "${messages[@]}"
+.venv/bin/python -m grpc_tools.protoc -I. --python_out="$target" --pyi_out="$target" \
+    protos/skep/v1/*.proto protos/buildkit/*.proto protos/csi/*.proto
 [ "$target" = . ] && exit 0
 
 stale=0

@@ -19,13 +19,13 @@ import uvloop
 
 from bench.scale.agent import Counts, Shared, SimulatedAgent
 from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest
-from protos.skep.v1.ca_pb2_grpc import CAStub
 from skep.pki.certificates import new_csr
 from skep.pki.channels import Credentials
 from skep.pki.keys import key_to_pem, new_key
 from skep.pki.manager_channel import open_manager_channel
 from skep.pki.root import open_join_channel
 from skep.pki.tokens import parse_join_token
+from skep.transport.any_stub import AnyStub
 
 _MAX_CONCURRENT_JOINS = 64
 _PRINT_INTERVAL_S = 0.02
@@ -40,7 +40,9 @@ async def join_nodes(address: str, token: str, count: int, shared: Shared) -> li
             async with slots:
                 key = new_key()
                 request = IssueNodeCertificateRequest(signing_request=new_csr(key), token=token)
-                issued = await CAStub(channel).IssueNodeCertificate(request, timeout=60)
+                issued = await AnyStub(channel, "skep.v1.CA").IssueNodeCertificate(
+                    request, timeout=60
+                )
             credentials = Credentials(roots=issued.roots, chain=issued.chain, key=key_to_pem(key))
             return SimulatedAgent(number, address, credentials, shared)
 

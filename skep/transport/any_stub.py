@@ -1,4 +1,4 @@
-"""An agent's stubs of gRPC services. Unlike the generated stubs, they do not import grpcio."""
+"""An agent's stubs of gRPC services. Unlike protoc's stubs, they do not import grpcio."""
 
 from __future__ import annotations
 

@@ -1,7 +1,4 @@
-"""The methods of gRPC services, from protobuf's descriptors.
-
-The generated `_pb2_grpc` modules describe the same, but import grpcio.
-"""
+"""The methods of gRPC services, from protobuf's descriptors."""
 
 from __future__ import annotations
 

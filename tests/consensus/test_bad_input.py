@@ -14,7 +14,6 @@ import pytest_asyncio
 from manager.raft.transport.interface import MemberRemoved, WrongMember
 from protos.errors import translate_rpc_errors
 from protos.skep.v1.raft_pb2 import Greeting, RaftMessage, SnapshotChunk, StepRequest
-from protos.skep.v1.raft_pb2_grpc import RaftStub
 from skep.api.errors import (
     Forbidden,
     Internal,
@@ -25,6 +24,7 @@ from skep.api.errors import (
 )
 from skep.pki.certificates import CertificateRole, Identity
 from skep.pki.channels import Credentials, open_channel
+from skep.transport.any_stub import AnyStub
 from tests.consensus.cluster import (
     MemberProcess,
     ProcessCluster,
@@ -68,7 +68,7 @@ async def send_steps(
     """Send a stream of requests, and raise the node's error if it returns one."""
     async with open_channel(node.address, credentials) as channel:
         with translate_rpc_errors():
-            await RaftStub(channel).Step(iter(requests), timeout=10)
+            await AnyStub(channel, "skep.v1.Raft").Step(iter(requests), timeout=10)
 
 
 @pytest.mark.parametrize(
@@ -199,7 +199,7 @@ async def test_incomplete_snapshot_is_discarded(cluster: ProcessCluster, chunk_c
 
     async with open_channel(node.address, credentials) as channel:
         with pytest.raises(InvalidArgument), translate_rpc_errors():
-            await RaftStub(channel).SendSnapshot(iter(chunks), timeout=10)
+            await AnyStub(channel, "skep.v1.Raft").SendSnapshot(iter(chunks), timeout=10)
 
 
 async def test_removed_member_is_notified_and_rejected(tmp_path: Path) -> None:

@@ -24,9 +24,9 @@ from manager.raft.transport.interface import MemberRemoved, SnapshotNotSent
 from manager.raft.transport.rpc import RaftService
 from manager.raft.transport.stream import Outbox
 from protos.errors import to_status_code, to_status_details, to_trailing_metadata
-from protos.skep.v1.raft_pb2_grpc import add_RaftServicer_to_server
 from skep.api.errors import InvalidArgument
 from skep.pki.manager_channel import open_manager_channel
+from skep.transport.methods import find_methods
 from tests.rpc.servers import (
     new_manager_credentials,
     serve_grpcio,
@@ -89,8 +89,15 @@ class ErrorMappingService(RaftService):
 async def serve(receiver: FakeReceiver, port: int = 0) -> AsyncIterator[int]:
     """Serve a receiver with grpcio, as managers up to 0.2.0 do, and yield its port."""
     service = ErrorMappingService(receiver, get_caller_id=lambda: "")  # type: ignore[arg-type]  # it is used as an Inbound
+    handlers = {
+        name: grpc.stream_unary_rpc_method_handler(
+            getattr(service, name), method.decode_request, method.encode_response
+        )
+        for name, method in find_methods("skep.v1.Raft").items()
+    }
+    raft = grpc.method_handlers_generic_handler("skep.v1.Raft", handlers)
     async with serve_grpcio(
-        CREDENTIALS, partial(add_RaftServicer_to_server, service), port
+        CREDENTIALS, lambda server: server.add_generic_rpc_handlers([raft]), port
     ) as bound_port:
         yield bound_port
 

@@ -19,7 +19,6 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
 from protos.errors import translate_rpc_errors
 from protos.skep.v1 import ca_pb2 as wire
-from protos.skep.v1.ca_pb2_grpc import CAStub
 from skep.api.errors import Forbidden, InvalidArgument, Unauthenticated, Unavailable
 from skep.api.swarm_errors import FingerprintMismatch, InvalidJoinToken, NoLeader
 from skep.api.types.nodes import NodeRole
@@ -35,6 +34,7 @@ from skep.pki.errors import BadSigningRequest
 from skep.pki.join import derive_join_credentials
 from skep.pki.keys import new_key
 from skep.pki.tokens import format_unlock_key, new_join_token, parse_join_token
+from skep.transport.any_stub import AnyStub
 from tests.rpc.ca_harness import CaCluster, JoiningNode, ca_cluster, joining_nodes
 from tests.support.authority import Authority
 
@@ -61,8 +61,8 @@ async def request_certificate(
     """Call IssueNodeCertificate directly, without the agent's client."""
     async with open_channel(address, credentials) as channel:
         with translate_rpc_errors():
-            response: wire.IssueNodeCertificateResponse = await CAStub(
-                channel
+            response: wire.IssueNodeCertificateResponse = await AnyStub(
+                channel, "skep.v1.CA"
             ).IssueNodeCertificate(request, timeout=10)
     return response
 
@@ -114,12 +114,16 @@ async def test_rotated_token_is_refused_and_makes_no_member(
     token = cluster.record.root.worker_token
     async with open_channel(cluster.leader, token_credentials(cluster, token)) as channel:
         with translate_rpc_errors():
-            await CAStub(channel).GetRootCertificate(wire.GetRootCertificateRequest(), timeout=10)
+            await AnyStub(channel, "skep.v1.CA").GetRootCertificate(
+                wire.GetRootCertificateRequest(), timeout=10
+            )
 
         await cluster.rotate_tokens()
 
         with pytest.raises((Unauthenticated, InvalidJoinToken)), translate_rpc_errors():
-            await CAStub(channel).IssueNodeCertificate(new_request(token), timeout=10)
+            await AnyStub(channel, "skep.v1.CA").IssueNodeCertificate(
+                new_request(token), timeout=10
+            )
     with pytest.raises(InvalidJoinToken):
         await node.join(token)
     assert [] == cluster.members
@@ -296,7 +300,9 @@ async def test_only_managers_may_get_the_unlock_key(
 
     async with open_channel(cluster.leader, credentials) as channel:
         with pytest.raises(Forbidden), translate_rpc_errors():
-            await CAStub(channel).GetUnlockKey(wire.GetUnlockKeyRequest(), timeout=10)
+            await AnyStub(channel, "skep.v1.CA").GetUnlockKey(
+                wire.GetUnlockKeyRequest(), timeout=10
+            )
 
 
 async def test_manager_gets_the_unlock_key(cluster: CaCluster) -> None:
@@ -307,7 +313,9 @@ async def test_manager_gets_the_unlock_key(cluster: CaCluster) -> None:
     credentials = await cluster.credentials(Identity("m2", CertificateRole.MANAGER, CLUSTER))
 
     async with open_channel(cluster.leader, credentials) as channel:
-        response = await CAStub(channel).GetUnlockKey(wire.GetUnlockKeyRequest(), timeout=10)
+        response = await AnyStub(channel, "skep.v1.CA").GetUnlockKey(
+            wire.GetUnlockKeyRequest(), timeout=10
+        )
 
     assert format_unlock_key(b"k" * 32) == response.unlock_key
 
@@ -319,8 +327,8 @@ async def get_status(
     message = wire.NodeCertificateStatusRequest(node_id=node_id, signing_request=request)
     async with open_channel(cluster.leader, credentials) as channel:
         with translate_rpc_errors():
-            response: wire.NodeCertificateStatusResponse = await CAStub(
-                channel
+            response: wire.NodeCertificateStatusResponse = await AnyStub(
+                channel, "skep.v1.CA"
             ).NodeCertificateStatus(message, timeout=10)
     return response
 

@@ -7,7 +7,6 @@ import asyncio
 import pytest_asyncio
 
 from agent.adapters.dispatcher_client import GrpcDispatchers
-from protos.skep.v1.overlay_pb2_grpc import OverlayServicer
 from skep.api.errors import Unavailable
 from tests.rpc.servers import (
     build_open_server,
@@ -22,7 +21,7 @@ CALLS = {
 }
 
 
-class SilentManager(OverlayServicer):
+class SilentManager:
     """Receives calls and never responds."""
 
     def __init__(self):
@@ -32,7 +31,8 @@ class SilentManager(OverlayServicer):
         self.is_called.set()
         await asyncio.Future()
 
-    Settled = Attach = Keep = _hang
+    def __getattr__(self, _method):
+        return self._hang
 
 
 @pytest_asyncio.fixture(params=CALLS)

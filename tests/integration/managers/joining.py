@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 
 from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest
-from protos.skep.v1.ca_pb2_grpc import CAStub
 from skep.pki.certificate_files import CertificateFiles
 from skep.pki.certificates import new_csr
 from skep.pki.channels import Credentials
@@ -13,6 +12,7 @@ from skep.pki.keys import key_to_pem, new_key
 from skep.pki.manager_channel import open_manager_channel
 from skep.pki.root import open_join_channel
 from skep.pki.tokens import parse_join_token
+from skep.transport.any_stub import AnyStub
 from tests.integration.managers.process import ManagerProcess
 
 _TIMEOUT_S = 15.0
@@ -29,7 +29,9 @@ async def fetch_certificate(manager: ManagerProcess, text: str, through: Manager
     key = new_key()
     async with open_join_channel(through.address, token, open_manager_channel) as channel:
         request = IssueNodeCertificateRequest(signing_request=new_csr(key), token=text)
-        issued = await CAStub(channel).IssueNodeCertificate(request, timeout=_TIMEOUT_S)
+        issued = await AnyStub(channel, "skep.v1.CA").IssueNodeCertificate(
+            request, timeout=_TIMEOUT_S
+        )
     credentials = Credentials(roots=issued.roots, chain=issued.chain, key=key_to_pem(key))
     CertificateFiles(manager.state).replace(credentials)
     node_id: str = issued.node_id
