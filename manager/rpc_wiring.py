@@ -20,7 +20,7 @@ from manager.relay.cut_off import get_node_name
 from manager.relay.rpc import RelayService
 from manager.routing.env import ClusterEnv
 from manager.server.control_rpc import ManagerControlService
-from manager.server.local_call import serve_forwarded
+from manager.server.leader_proxy import serve_forwarded
 from manager.server.membership_rpc import MembershipService
 from manager.server.raft_status import RaftStatusView
 from manager.server.tls_identity import TlsState

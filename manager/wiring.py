@@ -32,8 +32,7 @@ from manager.raft.storage.keys import Keys
 from manager.raft.transport.grpc_transport import GrpcRaftTransport
 from manager.relay.cut_off import CutOffExplainer
 from manager.rollouts.http_metrics_provider import HttpMetricsProvider
-from manager.routing.env import ClusterEnv
-from manager.routing.manager_env import ManagerEnv
+from manager.routing.env import ClusterEnv, ManagerEnv
 from manager.rpc_wiring import create_grpc_services
 from manager.server.app import list_leader_middleware
 from manager.server.instrumented import InstrumentedProposer, InstrumentedStorage

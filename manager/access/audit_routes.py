@@ -5,8 +5,7 @@ from __future__ import annotations
 from fastapi import APIRouter, Request
 
 from manager.access import audit
-from manager.routing.arguments import Query
-from manager.routing.envs import Cluster, Events, LocalApi
+from manager.routing.dependencies import Cluster, Events, LocalApi, Query
 from skep.api.audit.recorder import SEARCH_PARAMETERS, AuditRecorder
 from skep.api.audit.search import parse_query
 from skep.api.http.bodies import JsonResponse, while_connected

@@ -15,8 +15,8 @@ from manager.access.policy import (
     remove_grant,
     remove_policy,
 )
-from manager.routing.arguments import Query, body
-from manager.routing.envs import FORCE_QUERY, Cluster
+from manager.access.store import FORCE_QUERY
+from manager.routing.dependencies import Cluster, Query, body
 from skep.api.http import auth_routes
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.enforcer import PolicyEnforcer

@@ -3,10 +3,15 @@
 from __future__ import annotations
 
 import dataclasses
+from dataclasses import replace
+from functools import partial
 from typing import Any, Final, TypeVar
+
+from fastapi import Request
 
 from manager.access.admission.changes import admit_changes
 from manager.access.checked_store import CheckedStore
+from manager.access.core.lockout import run_without_lockout
 from manager.access.core.redaction import hide_service_names
 from manager.access.core.view import ScopedView, Stacks
 from manager.routing.env import ClusterEnv
@@ -15,10 +20,17 @@ from manager.state.core.query import View
 from manager.state.core.tables import CONFIGS, SECRETS, SYNC_PROBLEMS, Table
 from manager.state.core.transaction import Transaction
 from manager.state.interface import Store
-from skep.api.access.operation import Operation, Resource
+from skep.api.access.identity import UserIdentity, identify
+from skep.api.access.operation import Operation, Reach, Resource
+from skep.api.access.principal import PrincipalKind
+from skep.api.access.request import AccessRequest
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import SkepError
+from skep.api.http.enforcer import PolicyEnforcer
+from skep.api.http.principals import get_operation, get_rights
+from skep.api.http.query import Arguments, parse_pairs
+from skep.process.durations import SECOND_NS
 
 R = TypeVar("R")
 
@@ -79,3 +91,41 @@ def _intersect(
     if first is UNRESTRICTED:
         return second
     return first if second is UNRESTRICTED else first & second
+
+
+FORCE_QUERY = {"force": (bool, "Proceed even if the sender is no administrator afterwards.")}
+
+
+def _guard_against_lockout(env: ClusterEnv, request: Request, checked: AccessRequest) -> ClusterEnv:
+    """Return an environment in which an administrator's writes cannot lock that user out."""
+    operation, principal = checked.operation, checked.principal
+    if operation.method == "GET" or operation.reach is Reach.PUBLIC or operation.name == "Logout":
+        return env
+    enforcer: PolicyEnforcer = request.app.state.enforcer
+    if (
+        checked.rights is not UNRESTRICTED
+        or enforcer.is_exempt(principal)
+        or principal.role  # a limited socket has its role from the service's label
+        or Arguments(parse_pairs(checked.query)).strict_boolean("force")
+    ):
+        return env
+    if principal.kind is PrincipalKind.UNVERIFIED:  # no grant can name an older daemon's client
+        identity = UserIdentity(f"unverified {principal.name}")
+    else:
+        identity = identify(principal, enforcer.source, env.store.now_ns() / SECOND_NS)
+    has_logged_in = bool(principal.credential_id)
+    check = partial(run_without_lockout, identity=identity, has_logged_in=has_logged_in)
+    return replace(env, store=CheckedStore(env.store, check))
+
+
+def restrict(env: ClusterEnv, request: Request) -> ClusterEnv:
+    """Return the environment that limits a request to its user's rights."""
+    if (rights := get_rights(request.scope)) is UNRESTRICTED:
+        return env
+    return restrict_env(env, rights, get_operation(request.scope))
+
+
+def _concerns_stacks(operation: Operation) -> bool:
+    """Return False for logins, grants and the like, whose routes apply rules of their own."""
+    is_open = operation.reach in (Reach.PUBLIC, Reach.SELF)
+    return not is_open and operation.resource not in ("access", "audit")

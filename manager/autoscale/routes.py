@@ -5,7 +5,7 @@ from __future__ import annotations
 from fastapi import APIRouter
 
 from manager.autoscale.status import inspect_autoscaler, list_autoscalers
-from manager.routing.envs import Cluster
+from manager.routing.dependencies import Cluster
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
 from skep.api.types.autoscale import AutoscalerStatus

@@ -7,7 +7,7 @@ import asyncio
 from fastapi import APIRouter
 
 from manager.gateway.core.status import build_gateway_status
-from manager.routing.envs import Cluster, Manager
+from manager.routing.dependencies import Cluster, Manager
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
 from skep.api.types.gateway_status import GatewayStatus

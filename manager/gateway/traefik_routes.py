@@ -7,8 +7,7 @@ from typing import Any
 from fastapi import APIRouter
 
 from manager.gateway.core.traefik_provider import build_traefik_configuration
-from manager.routing.arguments import Query
-from manager.routing.envs import Cluster
+from manager.routing.dependencies import Cluster, Query
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
 

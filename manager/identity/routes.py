@@ -8,8 +8,7 @@ from fastapi import APIRouter
 
 from manager.identity.core.documents import JWKS_PATH, build_discovery_document, build_key_set
 from manager.identity.keys import list_keys, rotate_key
-from manager.routing.arguments import Query
-from manager.routing.envs import Cluster
+from manager.routing.dependencies import Cluster, Query
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
 from skep.api.types.identity import SigningKeyStatus

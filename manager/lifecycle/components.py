@@ -17,8 +17,8 @@ from manager.overload.monitor import LoadMonitor
 from manager.raft.node import Consensus
 from manager.raft.proposer import Proposer
 from manager.raft.storage.interface import RaftStorage
+from manager.routing.local_call import serve_local
 from manager.server.listeners import serve_grpc
-from manager.server.local_call import serve_local
 from manager.server.manager_client import ManagerClient
 from manager.server.membership_client import MembershipClient
 from manager.server.raft_status import RaftStatusView

@@ -13,8 +13,7 @@ from manager.logs.read import (
     read_service_logs,
     read_task_logs,
 )
-from manager.routing.arguments import Query
-from manager.routing.envs import Cluster
+from manager.routing.dependencies import Cluster, Query
 from skep.api.http.bodies import StreamResponse
 from skep.api.http.openapi import describe
 from skep.api.http.query import Arguments

@@ -15,7 +15,7 @@ from manager.orchestrator.core.updater import is_updating
 from manager.reporting.metrics import Gauge
 from manager.rollouts.analysis.core.monitor import RolloutMonitor
 from manager.rollouts.metrics import build_rollout_gauges
-from manager.routing.manager_env import ManagerEnv
+from manager.routing.env import ManagerEnv
 from manager.secrets.metrics import build_secret_gauges
 from manager.services.render import compute_service_status
 from manager.state.core.query import View

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from manager.routing.manager_env import ManagerEnv
+from manager.routing.env import ManagerEnv
 from skep.api.swarm_errors import ManagerNotReady
 
 

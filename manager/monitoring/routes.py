@@ -7,12 +7,13 @@ from typing import Final
 from fastapi import APIRouter, Request
 from starlette.responses import Response
 
+from manager.access.store import restrict
 from manager.monitoring.metrics import render_metrics
 from manager.monitoring.readiness import check_ready
 from manager.monitoring.stats.metrics import render_usage_metrics
 from manager.monitoring.stats.routes import find_stats
 from manager.reporting.metrics import MEDIA_TYPE
-from manager.routing.envs import Cluster, Manager, restrict
+from manager.routing.dependencies import Cluster, Manager
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import PermissionDenied
 from skep.api.http.bodies import JsonResponse

@@ -13,8 +13,7 @@ from manager.networks.create import create_network
 from manager.networks.inspect import inspect_network
 from manager.networks.list import list_networks
 from manager.networks.remove import remove_network
-from manager.routing.arguments import Query, body
-from manager.routing.envs import Cluster
+from manager.routing.dependencies import Cluster, Query, body
 from skep.api.access.request import OwnedObject
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.http.bodies import EmptyResponse, JsonResponse

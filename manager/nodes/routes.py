@@ -13,8 +13,7 @@ from manager.nodes.remove import remove_node
 from manager.nodes.update import update_node
 from manager.orchestrator.drain import plan
 from manager.orchestrator.drain.operations import drain_node, inspect_drain
-from manager.routing.arguments import Query, body
-from manager.routing.envs import Cluster
+from manager.routing.dependencies import Cluster, Query, body
 from manager.routing.object_version import parse_object_version
 from skep.api.http.bodies import EmptyResponse, JsonResponse
 from skep.api.http.lists import PageResponse, describe_list, parse_page

@@ -9,7 +9,7 @@ from typing import Final
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from manager.raft.core.managers import RaftMember
-from manager.routing.manager_env import ManagerEnv
+from manager.routing.env import ManagerEnv
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.access.principal import PrincipalKind
 from skep.api.cluster_errors import rpc_text

@@ -14,8 +14,7 @@ from manager.rollouts.operations import (
     list_rollouts,
     retry_rollout,
 )
-from manager.routing.arguments import Query
-from manager.routing.envs import Cluster
+from manager.routing.dependencies import Cluster, Query
 from manager.server.leader_proxy import IS_STALE_KEY
 from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import JsonResponse

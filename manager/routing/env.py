@@ -11,15 +11,35 @@ from manager.autoscale.core.autoscaler import Evaluation
 from manager.ca.issuer import ExternalIssuer, Issuer
 from manager.health.core.reports import HealthReports
 from manager.logs.interface import ClusterLogs
+from manager.raft.leadership import Leadership
+from manager.raft.member_status import StatusSource
 from manager.raft.members import RaftMembers
+from manager.reporting.metrics import Gauge, Metrics
 from manager.reporting.stats_store import StatsStore
 from manager.rollouts.analysis.core.monitor import RolloutMonitor
 from manager.secrets.vault.interface import FieldSource
+from manager.state.backup_codec import BackupCodec
 from manager.state.interface import Store
+from manager.state.replicated_store import ReplicatedStore
 from manager.trust.interface import ImageVerifier
 from manager.unlock.interface import Autolock
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import Unrestricted
+from skep.process.clock import Clock
+
+
+@dataclass(frozen=True, slots=True)
+class ManagerEnv:
+    """The local manager's components, and access to the status of the other managers."""
+
+    leadership: Leadership
+    members: RaftMembers
+    statuses: StatusSource
+    store: ReplicatedStore
+    backups: BackupCodec
+    metrics: Metrics
+    clock: Clock
+    read_disk_gauges: Callable[[], list[Gauge]] = list
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,8 +6,7 @@ from typing import Annotated
 
 from fastapi import APIRouter
 
-from manager.routing.arguments import Query, body
-from manager.routing.envs import Cluster
+from manager.routing.dependencies import Cluster, Query, body
 from manager.runs import operations
 from skep.api.http.bodies import EmptyResponse, JsonResponse
 from skep.api.http.openapi import describe

@@ -7,8 +7,7 @@ from typing import Annotated, Any
 from fastapi import APIRouter, Request
 from starlette.responses import Response
 
-from manager.routing.arguments import Query, body
-from manager.routing.envs import Cluster
+from manager.routing.dependencies import Cluster, Query, body
 from manager.routing.object_version import parse_object_version
 from manager.secrets.kinds import CONFIG, SECRET, SecretOrConfigKind
 from manager.secrets.operations import create_object, inspect_object, list_objects, remove_object

@@ -7,8 +7,7 @@ from typing import Annotated, Any
 
 from fastapi import APIRouter, Request
 
-from manager.routing.arguments import body
-from manager.routing.envs import Cluster
+from manager.routing.dependencies import Cluster, body
 from manager.secrets.dry_run import plan_rotation
 from manager.secrets.kinds import CONFIG, SECRET, SecretOrConfigKind
 from manager.secrets.queries import inspect_rotation, list_all_usage, list_history, list_usage

@@ -12,6 +12,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from manager.raft.leadership import ApiRequest, ApiResponse, LeaderClient, Leadership
 from manager.raft.outcomes import NotDone, NotLeader, OutcomeUnknown
+from manager.routing.local_call import _serve
 from skep.api.access.control import PageNotFound
 from skep.api.access.operation import Operation, Server
 from skep.api.access.table import find_operation
@@ -255,3 +256,15 @@ async def _send_response(scope: Scope, receive: Receive, send: Send, response: A
         return
     await send({"type": "http.response.start", "status": response.status, "headers": headers})
     await send({"type": "http.response.body", "body": response.body, "more_body": False})
+
+
+async def serve_forwarded(app: ASGIApp, request: ApiRequest) -> ApiResponse:
+    """Serve a request that another manager forwarded.
+
+    Errors:  NotDone if this manager is not the leader, and the request had no effect.
+    """
+    forwarded = ForwardedState()
+    response = await _serve(app, request, {FORWARDED_KEY: forwarded})
+    if forwarded.not_done is not None:
+        raise forwarded.not_done
+    return response

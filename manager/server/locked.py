@@ -7,7 +7,7 @@ from typing import Annotated
 
 from fastapi import APIRouter, FastAPI
 
-from manager.routing.arguments import body
+from manager.routing.dependencies import body
 from manager.server.app import create_app
 from skep.api.access.control import AccessControl
 from skep.api.http.bodies import EmptyResponse, JsonResponse

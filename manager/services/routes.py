@@ -8,8 +8,7 @@ from fastapi import APIRouter, Request
 from msgspec.structs import replace
 from starlette.responses import Response
 
-from manager.routing.arguments import DIFF_QUERY, Query, body
-from manager.routing.envs import Cluster
+from manager.routing.dependencies import DIFF_QUERY, Cluster, Query, body
 from manager.routing.object_version import parse_object_version
 from manager.services.api_versions import STATUS_SINCE, restrict_spec_to_version
 from manager.services.create import create_service

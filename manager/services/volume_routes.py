@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from fastapi import APIRouter
 
-from manager.routing.envs import Cluster
+from manager.routing.dependencies import Cluster
 from manager.services.volumes import list_service_volumes
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe

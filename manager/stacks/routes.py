@@ -1,34 +1,38 @@
 """Routes under /stacks."""
 
 from __future__ import annotations
-
-from typing import Annotated
-
-from fastapi import APIRouter, Request
-
+from fastapi import APIRouter
+from fastapi import Request
 from manager.monitoring.summaries.task_index import Indexes
-from manager.routing.arguments import DIFF_QUERY, Query, body
-from manager.routing.envs import Cluster
+from manager.routing.dependencies import Cluster
+from manager.routing.dependencies import DIFF_QUERY
+from manager.routing.dependencies import Query
+from manager.routing.dependencies import body
 from manager.stacks.core.history import get_settings
-from manager.stacks.deploy import deploy_stack, plan_stack
-from manager.stacks.rollback import plan_rollback, roll_back_stack
-from manager.stacks.status import compare_stack_revisions, list_history, list_stacks, report_stack
+from manager.stacks.deploy import deploy_stack
+from manager.stacks.deploy import plan_stack
+from manager.stacks.rollback import plan_rollback
+from manager.stacks.rollback import roll_back_stack
+from manager.stacks.status import compare_stack_revisions
+from manager.stacks.status import list_history
+from manager.stacks.status import list_stacks
+from manager.stacks.status import report_stack
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
-from skep.api.http.principals import get_principal, get_rights
+from skep.api.http.principals import get_principal
+from skep.api.http.principals import get_rights
 from skep.api.types.revisions import RevisionDiff
-from skep.api.types.stacks import (
-    StackDeployRequest,
-    StackDeployResponse,
-    StackHistoryEntry,
-    StackPlan,
-    StackRollbackPlan,
-    StackRollbackRequest,
-    StackSettings,
-    StackStatus,
-)
+from skep.api.types.stacks import StackDeployRequest
+from skep.api.types.stacks import StackDeployResponse
+from skep.api.types.stacks import StackHistoryEntry
+from skep.api.types.stacks import StackPlan
+from skep.api.types.stacks import StackRollbackPlan
+from skep.api.types.stacks import StackRollbackRequest
+from skep.api.types.stacks import StackSettings
+from skep.api.types.stacks import StackStatus
+from typing import Annotated
 
 router = APIRouter()
 

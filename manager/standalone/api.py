@@ -18,8 +18,8 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from manager.monitoring.routes import HEALTH_PORT_KEY
 from manager.raft.leadership import ApiRequest
+from manager.routing.local_call import serve_local
 from manager.server.app import create_app
-from manager.server.local_call import serve_local
 from skep.api.access.control import ALLOW_ALL, AccessControl
 from skep.api.access.operation import Server
 from skep.api.access.route_index import get_prefix

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator, Iterator
 from datetime import UTC, datetime
 
-from manager.routing.manager_env import ManagerEnv
+from manager.routing.env import ManagerEnv
 from manager.state.backup_codec import BackupHeader
 
 

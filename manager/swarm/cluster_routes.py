@@ -8,8 +8,7 @@ from fastapi import APIRouter, Request
 
 from manager.monitoring.events.docker_events import stream_events
 from manager.reporting.object_events import ObjectEvent
-from manager.routing.arguments import body
-from manager.routing.envs import Cluster, Manager
+from manager.routing.dependencies import Cluster, Manager, body
 from manager.state.queries.compatibility import get_level
 from manager.swarm.backup import back_up
 from manager.swarm.compatibility import set_level

@@ -8,8 +8,7 @@ from typing import Annotated
 from fastapi import APIRouter
 from starlette.responses import Response
 
-from manager.routing.arguments import Query, body
-from manager.routing.envs import Cluster, LocalApi, Manager
+from manager.routing.dependencies import Cluster, LocalApi, Manager, Query, body
 from manager.routing.object_version import parse_object_version
 from manager.swarm.inspect import describe_swarm, inspect_swarm
 from manager.swarm.leave import leave

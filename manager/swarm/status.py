@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from manager.raft.core.managers import RaftMember
 from manager.raft.member_status import RaftMemberStatus
-from manager.routing.manager_env import ManagerEnv
+from manager.routing.env import ManagerEnv
 from skep.api.errors import SkepError
 
 

@@ -5,8 +5,7 @@ from __future__ import annotations
 from fastapi import APIRouter, Request
 from starlette.responses import Response
 
-from manager.routing.arguments import Query
-from manager.routing.envs import Cluster
+from manager.routing.dependencies import Cluster, Query
 from manager.tasks.list import inspect_task, list_tasks
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.lists import PageResponse, describe_list, parse_page

@@ -6,8 +6,7 @@ from typing import Annotated
 
 from fastapi import APIRouter, Request
 
-from manager.routing.arguments import Query, body
-from manager.routing.envs import Cluster
+from manager.routing.dependencies import Cluster, Query, body
 from manager.trust.policy import apply_policy, explain_verdict, inspect_policy, remove_policy
 from skep.api.http.bodies import EmptyResponse, JsonResponse
 from skep.api.http.openapi import describe

@@ -8,10 +8,8 @@ from typing import Final
 
 from fastapi import APIRouter, Request
 
-from manager.routing.arguments import Query
-from manager.routing.env import ClusterEnv
-from manager.routing.envs import Cluster, Manager
-from manager.routing.manager_env import ManagerEnv
+from manager.routing.dependencies import Cluster, Manager, Query
+from manager.routing.env import ClusterEnv, ManagerEnv
 from manager.routing.object_version import parse_object_version
 from manager.state.queries.compatibility import get_level
 from manager.volumes import operations, plugin

@@ -12,8 +12,8 @@ from manager.app import create_manager_app
 from manager.overload.monitor import LoadMonitor
 from manager.raft.leadership import ApiRequest
 from manager.routing.env import ClusterEnv
+from manager.routing.local_call import serve_local
 from manager.server.app import list_leader_middleware
-from manager.server.local_call import serve_local
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.access.control import ALLOW_ALL, AccessControl
 from skep.process.clock import SystemClock

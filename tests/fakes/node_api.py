@@ -26,7 +26,7 @@ from engine.routes import (
 from engine.routes import exec as execs
 from engine.system.env import ObjectCounts, SystemEnv
 from manager.raft.leadership import ApiRequest
-from manager.server.local_call import serve_local
+from manager.routing.local_call import serve_local
 from skep.api.access.control import AccessControl
 from skep.api.access.principal import Principal, PrincipalKind
 from skep.api.access.unrestricted import UNRESTRICTED

@@ -9,7 +9,7 @@ import msgspec
 
 from manager.access.source import StoreAccessSource
 from manager.raft.leadership import ApiRequest, ApiResponse
-from manager.server.local_call import serve_local
+from manager.routing.local_call import serve_local
 from manager.state.objects.access import ACCESS_SETTINGS_ID, AccessSettings
 from skep.api.access.control import AccessControl
 from skep.api.access.principal import Principal

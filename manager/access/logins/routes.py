@@ -24,8 +24,8 @@ from manager.access.logins.operations import (
     update_user,
 )
 from manager.access.logins.sessions import start_session_with_token
-from manager.routing.arguments import Query, body
-from manager.routing.envs import FORCE_QUERY, Cluster
+from manager.access.store import FORCE_QUERY
+from manager.routing.dependencies import Cluster, Query, body
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.http.authentication import limit_failures
 from skep.api.http.bodies import EmptyResponse, JsonResponse

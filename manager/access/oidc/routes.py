@@ -13,8 +13,7 @@ from manager.access.oidc.login import (
     log_in_with_id_token,
     start_session_with_id_token,
 )
-from manager.routing.arguments import body
-from manager.routing.envs import Cluster
+from manager.routing.dependencies import Cluster, body
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
 from skep.api.http.principals import annotate

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from manager.monitoring.events.core.changes import to_object_events
 from manager.reporting.object_events import ObjectEvent
-from manager.routing.manager_env import ManagerEnv
+from manager.routing.env import ManagerEnv
 from manager.state.core.apply import StoreEvent
 from manager.state.core.errors import LaggedBehind
 from manager.state.core.tables import (

@@ -7,8 +7,7 @@ from fastapi import APIRouter, Request
 from manager.monitoring.events.core.filters import EventFilter
 from manager.monitoring.events.core.query import StreamQuery
 from manager.monitoring.events.stream import ClusterEventStream, find_start
-from manager.routing.arguments import Query
-from manager.routing.envs import Events
+from manager.routing.dependencies import Events, Query
 from skep.api.http.bodies import StreamResponse
 from skep.api.http.openapi import describe
 from skep.api.http.principals import get_principal, get_rights

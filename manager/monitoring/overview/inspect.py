@@ -15,8 +15,7 @@ from manager.monitoring.overview.core.manager_links import ManagerLink
 from manager.monitoring.overview.core.overview import Observations, build_overview
 from manager.monitoring.summaries.index_cache import TaskIndexCache
 from manager.relay.cut_off import explain_cut_off
-from manager.routing.env import ClusterEnv
-from manager.routing.manager_env import ManagerEnv
+from manager.routing.env import ClusterEnv, ManagerEnv
 from manager.state.queries.scopes import get_access_policy
 from manager.swarm.status import get_cluster_status
 from manager.trust.admission import list_mirrors

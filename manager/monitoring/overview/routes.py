@@ -6,7 +6,7 @@ from fastapi import APIRouter, Request
 
 from manager.monitoring.overview.inspect import inspect_cluster
 from manager.monitoring.summaries.task_index import Indexes
-from manager.routing.envs import Cluster, Manager
+from manager.routing.dependencies import Cluster, Manager
 from manager.server.leader_proxy import IS_STALE_KEY
 from skep.api.audit.recorder import AuditRecorder
 from skep.api.http.bodies import JsonResponse

@@ -15,8 +15,7 @@ from manager.monitoring.stats.listing import build_page, scan_nodes, scan_servic
 from manager.monitoring.stats.metrics import render_usage_metrics
 from manager.raft.outcomes import NotLeader
 from manager.reporting.metrics import MEDIA_TYPE
-from manager.routing.arguments import Query
-from manager.routing.envs import Cluster, Manager
+from manager.routing.dependencies import Cluster, Manager, Query
 from manager.server.leader_proxy import FORWARDED_KEY
 from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import JsonResponse

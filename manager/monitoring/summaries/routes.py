@@ -15,9 +15,8 @@ from manager.monitoring.summaries.secrets import summarize_secrets
 from manager.monitoring.summaries.services import summarize_services, summarize_stacks
 from manager.monitoring.summaries.task_index import Indexes
 from manager.monitoring.summaries.tasks import TaskCriteria, summarize_tasks
-from manager.routing.arguments import Query
+from manager.routing.dependencies import Cluster, Manager, Query
 from manager.routing.env import ClusterEnv
-from manager.routing.envs import Cluster, Manager
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import JsonResponse

@@ -8,8 +8,7 @@ from fastapi import APIRouter, Response
 
 from manager.orchestrator.claims.adopt import adopt
 from manager.orchestrator.claims.operations import list_claims, move_claim, release_claim
-from manager.routing.arguments import Query
-from manager.routing.envs import Cluster
+from manager.routing.dependencies import Cluster, Query
 from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import EmptyResponse, JsonResponse
 from skep.api.http.openapi import describe

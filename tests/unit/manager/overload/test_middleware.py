@@ -12,7 +12,8 @@ from starlette.types import Message, Receive, Scope, Send
 from manager.overload.middleware import RequestLimit, RequestPacer
 from manager.overload.monitor import LoadMonitor
 from manager.raft.leadership import ApiRequest
-from manager.server.local_call import serve_forwarded, serve_local
+from manager.routing.local_call import serve_local
+from manager.server.leader_proxy import serve_forwarded
 from skep.api.http.hijack import CONNECTION_EXTENSION
 from skep.process.tasks import cancel
 from tests.fakes.clock import FakeClock

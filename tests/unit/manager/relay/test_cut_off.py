@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from manager.monitoring.prometheus import PrometheusMetrics
 from manager.relay.cut_off import explain_cut_off
-from manager.routing.manager_env import ManagerEnv
+from manager.routing.env import ManagerEnv
 from manager.swarm.backup_file import AesGcmBackupCodec
 from tests.fakes.clock import FakeClock
 from tests.fakes.leadership import FakeLeadership

@@ -11,7 +11,8 @@ import pytest
 
 from manager.raft.leadership import ApiRequest, ApiResponse
 from manager.raft.outcomes import NotLeader
-from manager.server.local_call import serve_forwarded, serve_local
+from manager.routing.local_call import serve_local
+from manager.server.leader_proxy import serve_forwarded
 from tests.fakes.leadership import FakeLeader, FakeLeadership, Serve
 from tests.fakes.manager_app import create_test_app
 from tests.fakes.service_cluster import ServiceCluster, service_cluster

@@ -13,9 +13,10 @@ from starlette.types import Message, Scope
 
 from manager.raft.leadership import ApiRequest, ApiResponse
 from manager.raft.outcomes import NotDone, NotLeader, OutcomeUnknown
+from manager.routing.local_call import serve_local
 from manager.server import leader_proxy
 from manager.server.app import create_app
-from manager.server.local_call import serve_forwarded, serve_local
+from manager.server.leader_proxy import serve_forwarded
 from skep.api.access.control import ALLOW_ALL
 from skep.api.access.operation import Operation, Server
 from skep.api.http.bodies import JsonResponse

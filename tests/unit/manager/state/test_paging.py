@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from manager.raft.leadership import ApiRequest
-from manager.server.local_call import serve_local
+from manager.routing.local_call import serve_local
 from manager.services import list as service_list
 from manager.state import paging
 from manager.state.objects.task import Task

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from manager.nodes.role_loop import RoleLoop
 from manager.raft.leadership import ApiRequest, ApiResponse
-from manager.server.local_call import serve_local
+from manager.routing.local_call import serve_local
 from manager.swarm import leave as leaving
 from manager.swarm.leave import leave
 from skep.api.swarm_errors import (

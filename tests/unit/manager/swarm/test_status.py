@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from manager.monitoring.prometheus import PrometheusMetrics
 from manager.raft.member_status import RaftMemberStatus
-from manager.routing.manager_env import ManagerEnv
+from manager.routing.env import ManagerEnv
 from manager.swarm.backup_file import AesGcmBackupCodec
 from manager.swarm.status import ClusterStatus, get_cluster_status
 from skep.api.errors import Unavailable

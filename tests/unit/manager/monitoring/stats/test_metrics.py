@@ -10,7 +10,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from manager.monitoring.stats import routes as stats
 from manager.raft.leadership import ApiRequest, ApiResponse
-from manager.server.local_call import serve_forwarded
+from manager.server.leader_proxy import serve_forwarded
 from skep.api.access.principal import SYSTEM
 from tests.unit.manager.monitoring.stats.harness import StatsHarness, sample
 

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from manager.access.source import StoreAccessSource
 from manager.raft.leadership import ApiRequest
-from manager.server.local_call import serve_local
+from manager.routing.local_call import serve_local
 from manager.state.objects.access import ACCESS_SETTINGS_ID, AccessSettings
 from manager.state.queries.node_status import mark_down
 from skep.api.access.control import AccessControl

@@ -16,7 +16,7 @@ from fastapi.middleware import Middleware
 from starlette.responses import Response
 
 from agent.access.replica import AccessReplica
-from manager.routing.arguments import body
+from manager.routing.dependencies import body
 from manager.server.app import create_app
 from skep.api.access.control import ALLOW_ALL, AccessControl
 from skep.api.errors import NotFound

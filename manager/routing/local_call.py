@@ -7,20 +7,7 @@ import asyncio
 from starlette.types import ASGIApp, Message, Scope
 
 from manager.raft.leadership import ApiRequest, ApiResponse
-from manager.server.leader_proxy import FORWARDED_KEY, ForwardedState
 from skep.api.http.principals import PRINCIPAL_KEY
-
-
-async def serve_forwarded(app: ASGIApp, request: ApiRequest) -> ApiResponse:
-    """Serve a request that another manager forwarded.
-
-    Errors:  NotDone if this manager is not the leader, and the request had no effect.
-    """
-    forwarded = ForwardedState()
-    response = await _serve(app, request, {FORWARDED_KEY: forwarded})
-    if forwarded.not_done is not None:
-        raise forwarded.not_done
-    return response
 
 
 async def serve_local(app: ASGIApp, request: ApiRequest) -> ApiResponse:

@@ -8,7 +8,7 @@ from fastapi import APIRouter, FastAPI, Request
 from manager.raft.leadership import ApiRequest
 from manager.raft.outcomes import NotLeader
 from manager.server.app import create_app
-from manager.server.local_call import serve_forwarded
+from manager.server.leader_proxy import serve_forwarded
 from skep.api.access.control import ALLOW_ALL
 from skep.api.http.bodies import EmptyResponse, JsonResponse
 from tests.fakes.leadership import FakeLeadership
