@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Any
 
 from fastapi import APIRouter, FastAPI, Request
@@ -12,12 +13,16 @@ from manager.access import audit_routes
 from manager.access import routes as access_routes
 from manager.access.logins import routes as logins
 from manager.access.oidc import routes as providers
+from manager.access.store import limit_env
 from manager.autoscale import routes as autoscalers
+from manager.ca.issue import CaEnv
 from manager.gateway import routes as gateway
 from manager.gateway import traefik_routes
 from manager.identity import routes as identity
 from manager.logs import routes as logs
+from manager.logs.read import LogsEnv
 from manager.monitoring import routes as health
+from manager.monitoring.env import MonitoringEnv
 from manager.monitoring.events import routes as events
 from manager.monitoring.overview import routes as overview
 from manager.monitoring.stats import routes as stats
@@ -26,8 +31,8 @@ from manager.networks import routes as networks
 from manager.nodes import routes as nodes
 from manager.orchestrator.claims import routes as claims
 from manager.rollouts import routes as rollouts
-from manager.routing.env import ClusterEnv
 from manager.runs import routes as runs
+from manager.runs.operations import RunsEnv
 from manager.secrets import routes as secrets_and_configs
 from manager.secrets import version_routes
 from manager.server.app import create_app
@@ -82,13 +87,19 @@ ROUTERS = (
 )
 
 
+@dataclass(frozen=True, kw_only=True)
+class AppEnv(CaEnv, LogsEnv, MonitoringEnv, RunsEnv):
+    """The components of all features. Each route declares only its own feature's part."""
+
+
 def create_manager_app(
-    env: ClusterEnv, access: AccessControl, forwarders: Sequence[Middleware]
+    env: AppEnv, access: AccessControl, forwarders: Sequence[Middleware]
 ) -> FastAPI:
     """Return the application. The caller sets the state that only some routes need."""
     app = create_app(ROUTERS, access, forwarders)
     app.openapi = build_openapi  # type: ignore[method-assign] # as FastAPI's manual does
     app.state.cluster_env = env
+    app.state.limit_env = limit_env
     app.state.login_failures = FailureLimiter()
     return app
 

@@ -7,6 +7,7 @@ from functools import partial
 from starlette.types import ASGIApp
 
 from manager.access.rpc import AccessService
+from manager.ca.issue import CaEnv
 from manager.ca.leader_client import GrpcLeaderCA
 from manager.ca.rpc import CAService
 from manager.dispatcher.overlay_rpc import OverlayRpcService
@@ -18,7 +19,6 @@ from manager.raft.node import Consensus
 from manager.raft.transport.rpc import RaftService
 from manager.relay.cut_off import get_node_name
 from manager.relay.rpc import RelayService
-from manager.routing.env import ClusterEnv
 from manager.server.control_rpc import ManagerControlService
 from manager.server.leader_proxy import serve_forwarded
 from manager.server.membership_rpc import MembershipService
@@ -32,7 +32,7 @@ from skep.process.clock import Clock
 
 
 def create_grpc_services(
-    env: ClusterEnv,
+    env: CaEnv,
     store: ReplicatedStore,
     consensus: Consensus,
     status: RaftStatusView,

@@ -13,7 +13,7 @@ from fastapi.middleware import Middleware
 
 from manager.access.oidc.id_token_verifier import create_verifier
 from manager.access.source import ManagerAccess
-from manager.app import create_manager_app
+from manager.app import AppEnv, create_manager_app
 from manager.ca.external_issuer import CfsslIssuer
 from manager.ca.issuer import Issuer
 from manager.ca.local_issuer import LocalIssuer
@@ -32,7 +32,7 @@ from manager.raft.storage.keys import Keys
 from manager.raft.transport.grpc_transport import GrpcRaftTransport
 from manager.relay.cut_off import CutOffExplainer
 from manager.rollouts.http_metrics_provider import HttpMetricsProvider
-from manager.routing.env import ClusterEnv, ManagerEnv
+from manager.routing.env import ManagerEnv
 from manager.rpc_wiring import create_grpc_services
 from manager.server.app import list_leader_middleware
 from manager.server.instrumented import InstrumentedProposer, InstrumentedStorage
@@ -205,7 +205,7 @@ def _wire(
     leader = CurrentLeaderServices(
         _create_leader_env(node_id, store, status, issuer, image_verifier, clock, load, tunnels)
     )
-    cluster_env = ClusterEnv(
+    cluster_env = AppEnv(
         node_id=node_id,
         store=store,
         rights=UNRESTRICTED,
@@ -294,7 +294,7 @@ def _create_leader_env(
 
 
 def _create_app(
-    cluster_env: ClusterEnv,
+    cluster_env: AppEnv,
     manager_env: ManagerEnv,
     client: ManagerClient,
     tunnels: Tunnels,
@@ -310,6 +310,7 @@ def _create_app(
     app.state.enforcer = access.enforcer
     app.state.audit = access.recorder
     app.state.manager_client = client
+    app.state.open_stream = tunnels.open
     app.state.manager_env = manager_env
     app.state.events_env = EventsEnv(
         manager_env.store, manager_env.leadership.read_barrier, tunnels.open, manager_env.clock

@@ -5,7 +5,7 @@ from __future__ import annotations
 from fastapi import APIRouter, Request
 
 from manager.access import audit
-from manager.routing.dependencies import Cluster, Events, LocalApi, Query
+from manager.routing.dependencies import Cluster, LocalApi, Query
 from skep.api.audit.recorder import SEARCH_PARAMETERS, AuditRecorder
 from skep.api.audit.search import parse_query
 from skep.api.http.bodies import JsonResponse, while_connected
@@ -20,7 +20,7 @@ _PARAMETERS = {**SEARCH_PARAMETERS, "node": (str, "Search only this node. Repeat
 
 @router.get("/cluster/audit", openapi_extra=describe(AuditPage, query=_PARAMETERS))
 async def get_cluster_audit(
-    request: Request, arguments: Query, cluster: Cluster, events: Events, call_locally: LocalApi
+    request: Request, arguments: Query, cluster: Cluster, call_locally: LocalApi
 ) -> JsonResponse:
     """Search the audit logs of all managers and nodes. Warnings name those that did not respond."""
     query = audit.restrict_query(parse_query(arguments), get_rights(request.scope))
@@ -29,7 +29,7 @@ async def get_cluster_audit(
         nodes=list(cluster.store.view().nodes),
         call_locally=call_locally,
         managers=request.app.state.manager_client,
-        open_stream=events.open_stream,
+        open_stream=request.app.state.open_stream,
     )
     search = audit.search_cluster(env, query, arguments.texts("node"))
     return JsonResponse(await while_connected(request, search))

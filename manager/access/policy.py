@@ -16,9 +16,8 @@ from manager.access.core.delegation import may_manage, with_grant, without_grant
 from manager.access.core.findings import describe_unprotected_nodes
 from manager.access.core.validate import check_size, validate_policy
 from manager.access.oidc.core.orphans import list_orphaned_users, remove_orphaned_users
-from manager.access.propagation import wait_for_nodes
+from manager.access.propagation import AccessEnv, wait_for_nodes
 from manager.reporting.finding import join_names
-from manager.routing.env import ClusterEnv
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.access import ACCESS_SETTINGS_ID, AccessSettings
@@ -41,17 +40,17 @@ class NoAccessPolicy(NotFound):
         super().__init__("the swarm has no access policy: set one with `skep access apply FILE`")
 
 
-def inspect_policy(env: ClusterEnv) -> AccessPolicy:
+def inspect_policy(env: AccessEnv) -> AccessPolicy:
     """Return the policy. Errors: NoAccessPolicy."""
     return _require_policy(env.store.view())
 
 
-def list_grants(env: ClusterEnv, rights: Rights | Unrestricted) -> list[Grant]:
+def list_grants(env: AccessEnv, rights: Rights | Unrestricted) -> list[Grant]:
     """Return the grants in the scopes that the user manages. Errors: NoAccessPolicy."""
     return [g for g in inspect_policy(env).Grants if may_manage(rights, "list", g.Scope)]
 
 
-def list_scopes(env: ClusterEnv) -> list[ScopeStatus]:
+def list_scopes(env: AccessEnv) -> list[ScopeStatus]:
     """Return the scopes whose stacks the user may list, with their use. Errors: NoAccessPolicy."""
     view, rights = env.store.view(), env.rights
     usages = (
@@ -72,7 +71,7 @@ def list_scopes(env: ClusterEnv) -> list[ScopeStatus]:
 
 
 async def apply_policy(
-    env: ClusterEnv, policy: AccessPolicy, *, is_dry_run: bool = False
+    env: AccessEnv, policy: AccessPolicy, *, is_dry_run: bool = False
 ) -> AccessChange:
     """Replace the policy. Errors: InvalidArgument."""
     await asyncio.to_thread(validate_policy, policy)
@@ -85,7 +84,7 @@ async def apply_policy(
     return await _change_policy(env, lambda _: policy, warnings)
 
 
-async def remove_policy(env: ClusterEnv) -> AccessChange:
+async def remove_policy(env: AccessEnv) -> AccessChange:
     """Turn access control off. Users and credentials remain. Errors: NoAccessPolicy."""
 
     def change(tx: Transaction) -> None:
@@ -100,7 +99,7 @@ async def remove_policy(env: ClusterEnv) -> AccessChange:
     return AccessChange(Changes=["- access control"], Warnings=warnings)
 
 
-async def add_grant(env: ClusterEnv, grant: Grant, rights: Rights | Unrestricted) -> AccessChange:
+async def add_grant(env: AccessEnv, grant: Grant, rights: Rights | Unrestricted) -> AccessChange:
     """Add a grant. Errors: NoAccessPolicy, InvalidArgument, PermissionDenied."""
 
     def edit(tx: Transaction) -> AccessPolicy:
@@ -112,9 +111,7 @@ async def add_grant(env: ClusterEnv, grant: Grant, rights: Rights | Unrestricted
     return await _change_policy(env, edit, _list_subject_warnings(view, [grant]))
 
 
-async def remove_grant(
-    env: ClusterEnv, grant: Grant, rights: Rights | Unrestricted
-) -> AccessChange:
+async def remove_grant(env: AccessEnv, grant: Grant, rights: Rights | Unrestricted) -> AccessChange:
     """Remove a grant. Errors: NotFound, PermissionDenied."""
     return await _change_policy(
         env, lambda tx: without_grant(_require_policy(tx), grant, rights), []
@@ -122,7 +119,7 @@ async def remove_grant(
 
 
 async def _change_policy(
-    env: ClusterEnv, edit: Callable[[Transaction], AccessPolicy], warnings: list[str]
+    env: AccessEnv, edit: Callable[[Transaction], AccessPolicy], warnings: list[str]
 ) -> AccessChange:
     def change(tx: Transaction) -> tuple[AccessPolicy | None, AccessPolicy]:
         earlier, policy = get_access_policy(tx), edit(tx)

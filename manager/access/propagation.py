@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Final
 
+from manager.access.confirmations import NodeConfirmations
 from manager.reporting.finding import join_names
 from manager.routing.env import ClusterEnv
 from manager.state.objects.node import Node
@@ -13,7 +16,14 @@ from skep.api.types.nodes import NodeState, has_engine
 _TIMEOUT_S: Final = 2.0
 
 
-async def wait_for_nodes(env: ClusterEnv) -> list[str]:
+@dataclass(frozen=True, kw_only=True)
+class AccessEnv(ClusterEnv):
+    """Adds the nodes' confirmations of the access policy, on the leader."""
+
+    access_feed: Callable[[], NodeConfirmations | None] = lambda: None
+
+
+async def wait_for_nodes(env: AccessEnv) -> list[str]:
     """Wait for the nodes' confirmations, on the leader; return a warning if some are missing."""
     nodes = [node for node in env.store.view().nodes.scan() if _has_enforcing_daemon(node)]
     behind = {node.id for node in nodes}

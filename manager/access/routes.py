@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from fastapi import APIRouter, Request
+from fastapi import APIRouter, Depends, Request
 
 from manager.access.policy import (
     add_grant,
@@ -15,8 +15,9 @@ from manager.access.policy import (
     remove_grant,
     remove_policy,
 )
+from manager.access.propagation import AccessEnv
 from manager.access.store import FORCE_QUERY
-from manager.routing.dependencies import Cluster, Query, body
+from manager.routing.dependencies import Query, body, get_cluster_env
 from skep.api.http import auth_routes
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.enforcer import PolicyEnforcer
@@ -24,6 +25,8 @@ from skep.api.http.openapi import describe
 from skep.api.http.principals import annotate, get_rights
 from skep.api.types.access import AccessPolicy, Grant
 from skep.api.types.access_status import AccessChange, ScopeStatus
+
+Env = Annotated[AccessEnv, Depends(get_cluster_env)]
 
 router = APIRouter()
 for route in auth_routes.router.routes:  # daemons serve them too
@@ -33,14 +36,14 @@ _APPLY_QUERY = {**FORCE_QUERY, "dry-run": (bool, "Only return the changes and wa
 
 
 @router.get("/cluster/access", openapi_extra=describe(AccessPolicy))
-async def get_policy(env: Cluster) -> JsonResponse:
+async def get_policy(env: Env) -> JsonResponse:
     """Show the access policy: 404 if there is none."""
     return JsonResponse(inspect_policy(env))
 
 
 @router.post("/cluster/access", openapi_extra=describe(AccessChange, query=_APPLY_QUERY))
 async def post_policy(
-    env: Cluster,
+    env: Env,
     query: Query,
     request: Request,
     policy: Annotated[AccessPolicy, body(AccessPolicy)],
@@ -54,27 +57,27 @@ async def post_policy(
 
 
 @router.delete("/cluster/access", openapi_extra=describe(AccessChange, query=FORCE_QUERY))
-async def delete_policy(env: Cluster, request: Request) -> JsonResponse:
+async def delete_policy(env: Env, request: Request) -> JsonResponse:
     """Remove the access policy, so that everybody who reaches the API is an administrator."""
     annotate(request.scope, name="policy")
     return JsonResponse(await remove_policy(env))
 
 
 @router.get("/cluster/access/scopes", openapi_extra=describe(list[ScopeStatus]))
-async def get_scopes(env: Cluster) -> JsonResponse:
+async def get_scopes(env: Env) -> JsonResponse:
     """List the sender's scopes, with their limits and the use of their quotas."""
     return JsonResponse(list_scopes(env))
 
 
 @router.get("/cluster/access/grants", openapi_extra=describe(list[Grant]))
-async def get_grants(env: Cluster, request: Request) -> JsonResponse:
+async def get_grants(env: Env, request: Request) -> JsonResponse:
     """List the grants in the scopes that the sender manages."""
     return JsonResponse(list_grants(env, get_rights(request.scope)))
 
 
 @router.post("/cluster/access/grants/create", openapi_extra=describe(AccessChange))
 async def post_grant(
-    env: Cluster, request: Request, grant: Annotated[Grant, body(Grant)]
+    env: Env, request: Request, grant: Annotated[Grant, body(Grant)]
 ) -> JsonResponse:
     """Add a grant, or replace its entitlements. The sender must have all that it gives."""
     _annotate_grant(request, grant)
@@ -85,7 +88,7 @@ async def post_grant(
     "/cluster/access/grants/remove", openapi_extra=describe(AccessChange, query=FORCE_QUERY)
 )
 async def post_grant_removal(
-    env: Cluster, request: Request, grant: Annotated[Grant, body(Grant)]
+    env: Env, request: Request, grant: Annotated[Grant, body(Grant)]
 ) -> JsonResponse:
     """Remove a grant, whatever its entitlements."""
     _annotate_grant(request, grant)

@@ -1,8 +1,7 @@
-"""The store and the environment of one request by a restricted user."""
+"""The store and the environment of one request: audited, and limited to its sender's rights."""
 
 from __future__ import annotations
 
-import dataclasses
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final, TypeVar
@@ -10,6 +9,7 @@ from typing import Any, Final, TypeVar
 from fastapi import Request
 
 from manager.access.admission.changes import admit_changes
+from manager.access.audited_store import AuditedStore
 from manager.access.checked_store import CheckedStore
 from manager.access.core.lockout import run_without_lockout
 from manager.access.core.redaction import hide_service_names
@@ -28,11 +28,15 @@ from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import SkepError
 from skep.api.http.enforcer import PolicyEnforcer
-from skep.api.http.principals import get_operation, get_rights
+from skep.api.http.principals import get_access_request, get_annotations, get_operation, get_rights
 from skep.api.http.query import Arguments, parse_pairs
-from skep.process.durations import SECOND_NS
+from skep.process.times import SECOND_NS
 
 R = TypeVar("R")
+E = TypeVar("E", bound=ClusterEnv)
+
+FORCE_QUERY = {"force": (bool, "Proceed even if the sender is no administrator afterwards.")}
+"""The parameter of each change of users, credentials, grants or the policy."""
 
 _CONTENT_TABLES: Final[tuple[tuple[Table[Any], Resource], ...]] = (
     (SECRETS, "secret"),
@@ -42,14 +46,25 @@ _CONTENT_TABLES: Final[tuple[tuple[Table[Any], Resource], ...]] = (
 """An operation on another kind, such as the overview, reads these only with the right to list."""
 
 
-def restrict_env(env: ClusterEnv, rights: Rights, operation: Operation) -> ClusterEnv:
+def limit_env(env: ClusterEnv, request: Request) -> ClusterEnv:
+    """Return the environment in which a request's route runs."""
+    if (annotations := get_annotations(request.scope)) is not None:
+        # Beneath a restricted user's store, so that it sees only the changes that are admitted.
+        env = replace(env, store=AuditedStore(env.store, annotations))
+    checked = get_access_request(request.scope)
+    if checked is None or _concerns_stacks(checked.operation):
+        return restrict(env, request)
+    return _guard_against_lockout(env, request, checked)
+
+
+def restrict_env(env: E, rights: Rights, operation: Operation) -> E:
     """Return the environment in which a restricted user's request runs.
 
     A read sees the stacks in which the user has the operation's right. A write sees all objects,
     since it must avoid their names and ports.
     """
     store = ScopedStore(env.store, rights, operation)
-    return dataclasses.replace(env, store=store, rights=rights)
+    return replace(env, store=store, rights=rights)
 
 
 class ScopedStore(CheckedStore):
@@ -93,9 +108,6 @@ def _intersect(
     return first if second is UNRESTRICTED else first & second
 
 
-FORCE_QUERY = {"force": (bool, "Proceed even if the sender is no administrator afterwards.")}
-
-
 def _guard_against_lockout(env: ClusterEnv, request: Request, checked: AccessRequest) -> ClusterEnv:
     """Return an environment in which an administrator's writes cannot lock that user out."""
     operation, principal = checked.operation, checked.principal
@@ -118,7 +130,7 @@ def _guard_against_lockout(env: ClusterEnv, request: Request, checked: AccessReq
     return replace(env, store=CheckedStore(env.store, check))
 
 
-def restrict(env: ClusterEnv, request: Request) -> ClusterEnv:
+def restrict(env: E, request: Request) -> E:
     """Return the environment that limits a request to its user's rights."""
     if (rights := get_rights(request.scope)) is UNRESTRICTED:
         return env

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+
 from manager.autoscale.core.admission import describe_fault
 from manager.autoscale.core.autoscaler import Evaluation
 from manager.autoscale.core.count import can_store_decisions
@@ -16,6 +19,13 @@ from skep.api.types.autoscale import AutoscalerStatus
 from skep.api.types.tasks import TaskState
 
 
+@dataclass(frozen=True, kw_only=True)
+class AutoscaleEnv(ClusterEnv):
+    """Adds the leader's latest evaluation of each autoscaled service."""
+
+    scaling_evaluations: Callable[[], Mapping[str, Evaluation] | None] = lambda: None
+
+
 class NotAutoscaled(NotFound):
     """The service has no autoscaling labels."""
 
@@ -26,7 +36,7 @@ class NotAutoscaled(NotFound):
         )
 
 
-def list_autoscalers(env: ClusterEnv) -> list[AutoscalerStatus]:
+def list_autoscalers(env: AutoscaleEnv) -> list[AutoscalerStatus]:
     """Return all autoscaled services, by name. Only the leader has their readings."""
     view, evaluations = env.store.view(), env.scaling_evaluations() or {}
     services = (service for service in view.services.by(label=MAX_LABEL) if not service.is_removed)
@@ -34,7 +44,7 @@ def list_autoscalers(env: ClusterEnv) -> list[AutoscalerStatus]:
     return sorted(statuses, key=lambda status: status.Service)
 
 
-def inspect_autoscaler(env: ClusterEnv, ref: str) -> AutoscalerStatus:
+def inspect_autoscaler(env: AutoscaleEnv, ref: str) -> AutoscalerStatus:
     """Return one autoscaled service. Errors: NoSuchService, AmbiguousRef, NotAutoscaled."""
     view = env.store.view()
     service = resolve_service(view.services, ref)

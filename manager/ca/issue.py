@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from manager.ca.core.tokens import verify_join_token
+from manager.ca.issuer import ExternalIssuer, Issuer
 from manager.ca.sign import roots_pem, sign
 from manager.nodes.core.validate import check_availability
 from manager.routing.env import ClusterEnv
@@ -16,6 +17,7 @@ from manager.state.core.tables import request_key
 from manager.state.core.transaction import Transaction
 from manager.state.objects.cluster import Cluster
 from manager.state.objects.node import IssuanceState, Node, NodeCertificate
+from manager.unlock.interface import Autolock
 from skep.api.errors import Forbidden
 from skep.api.ids import new_object_id
 from skep.api.types.nodes import NodeAvailability, NodeRole, NodeSpec
@@ -25,6 +27,15 @@ CERTIFICATE_ROLES = {
     NodeRole.MANAGER: CertificateRole.MANAGER,
     NodeRole.WORKER: CertificateRole.WORKER,
 }
+
+
+@dataclass(frozen=True, kw_only=True)
+class CaEnv(ClusterEnv):
+    """Adds the certificate authorities, and the lock on the managers' disks."""
+
+    issuer: Issuer
+    external_issuer: ExternalIssuer
+    autolock: Autolock
 
 
 class NotAMember(Forbidden):
@@ -47,9 +58,7 @@ class NodeCertificateChain:
     roots: bytes
 
 
-async def admit_node(
-    env: ClusterEnv, csr: bytes, token: str, availability: str
-) -> NodeCertificateChain:
+async def admit_node(env: CaEnv, csr: bytes, token: str, availability: str) -> NodeCertificateChain:
     """Create a node for a join request; return its certificate, with the join token's role.
 
     A retry with the same CSR gets the same node, since the first response may have been lost.
@@ -82,7 +91,7 @@ async def admit_node(
     return NodeCertificateChain(node_id, CERTIFICATE_ROLES[role], chain, roots_pem(current.root))
 
 
-async def renew_certificate(env: ClusterEnv, csr: bytes, node_id: str) -> NodeCertificateChain:
+async def renew_certificate(env: CaEnv, csr: bytes, node_id: str) -> NodeCertificateChain:
     """Issue a new certificate to an existing node, with the node's current role.
 
     Errors:  NotAMember, BadSigningRequest, ExternalIssuerFailed.
@@ -110,7 +119,7 @@ async def renew_certificate(env: ClusterEnv, csr: bytes, node_id: str) -> NodeCe
 
 
 async def _sign_for_node(
-    env: ClusterEnv, cluster: Cluster, csr: bytes, node_id: str, role: NodeRole
+    env: CaEnv, cluster: Cluster, csr: bytes, node_id: str, role: NodeRole
 ) -> bytes:
     identity = Identity(node_id, CERTIFICATE_ROLES[role], cluster.id)
     config = cluster.spec.CAConfig

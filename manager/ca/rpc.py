@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from manager.ca.issue import NodeCertificateChain, admit_node, renew_certificate
+from manager.ca.issue import CaEnv, NodeCertificateChain, admit_node, renew_certificate
 from manager.ca.leader import LeaderCA
 from manager.ca.sign import roots_pem
 from manager.ca.status import get_certificate_status
 from manager.caller import caller
 from manager.raft.leadership import Leadership
-from manager.routing.env import ClusterEnv
 from manager.state.cluster_object import get_cluster
 from manager.state.queries.compatibility import is_withheld
 from protos.skep.v1.ca_pb2 import (
@@ -39,7 +38,7 @@ from skep.transport.server import ServerCall
 class CAService:
     """Runs on every manager; a follower forwards signing requests to the leader."""
 
-    def __init__(self, env: ClusterEnv, leadership: Leadership, leader: LeaderCA) -> None:
+    def __init__(self, env: CaEnv, leadership: Leadership, leader: LeaderCA) -> None:
         self._env = env
         self._leadership = leadership
         self._leader_ca = leader

@@ -3,20 +3,24 @@
 from __future__ import annotations
 
 import asyncio
+from typing import Annotated
 
-from fastapi import APIRouter
+from fastapi import APIRouter, Depends
 
 from manager.gateway.core.status import build_gateway_status
-from manager.routing.dependencies import Cluster, Manager
+from manager.rollouts.env import RolloutsEnv
+from manager.routing.dependencies import Manager, get_cluster_env
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
 from skep.api.types.gateway_status import GatewayStatus
+
+Env = Annotated[RolloutsEnv, Depends(get_cluster_env)]
 
 router = APIRouter()
 
 
 @router.get("/cluster/gateway", openapi_extra=describe(GatewayStatus))
-async def get_gateway(env: Cluster, manager: Manager) -> JsonResponse:
+async def get_gateway(env: Env, manager: Manager) -> JsonResponse:
     """Return the gateway's HTTP routes, certificates and problems.
 
     The status that each node reports is available only on the leader.

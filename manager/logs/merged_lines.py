@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from manager.logs.core.lines import TIMESTAMP, MergedLogParser
 from manager.logs.core.selection import LogSelector
-from manager.routing.env import ClusterEnv
+from manager.logs.read import LogsEnv
 from manager.state.core.query import View
 from manager.state.queries.stacks import NoSuchStack, list_services
 from manager.state.refs import resolve_service
@@ -28,7 +28,7 @@ _ENCODER = msgspec.json.Encoder()
 
 
 def read_stack_logs(
-    env: ClusterEnv, stack: str, names: Sequence[str], options: LogOptions, search: str = ""
+    env: LogsEnv, stack: str, names: Sequence[str], options: LogOptions, search: str = ""
 ) -> AsyncIterator[bytes]:
     """Return the log of the named services of a stack, or of all. Errors: NotFound."""
     ids = {service.spec.Name: service.id for service in list_services(env.store.view(), stack)}
@@ -44,7 +44,7 @@ def read_stack_logs(
 
 
 def read_service_lines(
-    env: ClusterEnv, ref: str, task_id: str, options: LogOptions, search: str = ""
+    env: LogsEnv, ref: str, task_id: str, options: LogOptions, search: str = ""
 ) -> AsyncIterator[bytes]:
     """Return the log of one task of a service, or of all. Errors: NotFound, AmbiguousRef."""
     view = env.store.view()
@@ -58,14 +58,14 @@ def read_service_lines(
 
 
 def _read_lines(
-    env: ClusterEnv, selector: LogSelector, options: LogOptions, search: str
+    env: LogsEnv, selector: LogSelector, options: LogOptions, search: str
 ) -> AsyncIterator[bytes]:
     options = replace(options, stdout=True, stderr=True, timestamps=True, details=True)
     return _encode_lines(env, env.logs.read(selector, options), search.casefold())
 
 
 async def _encode_lines(
-    env: ClusterEnv, chunks: AsyncIterator[bytes], search: str
+    env: LogsEnv, chunks: AsyncIterator[bytes], search: str
 ) -> AsyncIterator[bytes]:
     parser, line = MergedLogParser(), _EMPTY_LINE
     try:

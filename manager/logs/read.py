@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import AsyncIterator
+from dataclasses import dataclass
 
 from manager.logs.core.selection import LogSelector
+from manager.logs.interface import ClusterLogs
 from manager.routing.env import ClusterEnv
 from manager.state.refs import resolve_service
 from manager.tasks.refs import resolve_task
@@ -16,6 +18,13 @@ from skep.process.times import SECOND_NS, from_api_time
 
 _UNIX_TIMESTAMP = re.compile(r"([0-9]{1,10})(?:\.([0-9]{1,9}))?")
 _LINE_COUNT = re.compile(r"[0-9]{1,18}")
+
+
+@dataclass(frozen=True, kw_only=True)
+class LogsEnv(ClusterEnv):
+    """Adds the logs of all nodes' tasks."""
+
+    logs: ClusterLogs
 
 
 class NoStreamSelected(InvalidArgument):
@@ -33,7 +42,7 @@ class LogStream:
         self.has_terminal = has_terminal
 
 
-def read_service_logs(env: ClusterEnv, ref: str, options: LogOptions) -> LogStream:
+def read_service_logs(env: LogsEnv, ref: str, options: LogOptions) -> LogStream:
     """Return the logs of all tasks of a service. Errors: NoSuchService, NoStreamSelected."""
     _check_options(options)
     service = resolve_service(env.store.view().services, ref)
@@ -41,7 +50,7 @@ def read_service_logs(env: ClusterEnv, ref: str, options: LogOptions) -> LogStre
     return _open_stream(env, selector, options, service.spec.TaskTemplate)
 
 
-def read_task_logs(env: ClusterEnv, ref: str, options: LogOptions) -> LogStream:
+def read_task_logs(env: LogsEnv, ref: str, options: LogOptions) -> LogStream:
     """Return the log of one task. Errors: NoSuchTask, AmbiguousRef, NoStreamSelected."""
     _check_options(options)
     task = resolve_task(env.store.view().tasks, ref)
@@ -73,7 +82,7 @@ def _check_options(options: LogOptions) -> None:
 
 
 def _open_stream(
-    env: ClusterEnv, selector: LogSelector, options: LogOptions, spec: TaskSpec
+    env: LogsEnv, selector: LogSelector, options: LogOptions, spec: TaskSpec
 ) -> LogStream:
     container = spec.ContainerSpec
     has_terminal = container is not None and container.TTY

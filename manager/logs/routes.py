@@ -2,24 +2,29 @@
 
 from __future__ import annotations
 
-from fastapi import APIRouter, Request
+from typing import Annotated
+
+from fastapi import APIRouter, Depends, Request
 from starlette.responses import Response
 
 from manager.logs.merged_lines import read_service_lines, read_stack_logs
 from manager.logs.read import (
+    LogsEnv,
     LogStream,
     parse_since_ns,
     parse_tail,
     read_service_logs,
     read_task_logs,
 )
-from manager.routing.dependencies import Cluster, Query
+from manager.routing.dependencies import Query, get_cluster_env
 from skep.api.http.bodies import StreamResponse
 from skep.api.http.openapi import describe
 from skep.api.http.query import Arguments
 from skep.api.http.stream_type import stream_media_type
 from skep.api.types.logs import LogOptions, StackLogLine
 from skep.api.versions import get_api_version
+
+Env = Annotated[LogsEnv, Depends(get_cluster_env)]
 
 router = APIRouter()
 
@@ -33,13 +38,13 @@ _LINES_QUERY = {
 
 
 @router.get("/services/{ref}/logs")
-async def get_service_logs(request: Request, ref: str, query: Query, env: Cluster) -> Response:
+async def get_service_logs(request: Request, ref: str, query: Query, env: Env) -> Response:
     """Stream a service's logs: 400 if neither stdout nor stderr is set, 404 if not found."""
     return _stream_response(request, read_service_logs(env, ref, _parse_options(query)))
 
 
 @router.get("/tasks/{ref}/logs")
-async def get_task_logs(request: Request, ref: str, query: Query, env: Cluster) -> Response:
+async def get_task_logs(request: Request, ref: str, query: Query, env: Env) -> Response:
     """Stream a task's log: 400 if neither stdout nor stderr is set, 404 if not found."""
     return _stream_response(request, read_task_logs(env, ref, _parse_options(query)))
 
@@ -55,7 +60,7 @@ async def get_task_logs(request: Request, ref: str, query: Query, env: Cluster) 
         },
     ),
 )
-async def get_stack_logs(name: str, query: Query, env: Cluster) -> Response:
+async def get_stack_logs(name: str, query: Query, env: Env) -> Response:
     """Stream the lines of a stack's services in order of time."""
     options, search = _parse_options(query), query.text("search")
     lines = read_stack_logs(env, name, query.texts("service"), options, search)
@@ -70,7 +75,7 @@ async def get_stack_logs(name: str, query: Query, env: Cluster) -> Response:
         query={"task": (str, "Only the task with this id."), **_LINES_QUERY},
     ),
 )
-async def get_service_log_lines(ref: str, query: Query, env: Cluster) -> Response:
+async def get_service_log_lines(ref: str, query: Query, env: Env) -> Response:
     """Stream the lines of a service's tasks in order of time."""
     options, search = _parse_options(query), query.text("search")
     lines = read_service_lines(env, ref, query.text("task"), options, search)

@@ -2,22 +2,25 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Annotated, Final
 
-from fastapi import APIRouter, Request
+from fastapi import APIRouter, Depends, Request
 from starlette.responses import Response
 
 from manager.access.store import restrict
+from manager.monitoring.env import MonitoringEnv
 from manager.monitoring.metrics import render_metrics
 from manager.monitoring.readiness import check_ready
 from manager.monitoring.stats.metrics import render_usage_metrics
 from manager.monitoring.stats.routes import find_stats
 from manager.reporting.metrics import MEDIA_TYPE
-from manager.routing.dependencies import Cluster, Manager
+from manager.routing.dependencies import Manager, get_cluster_env
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import PermissionDenied
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
+
+Env = Annotated[MonitoringEnv, Depends(get_cluster_env)]
 
 router = APIRouter()
 
@@ -39,7 +42,7 @@ async def ready(env: Manager) -> JsonResponse:
 
 
 @router.get("/metrics", openapi_extra=describe(str, media_type="text/plain"))
-async def metrics(request: Request, env: Manager, cluster: Cluster) -> Response:
+async def metrics(request: Request, env: Manager, cluster: Env) -> Response:
     """Return the metrics in Prometheus' format. The leader adds the cluster's resource usage."""
     # The health port has no login, so it shows everything. Other listeners filter.
     if HEALTH_PORT_KEY not in request.scope["state"]:

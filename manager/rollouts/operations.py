@@ -20,7 +20,7 @@ from manager.rollouts.core.changes import (
 from manager.rollouts.core.history import get_strategy_name
 from manager.rollouts.core.machine import RolloutCommand, apply_command
 from manager.rollouts.core.state_id import STATE_ID_SCHEMA, compute_state_id, is_failing
-from manager.routing.env import ClusterEnv
+from manager.rollouts.env import RolloutsEnv
 from manager.services.revisions import admit_revision, with_revision
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
@@ -53,19 +53,19 @@ class NoRollout(NotFound):
         )
 
 
-def inspect_rollout(env: ClusterEnv, ref: str) -> RolloutStatus:
+def inspect_rollout(env: RolloutsEnv, ref: str) -> RolloutStatus:
     """Return the status of a service's last rollout. Errors: NoSuchService, NoRollout."""
     view = env.store.view()
     return _to_api(env, view, _resolve_rollout(view, ref))
 
 
-def list_rollouts(env: ClusterEnv) -> list[RolloutStatus]:
+def list_rollouts(env: RolloutsEnv) -> list[RolloutStatus]:
     """Return the rollouts in progress."""
     view = env.store.view()
     return [_to_api(env, view, rollout) for rollout in view.rollouts if not rollout.is_finished]
 
 
-def list_rollout_results(env: ClusterEnv, ref: str) -> list[RolloutResult]:
+def list_rollout_results(env: RolloutsEnv, ref: str) -> list[RolloutResult]:
     """Return the results of a service's past rollouts, newest first. Errors: NoSuchService."""
     view = env.store.view()
     rollout = view.rollouts.get(resolve_service(view.services, ref).id)
@@ -77,7 +77,7 @@ def list_rollout_results(env: ClusterEnv, ref: str) -> list[RolloutResult]:
     return results
 
 
-def get_rollout_series(env: ClusterEnv, ref: str) -> RolloutSeries:
+def get_rollout_series(env: RolloutsEnv, ref: str) -> RolloutSeries:
     """Return the traffic of a service's last rollout; no points if this manager has recorded none.
 
     Errors:  NoSuchService.
@@ -96,7 +96,7 @@ def get_rollout_series(env: ClusterEnv, ref: str) -> RolloutSeries:
 
 
 async def control_rollout(
-    env: ClusterEnv,
+    env: RolloutsEnv,
     ref: str,
     command: RolloutCommand,
     revision: int = 0,
@@ -132,7 +132,7 @@ async def control_rollout(
     return inspect_rollout(env, ref)
 
 
-async def retry_rollout(env: ClusterEnv, ref: str, principal: Principal) -> RolloutStatus:
+async def retry_rollout(env: RolloutsEnv, ref: str, principal: Principal) -> RolloutStatus:
     """Restart the last aborted rollout from its first step.
 
     Errors:  NoSuchService, NoRollout, NothingToRetry, InvalidSpec, UntrustedImage; any error of
@@ -195,7 +195,7 @@ def _resolve_rollout(view: View | Transaction, ref: str) -> Rollout:
     return rollout
 
 
-def _to_api(env: ClusterEnv, view: View, rollout: Rollout) -> RolloutStatus:
+def _to_api(env: RolloutsEnv, view: View, rollout: Rollout) -> RolloutStatus:
     service = view.services.require(rollout.id)
     canary_tasks, stable_tasks = split_canary_and_stable(view, service)
     if rollout.state is RolloutState.ABORTED:  # the service has its old spec again

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
-from fastapi import APIRouter, Request
+from typing import Annotated
+
+from fastapi import APIRouter, Depends, Request
 from msgspec.structs import replace
 
 from manager.rollouts.core.machine import RolloutCommand
+from manager.rollouts.env import RolloutsEnv
 from manager.rollouts.operations import (
     control_rollout,
     get_rollout_series,
@@ -14,7 +17,7 @@ from manager.rollouts.operations import (
     list_rollouts,
     retry_rollout,
 )
-from manager.routing.dependencies import Cluster, Query
+from manager.routing.dependencies import Query, get_cluster_env
 from manager.server.leader_proxy import IS_STALE_KEY
 from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import JsonResponse
@@ -22,31 +25,33 @@ from skep.api.http.openapi import describe
 from skep.api.http.principals import get_principal
 from skep.api.types.rollouts import RolloutResult, RolloutSeries, RolloutStatus
 
+Env = Annotated[RolloutsEnv, Depends(get_cluster_env)]
+
 router = APIRouter()
 _RETRY_COMMAND = "retry"
 
 
 @router.get("/cluster/rollouts", openapi_extra=describe(list[RolloutStatus]))
-async def get_rollouts(env: Cluster) -> JsonResponse:
+async def get_rollouts(env: Env) -> JsonResponse:
     """List the rollouts in progress."""
     return JsonResponse(list_rollouts(env))
 
 
 @router.get("/services/{ref}/rollout", openapi_extra=describe(RolloutStatus))
-async def get_rollout(request: Request, ref: str, env: Cluster) -> JsonResponse:
+async def get_rollout(request: Request, ref: str, env: Env) -> JsonResponse:
     """Show a service's last rollout."""
     is_stale = request.scope["state"].get(IS_STALE_KEY, False)
     return JsonResponse(replace(inspect_rollout(env, ref), IsStale=is_stale))
 
 
 @router.get("/services/{ref}/rollout/series", openapi_extra=describe(RolloutSeries))
-async def get_series(ref: str, env: Cluster) -> JsonResponse:
+async def get_series(ref: str, env: Env) -> JsonResponse:
     """Show the traffic of a service's last rollout over time."""
     return JsonResponse(get_rollout_series(env, ref))
 
 
 @router.get("/services/{ref}/rollouts", openapi_extra=describe(list[RolloutResult]))
-async def get_results(ref: str, env: Cluster) -> JsonResponse:
+async def get_results(ref: str, env: Env) -> JsonResponse:
     """List the results of a service's past rollouts."""
     return JsonResponse(list_rollout_results(env, ref))
 
@@ -63,7 +68,7 @@ async def get_results(ref: str, env: Cluster) -> JsonResponse:
     ),
 )
 async def post_rollout(
-    request: Request, ref: str, verb: str, env: Cluster, query: Query
+    request: Request, ref: str, verb: str, env: Env, query: Query
 ) -> JsonResponse:
     """Promote, pause, resume, abort or retry a rollout."""
     if verb == _RETRY_COMMAND:

@@ -1,35 +1,23 @@
-"""FastAPI dependencies that give routes their environments, which wiring.py sets on the app."""
+"""FastAPI dependencies that give routes their environments, and a request's query and body.
+
+All are coroutine functions, since FastAPI runs other dependencies in a thread pool.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from dataclasses import replace
 from functools import partial
 from typing import Annotated, Any
 
 from fastapi import Depends, Request
 
-from manager.access.audited_store import AuditedStore
-from manager.access.store import (
-    _concerns_stacks,
-    _guard_against_lockout,
-    restrict,
-)
-from manager.monitoring.events.env import EventsEnv
 from manager.raft.leadership import ApiRequest, ApiResponse
 from manager.routing.env import ClusterEnv, ManagerEnv
 from manager.routing.local_call import serve_local
 from skep.api.http.bodies import build_body_reader
-from skep.api.http.principals import get_access_request, get_annotations
 from skep.api.http.query import Arguments, parse_query
 
-Query = Annotated[Arguments, Depends(parse_query)]
-
-
-def body(kind: type[Any], *, optional: bool = False) -> Any:
-    """Return the dependency that decodes a JSON body, as `api.http.bodies.body` does."""
-    return Depends(build_body_reader(kind, optional=optional))
-
+CallApi = Callable[[ApiRequest], Awaitable[ApiResponse]]
 
 DIFF_QUERY = {
     "from": (int, "The older revision; by default the one before `to`."),
@@ -37,37 +25,33 @@ DIFF_QUERY = {
 }
 
 
-"""The parameter of each change of users, credentials, grants or the policy."""
+async def get_cluster_env(request: Request) -> ClusterEnv:
+    """Return the environment, limited to the sender's rights.
+
+    It is an instance of every feature's subclass of `ClusterEnv`: see manager/app.py.
+    """
+    state = request.app.state
+    env: ClusterEnv = state.limit_env(state.cluster_env, request)
+    return env
 
 
-def _create_dependency(name: str) -> Callable[[Request], Awaitable[Any]]:
-    # A coroutine function, since FastAPI runs synchronous dependencies in a thread pool.
-    async def get_env(request: Request) -> Any:
-        return getattr(request.app.state, name)
-
-    return get_env
+async def get_manager_env(request: Request) -> ManagerEnv:
+    """Return the local manager's components."""
+    env: ManagerEnv = request.app.state.manager_env
+    return env
 
 
-async def _get_cluster_env(request: Request) -> ClusterEnv:
-    env: ClusterEnv = request.app.state.cluster_env
-    if (annotations := get_annotations(request.scope)) is not None:
-        # Beneath a restricted user's store, so that it sees only the changes that are admitted.
-        env = replace(env, store=AuditedStore(env.store, annotations))
-    checked = get_access_request(request.scope)
-    if checked is None:
-        return restrict(env, request)
-    if _concerns_stacks(checked.operation):
-        return restrict(env, request)
-    return _guard_against_lockout(env, request, checked)
-
-
-Cluster = Annotated[ClusterEnv, Depends(_get_cluster_env)]
-Events = Annotated[EventsEnv, Depends(_create_dependency("events_env"))]
-Manager = Annotated[ManagerEnv, Depends(_create_dependency("manager_env"))]
-
-
-async def _get_local_api(request: Request) -> Callable[[ApiRequest], Awaitable[ApiResponse]]:
+async def get_local_api(request: Request) -> CallApi:
+    """Return a function that sends an internal request to this application."""
     return partial(serve_local, request.app)
 
 
-LocalApi = Annotated[Callable[[ApiRequest], Awaitable[ApiResponse]], Depends(_get_local_api)]
+def body(kind: type[Any], *, optional: bool = False) -> Any:
+    """Return the dependency that decodes a JSON body, as `skep.api.http.bodies.body` does."""
+    return Depends(build_body_reader(kind, optional=optional))
+
+
+Cluster = Annotated[ClusterEnv, Depends(get_cluster_env)]
+Manager = Annotated[ManagerEnv, Depends(get_manager_env)]
+LocalApi = Annotated[CallApi, Depends(get_local_api)]
+Query = Annotated[Arguments, Depends(parse_query)]

@@ -10,14 +10,12 @@ from manager.raft.leadership import ApiRequest, ApiResponse
 from skep.api.http.principals import PRINCIPAL_KEY
 
 
-async def serve_local(app: ASGIApp, request: ApiRequest) -> ApiResponse:
-    """Serve an internal request of this manager, as if it had arrived on the API socket."""
-    return await _serve(app, request, {})
-
-
-async def _serve(app: ASGIApp, request: ApiRequest, state: dict[str, object]) -> ApiResponse:
+async def serve_local(
+    app: ASGIApp, request: ApiRequest, state: dict[str, object] | None = None
+) -> ApiResponse:
+    """Serve a request as if it had arrived on the API socket. `state` is added to its scope."""
     call = _AsgiCall(request.body)
-    await app(_build_scope(request, state), call.receive, call.send)
+    await app(_build_scope(request, state or {}), call.receive, call.send)
     if (task := asyncio.current_task()) is not None and task.cancelling():
         raise asyncio.CancelledError  # the app swallowed the cancellation as a client disconnect
     return call.response()

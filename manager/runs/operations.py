@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from dataclasses import dataclass
+
 from msgspec.structs import replace
 
 from manager.orchestrator.core.task_version import with_wire_version
@@ -21,7 +24,14 @@ from skep.api.types.runs import JobRunResponse, JobRunStatus, OneOffRequest, Run
 from skep.api.types.tasks import TaskState
 
 
-async def create_one_off(env: ClusterEnv, ref: str, request: OneOffRequest) -> RunTask:
+@dataclass(frozen=True, kw_only=True)
+class RunsEnv(ClusterEnv):
+    """Adds the leader's function that renews the lease of a one-off task."""
+
+    renew_one_off: Callable[[], Callable[[str], None] | None] = lambda: None
+
+
+async def create_one_off(env: RunsEnv, ref: str, request: OneOffRequest) -> RunTask:
     """Create a one-off task, which waits for `start_one_off` once its container exists.
 
     Errors:  NoSuchService, InvalidArgument, PermissionDenied; Conflict if the data is out of reach.
@@ -41,7 +51,7 @@ async def create_one_off(env: ClusterEnv, ref: str, request: OneOffRequest) -> R
     return describe_task(env.store.view(), task)
 
 
-async def start_one_off(env: ClusterEnv, ref: str) -> None:
+async def start_one_off(env: RunsEnv, ref: str) -> None:
     """Start a one-off task; a repetition does nothing. Errors: NoSuchTask, Conflict."""
 
     def change(tx: Transaction) -> None:
@@ -56,7 +66,7 @@ async def start_one_off(env: ClusterEnv, ref: str) -> None:
     await env.store.update(change)
 
 
-async def renew_one_off(env: ClusterEnv, ref: str) -> RunTask:
+async def renew_one_off(env: RunsEnv, ref: str) -> RunTask:
     """Extend a one-off task's lease, and return its state. Errors: NoSuchTask, Unavailable."""
     view = await env.store.read_current()
     task = _resolve_one_off(view.tasks, ref)
@@ -66,7 +76,7 @@ async def renew_one_off(env: ClusterEnv, ref: str) -> RunTask:
     return describe_task(view, task)
 
 
-async def remove_one_off(env: ClusterEnv, ref: str) -> None:
+async def remove_one_off(env: RunsEnv, ref: str) -> None:
     """Have a one-off task stopped and deleted. Errors: NoSuchTask, InvalidArgument."""
 
     def change(tx: Transaction) -> None:
@@ -82,7 +92,7 @@ def _resolve_one_off(rows: Rows[Task], ref: str) -> Task:
     return task
 
 
-async def run_job(env: ClusterEnv, ref: str) -> JobRunResponse:
+async def run_job(env: RunsEnv, ref: str) -> JobRunResponse:
     """Start a run of a job now. Errors: NoSuchService, InvalidArgument, Conflict."""
 
     def change(tx: Transaction) -> JobRunResponse:
@@ -96,7 +106,7 @@ async def run_job(env: ClusterEnv, ref: str) -> JobRunResponse:
     return await env.store.update(change)
 
 
-def inspect_job_run(env: ClusterEnv, ref: str, iteration: int | None) -> JobRunStatus:
+def inspect_job_run(env: RunsEnv, ref: str, iteration: int | None) -> JobRunStatus:
     """Return a job's run, by default the current one. Errors: NoSuchService, InvalidArgument."""
     view = env.store.view()
     return describe_run(view, resolve_service(view.services, ref), iteration, env.store.now_ns())

@@ -12,7 +12,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from manager.raft.leadership import ApiRequest, ApiResponse, LeaderClient, Leadership
 from manager.raft.outcomes import NotDone, NotLeader, OutcomeUnknown
-from manager.routing.local_call import _serve
+from manager.routing.local_call import serve_local
 from skep.api.access.control import PageNotFound
 from skep.api.access.operation import Operation, Server
 from skep.api.access.table import find_operation
@@ -264,7 +264,7 @@ async def serve_forwarded(app: ASGIApp, request: ApiRequest) -> ApiResponse:
     Errors:  NotDone if this manager is not the leader, and the request had no effect.
     """
     forwarded = ForwardedState()
-    response = await _serve(app, request, {FORWARDED_KEY: forwarded})
+    response = await serve_local(app, request, {FORWARDED_KEY: forwarded})
     if forwarded.not_done is not None:
         raise forwarded.not_done
     return response

@@ -10,7 +10,6 @@ from manager.gateway.core.certificate_admission import check_certificate
 from manager.orchestrator.claims.core.warnings import list_create_warnings
 from manager.orchestrator.core.cron_schedule import parse_schedule
 from manager.orchestrator.core.dependencies import check_cycles
-from manager.routing.env import ClusterEnv
 from manager.secrets.expiry.core.expiry import describe_expired_references
 from manager.services.core.services import check_service_spec
 from manager.services.references import (
@@ -27,7 +26,7 @@ from manager.state.objects.service import JobRun, Service
 from manager.state.queries.compatibility import get_level
 from manager.state.queries.revisions import record_revision
 from manager.state.queries.secret_versions import describe_older_versions
-from manager.trust.admission import ImageChange
+from manager.trust.admission import ImageChange, TrustEnv
 from skep.api.access.principal import SYSTEM, Principal
 from skep.api.ids import new_object_id
 from skep.api.types.services import ServiceCreateResponse, ServiceSpec
@@ -36,7 +35,7 @@ _GENERATED_NAME_ID_LENGTH = 10
 
 
 async def create_service(
-    env: ClusterEnv, spec: ServiceSpec, registry_auth: str = "", principal: Principal = SYSTEM
+    env: TrustEnv, spec: ServiceSpec, registry_auth: str = "", principal: Principal = SYSTEM
 ) -> ServiceCreateResponse:
     """Store a new service, whose tasks the orchestrator then creates.
 

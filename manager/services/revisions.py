@@ -13,7 +13,6 @@ from manager.orchestrator.core.kept_secrets import (
 )
 from manager.orchestrator.core.spec_versions import with_new_spec
 from manager.rollouts.core.changes import supersede_rollout
-from manager.routing.env import ClusterEnv
 from manager.services.core.revision_diff import diff_revisions
 from manager.services.references import check_ports, check_references
 from manager.services.trials import admit_image
@@ -31,7 +30,7 @@ from manager.state.queries.revisions import record_revision, revisions_of
 from manager.state.queries.rollouts import active_rollout, as_revision, with_revision_labels
 from manager.state.queries.secret_versions import find_newest_versions
 from manager.state.refs import resolve_service
-from manager.trust.admission import ImageAdmission, ImageChange
+from manager.trust.admission import ImageAdmission, ImageChange, TrustEnv
 from manager.upgrades.core.features import IMMEDIATE_ROLLBACKS, FeatureUnavailable
 from skep.api.access.principal import Principal
 from skep.api.errors import NotFound
@@ -49,7 +48,7 @@ class NoSuchRevision(NotFound):
         )
 
 
-async def list_revisions(env: ClusterEnv, ref: str) -> list[ServiceRevision]:
+async def list_revisions(env: TrustEnv, ref: str) -> list[ServiceRevision]:
     """Return the revisions of a service, newest first. Errors: NoSuchService."""
     view = env.store.view()
     service = resolve_service(view.services, ref)
@@ -78,7 +77,7 @@ def _render_revisions(view: View, service: Service) -> list[ServiceRevision]:
 
 
 async def roll_back_to_revision(
-    env: ClusterEnv,
+    env: TrustEnv,
     ref: str,
     number: int,
     principal: Principal,
@@ -119,7 +118,7 @@ async def roll_back_to_revision(
     return await env.store.update(change)
 
 
-async def admit_revision(env: ClusterEnv, service: Service, number: int) -> ImageAdmission:
+async def admit_revision(env: TrustEnv, service: Service, number: int) -> ImageAdmission:
     """Check the image of a revision. Errors: NoSuchRevision, UntrustedImage."""
     revision = _get_revision(env.store.view(), service, number)
     spec = as_revision(service, revision).spec

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from fastapi import APIRouter, Request
+from fastapi import APIRouter, Depends, Request
 from msgspec.structs import replace
 from starlette.responses import Response
 
-from manager.routing.dependencies import DIFF_QUERY, Cluster, Query, body
+from manager.rollouts.env import RolloutsEnv
+from manager.routing.dependencies import DIFF_QUERY, Query, body, get_cluster_env
 from manager.routing.object_version import parse_object_version
 from manager.services.api_versions import STATUS_SINCE, restrict_spec_to_version
 from manager.services.create import create_service
@@ -36,11 +37,13 @@ from skep.api.types.services import (
 )
 from skep.api.versions import get_api_version
 
+Env = Annotated[RolloutsEnv, Depends(get_cluster_env)]
+
 router = APIRouter()
 
 
 @router.get("/services", openapi_extra=describe_list(Service))
-async def get_services(env: Cluster, query: Query, request: Request) -> Response:
+async def get_services(env: Env, query: Query, request: Request) -> Response:
     """List services."""
     with_status = get_api_version(request) >= STATUS_SINCE and query.strict_boolean("status")
     page = parse_page(query, "service")
@@ -49,7 +52,7 @@ async def get_services(env: Cluster, query: Query, request: Request) -> Response
 
 @router.post("/services/create")
 async def post_service(
-    env: Cluster, request: Request, spec: Annotated[ServiceSpec, body(ServiceSpec)]
+    env: Env, request: Request, spec: Annotated[ServiceSpec, body(ServiceSpec)]
 ) -> JsonResponse:
     """Create a service: 409 if its name is taken."""
     auth = get_header(request.scope, b"x-registry-auth")
@@ -59,14 +62,14 @@ async def post_service(
 
 
 @router.get("/services/{ref}")
-async def get_service(ref: str, env: Cluster, query: Query) -> JsonResponse:
+async def get_service(ref: str, env: Env, query: Query) -> JsonResponse:
     """Show one service."""
     insert_defaults = query.strict_boolean("insertDefaults")
     return JsonResponse(await inspect_service(env, ref, insert_defaults=insert_defaults))
 
 
 @router.delete("/services/{ref}")
-async def delete_service(ref: str, env: Cluster) -> EmptyResponse:
+async def delete_service(ref: str, env: Env) -> EmptyResponse:
     """Remove a service."""
     await remove_service(env, ref)
     return EmptyResponse(200)
@@ -75,7 +78,7 @@ async def delete_service(ref: str, env: Cluster) -> EmptyResponse:
 @router.post("/services/{ref}/update")
 async def post_service_update(
     ref: str,
-    env: Cluster,
+    env: Env,
     query: Query,
     request: Request,
     spec: Annotated[ServiceSpec, body(ServiceSpec)],
@@ -99,13 +102,13 @@ async def post_service_update(
 
 
 @router.get("/services/{ref}/revisions", openapi_extra=describe(list[ServiceRevision]))
-async def get_revisions(ref: str, env: Cluster) -> JsonResponse:
+async def get_revisions(ref: str, env: Env) -> JsonResponse:
     """List a service's revisions, newest first."""
     return JsonResponse(await list_revisions(env, ref))
 
 
 @router.get("/services/{ref}/diff", openapi_extra=describe(RevisionDiff, query=DIFF_QUERY))
-async def get_service_diff(ref: str, env: Cluster, query: Query) -> JsonResponse:
+async def get_service_diff(ref: str, env: Env, query: Query) -> JsonResponse:
     """Compare two revisions of a service."""
     old, new = query.integer("from"), query.integer("to")
     return JsonResponse(compare_service_revisions(env, ref, old, new))
@@ -122,7 +125,7 @@ async def get_service_diff(ref: str, env: Cluster, query: Query) -> JsonResponse
     ),
 )
 async def post_revision(
-    ref: str, number: int, env: Cluster, request: Request, query: Query
+    ref: str, number: int, env: Env, request: Request, query: Query
 ) -> JsonResponse:
     """Roll a service back to an earlier revision."""
     restores = query.strict_boolean("restoreSecrets") if query.text("restoreSecrets") else None

@@ -28,6 +28,7 @@ from manager.orchestrator.core.update_order import keep_unset_order
 from manager.rollouts.analysis.core.monitor import RolloutMonitor
 from manager.rollouts.core.admission import admit_rollout
 from manager.rollouts.core.changes import abort, record_service_change
+from manager.rollouts.env import RolloutsEnv
 from manager.routing.env import ClusterEnv
 from manager.secrets.expiry.core.expiry import describe_expired_references
 from manager.services.core.services import check_service_spec
@@ -81,7 +82,7 @@ class AuthSource(StrEnum):
 
 
 async def update_service(
-    env: ClusterEnv,
+    env: RolloutsEnv,
     ref: str,
     version: int,
     spec: ServiceSpec,
@@ -137,7 +138,7 @@ async def update_service(
 
 
 def _restore_hidden_values(
-    env: ClusterEnv, ref: str, version: int, spec: ServiceSpec
+    env: RolloutsEnv, ref: str, version: int, spec: ServiceSpec
 ) -> ServiceSpec:
     """Undo the redaction of an inspected spec, which `docker service scale` sends back."""
     if env.rights is UNRESTRICTED:
@@ -219,7 +220,7 @@ def _list_stored_specs(services: list[Service]) -> list[ServiceSpec]:
 
 
 async def roll_back_service(
-    env: ClusterEnv, ref: str, version: int, principal: Principal = SYSTEM
+    env: RolloutsEnv, ref: str, version: int, principal: Principal = SYSTEM
 ) -> ServiceUpdateResponse:
     """Swap a service's current and previous spec; if a rollout is in progress, abort it instead.
 
@@ -268,7 +269,7 @@ def build_rollback_response(
     return ServiceUpdateResponse(Warnings=warnings) if warnings else ServiceUpdateResponse()
 
 
-def _effective_version(env: ClusterEnv, service: Service, version: int) -> int:
+def _effective_version(env: RolloutsEnv, service: Service, version: int) -> int:
     def get_user_fields(state: Service) -> object:
         return without_count(state.spec), state.spec_version
 

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from manager.access.admission.core.references import check_new_contents
 from manager.access.core.redaction import hide_service_names
 from manager.rollouts.analysis.core.monitor import RolloutMonitor
-from manager.routing.env import ClusterEnv
+from manager.rollouts.env import RolloutsEnv
 from manager.secrets.complete_spec import complete_spec, move_options_to_labels
 from manager.secrets.generate.core.settings import is_generated
 from manager.stacks.apply import apply_spec
@@ -90,7 +90,7 @@ class JobInProgress(Conflict):
         )
 
 
-async def plan_stack(env: ClusterEnv, request: StackDeployRequest) -> StackPlan:
+async def plan_stack(env: RolloutsEnv, request: StackDeployRequest) -> StackPlan:
     """Return the changes and faults of a deploy, and change nothing. Errors: InvalidArgument."""
     request = await _prepare_request(env, request)
     plan = await _plan(env, request, await check_request_images(env, request))
@@ -104,7 +104,7 @@ async def plan_stack(env: ClusterEnv, request: StackDeployRequest) -> StackPlan:
     return replace(plan, Errors=[hide_service_names(e, view, env.rights) for e in plan.Errors])
 
 
-async def _prepare_request(env: ClusterEnv, request: StackDeployRequest) -> StackDeployRequest:
+async def _prepare_request(env: RolloutsEnv, request: StackDeployRequest) -> StackDeployRequest:
     """Check a request, and get the values of the secrets that have a source and need one."""
     stack = request.Spec
     check_stack_spec(stack)
@@ -146,7 +146,7 @@ def _check_content_rights(view: View, rights: Rights, stack: StackSpec) -> None:
         check_new_contents(view, rights, replace(spec, Labels=labels))
 
 
-async def _try_without_requests(env: ClusterEnv, request: StackDeployRequest) -> None:
+async def _try_without_requests(env: RolloutsEnv, request: StackDeployRequest) -> None:
     """Judge a restricted user's deploy before it reaches Vault or a registry. Errors: Forbidden."""
     stack = request.Spec
     if get_policy(env.store.view()) is None and not any(map(is_synced, stack.Secrets)):
@@ -162,7 +162,7 @@ def _complete_for_trial(spec: SecretSpec) -> SecretSpec:
     return replace(spec, Data=b"-") if is_synced(spec) or is_generated(spec) else spec
 
 
-async def _plan(env: ClusterEnv, request: StackDeployRequest, images: StackImages) -> StackPlan:
+async def _plan(env: RolloutsEnv, request: StackDeployRequest, images: StackImages) -> StackPlan:
     try:
         return await env.store.dry_run(
             lambda tx: _try_deploy(tx, request, images, env.rollout_monitor())
@@ -175,7 +175,7 @@ async def _plan(env: ClusterEnv, request: StackDeployRequest, images: StackImage
 
 
 async def deploy_stack(
-    env: ClusterEnv, request: StackDeployRequest, principal: Principal
+    env: RolloutsEnv, request: StackDeployRequest, principal: Principal
 ) -> StackDeployResponse:
     """Write all of a stack's changes and its new revision, or nothing.
 

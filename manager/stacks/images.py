@@ -7,14 +7,13 @@ from collections.abc import Mapping, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from manager.routing.env import ClusterEnv
 from manager.stacks.changeset import Changeset
 from manager.stacks.services import inherit_from
 from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner
 from manager.state.objects.stack import SavedService, StackSnapshot
 from manager.state.queries.image_registry import get_registry
-from manager.trust.admission import ImageAdmission, ImageChange, check_changes
+from manager.trust.admission import ImageAdmission, ImageChange, TrustEnv, check_changes
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import StackDeployRequest
@@ -54,7 +53,7 @@ class StackImages(Struct, frozen=True):
         return spec if admission is None else admission.pin(spec)
 
 
-async def check_request_images(env: ClusterEnv, request: StackDeployRequest) -> StackImages:
+async def check_request_images(env: TrustEnv, request: StackDeployRequest) -> StackImages:
     """Check the images that a deploy would change. A tag keeps the digest that it is pinned to."""
     changes = [
         _to_change(env, SavedService(spec, request.RegistryAuth.get(spec.Name, "")))
@@ -69,12 +68,12 @@ async def check_request_images(env: ClusterEnv, request: StackDeployRequest) -> 
     )
 
 
-async def check_snapshot_images(env: ClusterEnv, snapshot: StackSnapshot) -> StackImages:
+async def check_snapshot_images(env: TrustEnv, snapshot: StackSnapshot) -> StackImages:
     """Check the images that a rollback would change."""
     return await _check(env, [_to_change(env, saved) for saved in snapshot.services.values()])
 
 
-def _to_change(env: ClusterEnv, saved: SavedService) -> ImageChange:
+def _to_change(env: TrustEnv, saved: SavedService) -> ImageChange:
     service = env.store.view().services.find(name=saved.spec.Name)
     # Admission does not see a service that has a fault, but its image is verified all the same.
     if service is None or (
@@ -87,6 +86,6 @@ def _to_change(env: ClusterEnv, saved: SavedService) -> ImageChange:
     return ImageChange(saved.spec, saved.registry_auth or stored_auth, service)
 
 
-async def _check(env: ClusterEnv, changes: Sequence[ImageChange]) -> StackImages:
+async def _check(env: TrustEnv, changes: Sequence[ImageChange]) -> StackImages:
     names = (change.spec.Name for change in changes)
     return StackImages(dict(zip(names, await check_changes(env, changes), strict=True)))

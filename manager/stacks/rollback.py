@@ -8,7 +8,6 @@ from msgspec.structs import replace
 
 from manager.access.core.redaction import hide_service_names
 from manager.orchestrator.core.immediate import make_immediate
-from manager.routing.env import ClusterEnv
 from manager.stacks.apply import apply_snapshot
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.admission import check_deadline
@@ -31,6 +30,7 @@ from manager.stacks.transitions import store_revision, undo_deploy
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import StackRevision, StackSnapshot
 from manager.state.queries.stacks import find_latest, list_revisions, list_services
+from manager.trust.admission import TrustEnv
 from skep.api.access.principal import Principal
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import Conflict, NotFound
@@ -44,7 +44,7 @@ from skep.api.types.stacks import (
 
 
 async def plan_rollback(
-    env: ClusterEnv, stack: str, request: StackRollbackRequest
+    env: TrustEnv, stack: str, request: StackRollbackRequest
 ) -> StackRollbackPlan:
     """Return the changes and faults of a rollback. Errors: NotFound, DeployInProgress."""
     check_deadline(request.Deadline)
@@ -60,7 +60,7 @@ async def plan_rollback(
 
 
 async def roll_back_stack(
-    env: ClusterEnv, stack: str, request: StackRollbackRequest, principal: Principal
+    env: TrustEnv, stack: str, request: StackRollbackRequest, principal: Principal
 ) -> StackDeployResponse:
     """Deploy an earlier revision again. Without a number, undo a deploy in progress instead.
 

@@ -1,38 +1,36 @@
 """Routes under /stacks."""
 
 from __future__ import annotations
-from fastapi import APIRouter
-from fastapi import Request
+
+from typing import Annotated
+
+from fastapi import APIRouter, Depends, Request
+
 from manager.monitoring.summaries.task_index import Indexes
-from manager.routing.dependencies import Cluster
-from manager.routing.dependencies import DIFF_QUERY
-from manager.routing.dependencies import Query
-from manager.routing.dependencies import body
+from manager.rollouts.env import RolloutsEnv
+from manager.routing.dependencies import DIFF_QUERY, Query, body, get_cluster_env
 from manager.stacks.core.history import get_settings
-from manager.stacks.deploy import deploy_stack
-from manager.stacks.deploy import plan_stack
-from manager.stacks.rollback import plan_rollback
-from manager.stacks.rollback import roll_back_stack
-from manager.stacks.status import compare_stack_revisions
-from manager.stacks.status import list_history
-from manager.stacks.status import list_stacks
-from manager.stacks.status import report_stack
+from manager.stacks.deploy import deploy_stack, plan_stack
+from manager.stacks.rollback import plan_rollback, roll_back_stack
+from manager.stacks.status import compare_stack_revisions, list_history, list_stacks, report_stack
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
-from skep.api.http.principals import get_principal
-from skep.api.http.principals import get_rights
+from skep.api.http.principals import get_principal, get_rights
 from skep.api.types.revisions import RevisionDiff
-from skep.api.types.stacks import StackDeployRequest
-from skep.api.types.stacks import StackDeployResponse
-from skep.api.types.stacks import StackHistoryEntry
-from skep.api.types.stacks import StackPlan
-from skep.api.types.stacks import StackRollbackPlan
-from skep.api.types.stacks import StackRollbackRequest
-from skep.api.types.stacks import StackSettings
-from skep.api.types.stacks import StackStatus
-from typing import Annotated
+from skep.api.types.stacks import (
+    StackDeployRequest,
+    StackDeployResponse,
+    StackHistoryEntry,
+    StackPlan,
+    StackRollbackPlan,
+    StackRollbackRequest,
+    StackSettings,
+    StackStatus,
+)
+
+Env = Annotated[RolloutsEnv, Depends(get_cluster_env)]
 
 router = APIRouter()
 
@@ -42,32 +40,32 @@ _REVISION_QUERY = {"revision": (int, "The revision to show, instead of the newes
 
 
 @router.get("/stacks", openapi_extra=describe(list[StackStatus]))
-async def get_stacks(env: Cluster) -> JsonResponse:
+async def get_stacks(env: Env) -> JsonResponse:
     """List stacks."""
     return JsonResponse(list_stacks(env))
 
 
 @router.get("/stacks/{name}", openapi_extra=describe(StackStatus, query=_REVISION_QUERY))
-async def get_stack(name: str, env: Cluster, indexes: Indexes, query: Query) -> JsonResponse:
+async def get_stack(name: str, env: Env, indexes: Indexes, query: Query) -> JsonResponse:
     """Show a stack's services, and the progress or result of its deploy."""
     number = query.integer("revision", 0)
     return JsonResponse(await report_stack(env, name, number, indexes))
 
 
 @router.get("/stacks/{name}/revisions", openapi_extra=describe(list[StackHistoryEntry]))
-async def get_stack_revisions(name: str, env: Cluster) -> JsonResponse:
+async def get_stack_revisions(name: str, env: Env) -> JsonResponse:
     """List a stack's revisions, newest first."""
     return JsonResponse(list_history(env, name))
 
 
 @router.get("/stacks/{name}/settings", openapi_extra=describe(StackSettings))
-async def get_stack_settings(name: str, env: Cluster) -> JsonResponse:
+async def get_stack_settings(name: str, env: Env) -> JsonResponse:
     """Show the defaults and the project of a stack, or those that a new stack would get."""
     return JsonResponse(get_settings(await env.store.read_current(), name))
 
 
 @router.get("/stacks/{name}/diff", openapi_extra=describe(RevisionDiff, query=DIFF_QUERY))
-async def get_stack_diff(name: str, env: Cluster, query: Query, request: Request) -> JsonResponse:
+async def get_stack_diff(name: str, env: Env, query: Query, request: Request) -> JsonResponse:
     """Compare the services of two revisions of a stack."""
     if (rights := get_rights(request.scope)) is not UNRESTRICTED:
         rights.require("inspect", "service", name)
@@ -76,7 +74,7 @@ async def get_stack_diff(name: str, env: Cluster, query: Query, request: Request
 
 
 @router.post("/stacks/{name}/plan", openapi_extra=describe(StackPlan))
-async def post_stack_plan(name: str, env: Cluster, deploy: _DeployBody) -> JsonResponse:
+async def post_stack_plan(name: str, env: Env, deploy: _DeployBody) -> JsonResponse:
     """Show the changes and faults of a deploy, without changing anything."""
     _check_name(name, deploy)
     return JsonResponse(await plan_stack(env, deploy))
@@ -84,7 +82,7 @@ async def post_stack_plan(name: str, env: Cluster, deploy: _DeployBody) -> JsonR
 
 @router.post("/stacks/{name}/deploy", openapi_extra=describe(StackDeployResponse))
 async def post_stack_deploy(
-    name: str, env: Cluster, request: Request, deploy: _DeployBody
+    name: str, env: Env, request: Request, deploy: _DeployBody
 ) -> JsonResponse:
     """Start a deploy: 400 with all faults if there are any, 409 during another deploy."""
     _check_name(name, deploy)
@@ -94,7 +92,7 @@ async def post_stack_deploy(
 
 @router.post("/stacks/{name}/rollback", openapi_extra=describe(StackDeployResponse))
 async def post_stack_rollback(
-    name: str, env: Cluster, request: Request, rollback: _RollbackBody
+    name: str, env: Env, request: Request, rollback: _RollbackBody
 ) -> JsonResponse:
     """Deploy an earlier revision again, or undo the deploy in progress."""
     response = await roll_back_stack(env, name, rollback, get_principal(request.scope))
@@ -102,9 +100,7 @@ async def post_stack_rollback(
 
 
 @router.post("/stacks/{name}/rollback/plan", openapi_extra=describe(StackRollbackPlan))
-async def post_stack_rollback_plan(
-    name: str, env: Cluster, rollback: _RollbackBody
-) -> JsonResponse:
+async def post_stack_rollback_plan(name: str, env: Env, rollback: _RollbackBody) -> JsonResponse:
     """Show the changes, hazards and faults of a rollback, without changing anything."""
     return JsonResponse(await plan_rollback(env, name, rollback))
 

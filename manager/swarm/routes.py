@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from typing import Annotated
 
-from fastapi import APIRouter
+from fastapi import APIRouter, Depends
 from starlette.responses import Response
 
-from manager.routing.dependencies import Cluster, LocalApi, Manager, Query, body
+from manager.ca.issue import CaEnv
+from manager.routing.dependencies import LocalApi, Manager, Query, body, get_cluster_env
 from manager.routing.object_version import parse_object_version
 from manager.swarm.inspect import describe_swarm, inspect_swarm
 from manager.swarm.leave import leave
@@ -19,18 +20,20 @@ from skep.api.swarm_errors import SwarmNotLocked
 from skep.api.types.swarm import SwarmSpec
 from skep.process.tasks import run_to_completion
 
+Env = Annotated[CaEnv, Depends(get_cluster_env)]
+
 router = APIRouter()
 
 
 @router.get("/swarm")
-async def get_swarm(env: Cluster) -> JsonResponse:
+async def get_swarm(env: Env) -> JsonResponse:
     """Show the swarm with its join tokens."""
     return JsonResponse(await inspect_swarm(env))
 
 
 @router.post("/swarm/update")
 async def post_swarm(
-    env: Cluster, query: Query, spec: Annotated[SwarmSpec, body(SwarmSpec)]
+    env: Env, query: Query, spec: Annotated[SwarmSpec, body(SwarmSpec)]
 ) -> EmptyResponse:
     """Update the swarm's spec, and rotate join tokens or the unlock key."""
     rotations = RotationFlags(
@@ -43,7 +46,7 @@ async def post_swarm(
 
 
 @router.get("/swarm/unlockkey")
-async def get_unlock_key(env: Cluster) -> Response:
+async def get_unlock_key(env: Env) -> Response:
     """Show the key that unlocks managers."""
     key, lock_managers = reveal_unlock_key(env)
     response = JsonResponse(key)
@@ -59,14 +62,14 @@ async def get_unlock_key(env: Cluster) -> Response:
 
 
 @router.post("/swarm/leave")
-async def post_leave(env: Cluster, call_api: LocalApi, query: Query) -> EmptyResponse:
+async def post_leave(env: Env, call_api: LocalApi, query: Query) -> EmptyResponse:
     """Prepare this manager to leave the swarm: 503 without `force`."""
     await leave(env, call_api, force=query.boolean("force"))
     return EmptyResponse(200)
 
 
 @router.get("/info")
-async def get_info(env: Cluster, manager: Manager) -> JsonResponse:
+async def get_info(env: Env, manager: Manager) -> JsonResponse:
     """Return the manager's part of the swarm section of `docker info`."""
     has_leader = manager.leadership.leader_address is not None
     return JsonResponse(await describe_swarm(env, has_leader=has_leader))

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from functools import partial
 
-from manager.routing.env import ClusterEnv
+from manager.ca.issue import CaEnv
 from manager.state.cluster_object import get_cluster
 from skep.api.types.swarm import UnlockKeyResponse
 from skep.pki.tokens import format_unlock_key
 
 
 def reveal_unlock_key(
-    env: ClusterEnv,
+    env: CaEnv,
 ) -> tuple[UnlockKeyResponse, Callable[[], Awaitable[None]] | None]:
     """Return the unlock key, which is "" if autolock is off.
 

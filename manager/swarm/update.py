@@ -12,11 +12,11 @@ from manager.ca.change import (
     without_signing_key,
 )
 from manager.ca.core.token_expiry import check_ttl_label
+from manager.ca.issue import CaEnv
 from manager.gateway.core.acme_settings import check_acme_labels
 from manager.identity.core.settings import check_identity_labels
 from manager.identity.core.vault_settings import check_vault_labels
 from manager.rollouts.notifications.core import labels as notify_labels
-from manager.routing.env import ClusterEnv
 from manager.secrets.core.label_references import check_named_secrets
 from manager.state.cluster_object import get_cluster
 from manager.state.core.swarm_spec import merge_spec
@@ -40,9 +40,7 @@ class RotationFlags(Struct, frozen=True, kw_only=True):
     unlock_key: bool = False
 
 
-async def update_swarm(
-    env: ClusterEnv, version: int, spec: SwarmSpec, rotations: RotationFlags
-) -> None:
+async def update_swarm(env: CaEnv, version: int, spec: SwarmSpec, rotations: RotationFlags) -> None:
     """Update the swarm's spec, and rotate the selected tokens. May start a root CA rotation.
 
     Errors:  InvalidArgument, StaleVersion, FeatureUnavailable; ExternalIssuerFailed.

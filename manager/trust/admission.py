@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import Final
 
 from msgspec import Struct
@@ -36,6 +37,13 @@ TIMEOUT_S: Final = 20.0
 """The limit for all checks of one request. A follower waits 30 s for the leader's response."""
 _MAX_CONCURRENT_CHECKS: Final = 8
 _MAX_PROBLEM_LENGTH: Final = 1000
+
+
+@dataclass(frozen=True, kw_only=True)
+class TrustEnv(ClusterEnv):
+    """Adds the verifier of images' signatures."""
+
+    open_image_verifier: Callable[[], Awaitable[ImageVerifier]]
 
 
 class PolicyChanged(NotDone):
@@ -108,7 +116,7 @@ class ImageAdmission(Struct, frozen=True):
         return [*filter(None, (self.violation, self.reminder))]
 
 
-async def check_changes(env: ClusterEnv, changes: Sequence[ImageChange]) -> list[ImageAdmission]:
+async def check_changes(env: TrustEnv, changes: Sequence[ImageChange]) -> list[ImageAdmission]:
     """Return the decision for each change. An image that its service has already is not checked."""
     policy = get_policy(env.store.view())
     if policy is None:
@@ -128,7 +136,7 @@ async def check_changes(env: ClusterEnv, changes: Sequence[ImageChange]) -> list
     ]
 
 
-async def list_mirrors(env: ClusterEnv) -> Sequence[str]:
+async def list_mirrors(env: TrustEnv) -> Sequence[str]:
     """Return Docker Hub's mirrors for a report; none without a policy or with invalid settings."""
     if get_policy(env.store.view()) is not None:
         with suppress(InvalidArgument):
@@ -137,7 +145,7 @@ async def list_mirrors(env: ClusterEnv) -> Sequence[str]:
 
 
 async def check_images(
-    env: ClusterEnv, policy: TrustPolicy, changes: Sequence[ImageChange]
+    env: TrustEnv, policy: TrustPolicy, changes: Sequence[ImageChange]
 ) -> list[ImageAdmission]:
     """Return the decision for each image. Equal images with equal credentials are verified once."""
     verifier = await env.open_image_verifier()
@@ -172,7 +180,7 @@ async def check_images(
     return [task.result() for task in tasks]
 
 
-async def check_user_registry(env: ClusterEnv, image: Reference) -> None:
+async def check_user_registry(env: TrustEnv, image: Reference) -> None:
     """Refuse a registry that the user may not make the leader ask. Errors: PermissionDenied."""
     if (rights := env.rights) is not UNRESTRICTED:
         names = rights.scopes.by_name if rights.cluster.rights else rights.by_scope

@@ -8,13 +8,13 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.routing.env import ClusterEnv
 from manager.state.cluster_object import get_cluster
 from manager.state.core.transaction import Transaction
 from manager.trust.admission import (
     TIMEOUT_S,
     ImageAdmission,
     ImageChange,
+    TrustEnv,
     check_images,
     check_user_registry,
     try_verify,
@@ -37,7 +37,7 @@ class NoTrustPolicy(NotFound):
         super().__init__("the swarm has no trust policy: set one with `skep trust apply FILE`")
 
 
-def inspect_policy(env: ClusterEnv) -> TrustPolicy:
+def inspect_policy(env: TrustEnv) -> TrustPolicy:
     """Return the swarm's policy. Errors: NoTrustPolicy."""
     if (policy := get_policy(env.store.view())) is None:
         raise NoTrustPolicy
@@ -45,7 +45,7 @@ def inspect_policy(env: ClusterEnv) -> TrustPolicy:
 
 
 async def apply_policy(
-    env: ClusterEnv, policy: TrustPolicy, *, is_dry_run: bool = False
+    env: TrustEnv, policy: TrustPolicy, *, is_dry_run: bool = False
 ) -> TrustPolicyResponse:
     """Replace the policy, then verify the images of all services, which keep running.
 
@@ -79,7 +79,7 @@ async def apply_policy(
     return TrustPolicyResponse(IsChanged=is_changed, Warnings=warnings)
 
 
-async def remove_policy(env: ClusterEnv) -> None:
+async def remove_policy(env: TrustEnv) -> None:
     """Remove the policy. Errors: NoTrustPolicy."""
 
     def change(tx: Transaction) -> None:
@@ -91,7 +91,7 @@ async def remove_policy(env: ClusterEnv) -> None:
     await env.store.update(change)
 
 
-async def explain_verdict(env: ClusterEnv, image: str, auth: str) -> ImageVerdict:
+async def explain_verdict(env: TrustEnv, image: str, auth: str) -> ImageVerdict:
     """Verify an image as for a new service. Errors: NoTrustPolicy, InvalidReference."""
     policy, reference = inspect_policy(env), parse_normalized(image).with_default_tag()
     verifier = await env.open_image_verifier()

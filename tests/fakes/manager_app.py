@@ -8,10 +8,9 @@ import msgspec
 from fastapi import FastAPI
 from fastapi.middleware import Middleware
 
-from manager.app import create_manager_app
+from manager.app import AppEnv, create_manager_app
 from manager.overload.monitor import LoadMonitor
 from manager.raft.leadership import ApiRequest
-from manager.routing.env import ClusterEnv
 from manager.routing.local_call import serve_local
 from manager.server.app import list_leader_middleware
 from manager.state.replicated_store import ReplicatedStore
@@ -36,7 +35,7 @@ def list_middleware(
 
 
 def create_test_app(
-    env: ClusterEnv,
+    env: AppEnv,
     leadership: FakeLeadership | None = None,
     leader: FakeLeader | None = None,
     access: AccessControl = ALLOW_ALL,

@@ -9,10 +9,10 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
+from manager.app import AppEnv
 from manager.ca.external_issuer import CfsslIssuer
 from manager.ca.local_issuer import LocalIssuer
 from manager.logs.leader_logs import LeaderLogs
-from manager.routing.env import ClusterEnv
 from manager.state.core.migrate import SCHEMA
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import ManagerMember, Node
@@ -60,7 +60,7 @@ def _no_channel(address: str) -> Channel:
 
 
 class SmallCluster:
-    """A store, its log and members, and the `ClusterEnv` for operations on them."""
+    """A store, its log and members, and the `AppEnv` for operations on them."""
 
     def __init__(self) -> None:
         self.now_ns = NOW_NS
@@ -70,7 +70,7 @@ class SmallCluster:
         self.issuer = LocalIssuer()
         self.id_tokens = FakeIdTokenVerifier(lambda: self.now_ns)
         self.images = FakeImageVerifier()
-        self.env = ClusterEnv(
+        self.env = AppEnv(
             node_id="m1",
             store=self.store,
             rights=UNRESTRICTED,

@@ -16,8 +16,7 @@ from manager.access.logins.core.credentials import (
     redeem_token,
     validate_lifetime,
 )
-from manager.access.propagation import wait_for_nodes
-from manager.routing.env import ClusterEnv
+from manager.access.propagation import AccessEnv, wait_for_nodes
 from manager.state.core.transaction import Transaction
 from manager.state.objects.access import ACCESS_SETTINGS_ID
 from manager.state.queries.scopes import get_access_policy
@@ -28,14 +27,14 @@ from skep.api.types.logins import CertificateRequest, LoginResponse, TokenLoginR
 from skep.pki.certificates import to_der, to_pem, verify_csr
 
 
-async def log_in_with_token(env: ClusterEnv, request: TokenLoginRequest) -> LoginResponse:
+async def log_in_with_token(env: AccessEnv, request: TokenLoginRequest) -> LoginResponse:
     """Return a certificate for the user of a token. Errors: as `issue_certificate`."""
     token_id = compute_credential_id(request.Token.encode())
     return await issue_certificate(env, request, partial(redeem_token, token_id=token_id))
 
 
 async def issue_certificate(
-    env: ClusterEnv, request: CertificateRequest, authenticate: Callable[[Transaction], Login]
+    env: AccessEnv, request: CertificateRequest, authenticate: Callable[[Transaction], Login]
 ) -> LoginResponse:
     """Return a certificate for the user that `authenticate` returns, once all nodes accept it.
 

@@ -14,8 +14,7 @@ from manager.access.logins.core.tokens import (
     find_revocable_credential,
     list_valid_credentials,
 )
-from manager.access.propagation import wait_for_nodes
-from manager.routing.env import ClusterEnv
+from manager.access.propagation import AccessEnv, wait_for_nodes
 from manager.state.core.transaction import Transaction
 from manager.state.queries.scopes import get_access_policy
 from skep.api.access.credentials import ONE_TIME_TOKEN_PREFIX, TOKEN_PREFIX, compute_credential_id
@@ -36,7 +35,7 @@ _TOKEN_BYTES: Final = 32
 _NO_POLICY_WARNING: Final = "the token works only once the cluster has an access policy"
 
 
-def list_users(env: ClusterEnv) -> list[UserStatus]:
+def list_users(env: AccessEnv) -> list[UserStatus]:
     """Return all users, by name."""
     view, now_s = env.store.view(), env.store.now_ns() // SECOND_NS
     statuses = (
@@ -53,25 +52,25 @@ def list_users(env: ClusterEnv) -> list[UserStatus]:
     return sorted(statuses, key=lambda status: status.Name)
 
 
-async def create_user(env: ClusterEnv, spec: UserSpec) -> None:
+async def create_user(env: AccessEnv, spec: UserSpec) -> None:
     """Add a user. Errors: InvalidArgument, Conflict."""
     user_id = new_object_id()
     await env.store.update(lambda tx: users.create_user(tx, user_id, spec))
 
 
-async def update_user(env: ClusterEnv, name: str, change: GroupChange) -> AccessChangeResponse:
+async def update_user(env: AccessEnv, name: str, change: GroupChange) -> AccessChangeResponse:
     """Change a user's groups. Errors: NotFound, InvalidArgument."""
     return await _apply(
         env, lambda tx: users.change_groups(tx, users.require_user(tx, name), change)
     )
 
 
-async def revoke_user(env: ClusterEnv, name: str) -> AccessChangeResponse:
+async def revoke_user(env: AccessEnv, name: str) -> AccessChangeResponse:
     """Revoke all credentials of a user. Errors: NotFound."""
     return await _apply(env, lambda tx: users.revoke_user(tx, users.require_user(tx, name)))
 
 
-async def remove_user(env: ClusterEnv, name: str) -> AccessChangeResponse:
+async def remove_user(env: AccessEnv, name: str) -> AccessChangeResponse:
     """Remove a user, with the credentials and grants. Errors: NotFound."""
     return await _apply(env, lambda tx: users.remove_user(tx, users.require_user(tx, name)))
 
@@ -82,7 +81,7 @@ def generate_token(prefix: str) -> tuple[str, str]:
     return token, compute_credential_id(token.encode())
 
 
-async def create_token(env: ClusterEnv, caller: Caller, spec: TokenSpec) -> TokenResponse:
+async def create_token(env: AccessEnv, caller: Caller, spec: TokenSpec) -> TokenResponse:
     """Return a new token, and store its digest. Errors: as `add_token`."""
     token, token_id = generate_token(ONE_TIME_TOKEN_PREFIX if spec.OneTime else TOKEN_PREFIX)
     credential, user = await env.store.update(lambda tx: add_token(tx, caller, spec, token_id))
@@ -95,26 +94,26 @@ async def create_token(env: ClusterEnv, caller: Caller, spec: TokenSpec) -> Toke
     )
 
 
-def list_tokens(env: ClusterEnv, caller: Caller, user_name: str) -> list[CredentialStatus]:
+def list_tokens(env: AccessEnv, caller: Caller, user_name: str) -> list[CredentialStatus]:
     """Return valid tokens and certificates. Errors: NotFound, AdminRequired."""
     now_s = env.store.now_ns() // SECOND_NS
     return list_valid_credentials(env.store.view(), caller, user_name, now_s)
 
 
-async def revoke(env: ClusterEnv, caller: Caller, prefix: str) -> AccessChangeResponse:
+async def revoke(env: AccessEnv, caller: Caller, prefix: str) -> AccessChangeResponse:
     """Revoke a token or certificate by its id. Errors: NotFound, InvalidArgument."""
     return await _apply(
         env, lambda tx: revoke_credential(tx, find_revocable_credential(tx, caller, prefix))
     )
 
 
-async def log_out(env: ClusterEnv, caller: Caller) -> AccessChangeResponse:
+async def log_out(env: AccessEnv, caller: Caller) -> AccessChangeResponse:
     """Revoke the caller's own credential. Errors: InvalidArgument if it used none."""
     if not caller.credential_id:
         raise InvalidArgument("this client has not logged in, so there is nothing to revoke")
     return await revoke(env, caller, caller.credential_id)
 
 
-async def _apply(env: ClusterEnv, change: Callable[[Transaction], None]) -> AccessChangeResponse:
+async def _apply(env: AccessEnv, change: Callable[[Transaction], None]) -> AccessChangeResponse:
     await env.store.update(change)
     return AccessChangeResponse(Warnings=await wait_for_nodes(env))

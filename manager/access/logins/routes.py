@@ -8,7 +8,7 @@ from __future__ import annotations
 from contextlib import AbstractAsyncContextManager
 from typing import Annotated
 
-from fastapi import APIRouter, Request
+from fastapi import APIRouter, Depends, Request
 
 from manager.access.logins.certificates import log_in_with_token
 from manager.access.logins.core.tokens import Caller
@@ -24,8 +24,9 @@ from manager.access.logins.operations import (
     update_user,
 )
 from manager.access.logins.sessions import start_session_with_token
+from manager.access.propagation import AccessEnv
 from manager.access.store import FORCE_QUERY
-from manager.routing.dependencies import Cluster, Query, body
+from manager.routing.dependencies import Query, body, get_cluster_env
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.http.authentication import limit_failures
 from skep.api.http.bodies import EmptyResponse, JsonResponse
@@ -44,6 +45,8 @@ from skep.api.types.logins import (
     UserStatus,
 )
 
+Env = Annotated[AccessEnv, Depends(get_cluster_env)]
+
 router = APIRouter()
 
 _CHANGE = describe(AccessChangeResponse, query=FORCE_QUERY)
@@ -58,7 +61,7 @@ def limit_failed_logins(request: Request) -> AbstractAsyncContextManager[None]:
 
 @router.post("/cluster/access/login", openapi_extra=describe(LoginResponse))
 async def post_login(
-    env: Cluster, request: Request, login: Annotated[TokenLoginRequest, body(TokenLoginRequest)]
+    env: Env, request: Request, login: Annotated[TokenLoginRequest, body(TokenLoginRequest)]
 ) -> JsonResponse:
     """Exchange a token and a signing request for a certificate."""
     annotate(request.scope, method="token")
@@ -70,7 +73,7 @@ async def post_login(
 
 @router.post("/cluster/access/login/session", openapi_extra=describe(TokenResponse))
 async def post_session_login(
-    env: Cluster, request: Request, login: Annotated[SessionRequest, body(SessionRequest)]
+    env: Env, request: Request, login: Annotated[SessionRequest, body(SessionRequest)]
 ) -> JsonResponse:
     """Exchange a token for a session, which is a short-lived token."""
     annotate(request.scope, method="token")
@@ -81,20 +84,20 @@ async def post_session_login(
 
 
 @router.post("/cluster/access/logout", openapi_extra=describe(AccessChangeResponse))
-async def post_logout(env: Cluster, request: Request) -> JsonResponse:
+async def post_logout(env: Env, request: Request) -> JsonResponse:
     """Revoke the certificate or token of this request."""
     return JsonResponse(await log_out(env, _get_caller(request)))
 
 
 @router.get("/cluster/access/users", openapi_extra=describe(list[UserStatus]))
-async def get_users(env: Cluster) -> JsonResponse:
+async def get_users(env: Env) -> JsonResponse:
     """List the users."""
     return JsonResponse(list_users(env))
 
 
 @router.post("/cluster/access/users", openapi_extra=describe(None, status=201))
 async def post_user(
-    env: Cluster, request: Request, spec: Annotated[UserSpec, body(UserSpec)]
+    env: Env, request: Request, spec: Annotated[UserSpec, body(UserSpec)]
 ) -> EmptyResponse:
     """Create a user."""
     annotate(request.scope, name=spec.Name, groups=spec.Groups)
@@ -104,7 +107,7 @@ async def post_user(
 
 @router.post("/cluster/access/users/{name:path}/update", openapi_extra=_CHANGE)
 async def post_user_update(
-    env: Cluster, request: Request, name: str, change: Annotated[GroupChange, body(GroupChange)]
+    env: Env, request: Request, name: str, change: Annotated[GroupChange, body(GroupChange)]
 ) -> JsonResponse:
     """Change the groups of a user."""
     annotate(request.scope, added=change.Add, removed=change.Remove)
@@ -112,20 +115,20 @@ async def post_user_update(
 
 
 @router.post("/cluster/access/users/{name:path}/revoke", openapi_extra=_CHANGE)
-async def post_user_revoke(env: Cluster, name: str) -> JsonResponse:
+async def post_user_revoke(env: Env, name: str) -> JsonResponse:
     """Revoke all tokens and certificates of a user."""
     return JsonResponse(await revoke_user(env, name))
 
 
 @router.delete("/cluster/access/users/{name:path}", openapi_extra=_CHANGE)
-async def delete_user(env: Cluster, name: str) -> JsonResponse:
+async def delete_user(env: Env, name: str) -> JsonResponse:
     """Remove a user, with the credentials and the grants to the user's name."""
     return JsonResponse(await remove_user(env, name))
 
 
 @router.post("/cluster/access/tokens", openapi_extra=describe(TokenResponse, status=201))
 async def post_token(
-    env: Cluster, request: Request, spec: Annotated[TokenSpec, body(TokenSpec)]
+    env: Env, request: Request, spec: Annotated[TokenSpec, body(TokenSpec)]
 ) -> JsonResponse:
     """Create a token. Only this response shows it."""
     caller = _get_caller(request)
@@ -138,13 +141,13 @@ async def post_token(
 @router.get(
     "/cluster/access/credentials", openapi_extra=describe(list[CredentialStatus], query=_USER_QUERY)
 )
-async def get_credentials(env: Cluster, request: Request, query: Query) -> JsonResponse:
+async def get_credentials(env: Env, request: Request, query: Query) -> JsonResponse:
     """List valid tokens and certificates: the sender's own, or all for an administrator."""
     return JsonResponse(list_tokens(env, _get_caller(request), query.text("user")))
 
 
 @router.delete("/cluster/access/credentials/{ref}", openapi_extra=_CHANGE)
-async def delete_credential(env: Cluster, request: Request, ref: str) -> JsonResponse:
+async def delete_credential(env: Env, request: Request, ref: str) -> JsonResponse:
     """Revoke a token or certificate, and all that were obtained with it."""
     return JsonResponse(await revoke(env, _get_caller(request), ref))
 

@@ -16,22 +16,21 @@ from manager.access.logins.core.credentials import (
     redeem_token,
 )
 from manager.access.logins.operations import generate_token
-from manager.access.propagation import wait_for_nodes
-from manager.routing.env import ClusterEnv
+from manager.access.propagation import AccessEnv, wait_for_nodes
 from manager.state.core.transaction import Transaction
 from skep.api.access.credentials import TOKEN_PREFIX, compute_credential_id
 from skep.api.types.access import CredentialKind
 from skep.api.types.logins import SessionRequest, TokenResponse
 
 
-async def start_session_with_token(env: ClusterEnv, request: SessionRequest) -> TokenResponse:
+async def start_session_with_token(env: AccessEnv, request: SessionRequest) -> TokenResponse:
     """Return a session for the user of a token. Errors: as `issue_session`."""
     token_id = compute_credential_id(request.Token.encode())
     return await issue_session(env, 0, partial(redeem_token, token_id=token_id))
 
 
 async def issue_session(
-    env: ClusterEnv, ttl_s: int, authenticate: Callable[[Transaction], Login]
+    env: AccessEnv, ttl_s: int, authenticate: Callable[[Transaction], Login]
 ) -> TokenResponse:
     """Return a session for the user that `authenticate` returns, once all nodes accept it.
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 from functools import partial
 from typing import TypeVar
 
@@ -22,8 +23,8 @@ from manager.access.oidc.core.claims import (
 from manager.access.oidc.core.providers import describe_provider, get_lifetime_s
 from manager.access.oidc.core.tokens import IdToken, verify_nonce
 from manager.access.oidc.core.users import UserRefused, admit_user, record_refused_login
-from manager.access.propagation import wait_for_nodes
-from manager.routing.env import ClusterEnv
+from manager.access.oidc.interface import IdTokenVerifier
+from manager.access.propagation import AccessEnv, wait_for_nodes
 from manager.state.core.transaction import Transaction
 from manager.state.queries.scopes import get_access_policy
 from skep.api.errors import Conflict, InvalidArgument, NotFound
@@ -43,14 +44,21 @@ log = structlog.get_logger(__name__)
 T = TypeVar("T")
 
 
-def list_providers(env: ClusterEnv) -> list[LoginProvider]:
+@dataclass(frozen=True, kw_only=True)
+class OidcEnv(AccessEnv):
+    """Adds the verifier of ID tokens."""
+
+    id_tokens: IdTokenVerifier
+
+
+def list_providers(env: OidcEnv) -> list[LoginProvider]:
     """Return the public settings of the policy's providers."""
     policy = get_access_policy(env.store.view()) or AccessPolicy()
     return [describe_provider(provider) for provider in policy.Providers]
 
 
 async def log_in_with_id_token(
-    env: ClusterEnv, request: IdTokenLoginRequest, annotate: Callable[..., None]
+    env: OidcEnv, request: IdTokenLoginRequest, annotate: Callable[..., None]
 ) -> LoginResponse:
     """Return a certificate for a token's user. `annotate` adds facts to the audit record.
 
@@ -67,7 +75,7 @@ async def log_in_with_id_token(
 
 
 async def start_session_with_id_token(
-    env: ClusterEnv, request: IdTokenSessionRequest, annotate: Callable[..., None]
+    env: OidcEnv, request: IdTokenSessionRequest, annotate: Callable[..., None]
 ) -> TokenResponse:
     """Return a session for a person's token. Errors: as `log_in_with_id_token`."""
     provider = _require_provider(get_access_policy(env.store.view()), request.Provider)
@@ -82,7 +90,7 @@ async def start_session_with_id_token(
 
 
 async def _add_userinfo(
-    env: ClusterEnv, provider: Provider, token: IdToken, access_token: str
+    env: OidcEnv, provider: Provider, token: IdToken, access_token: str
 ) -> IdToken:
     """Complete a person's token: in the code flow, a provider may keep claims for `/userinfo`."""
     policy = get_access_policy(env.store.view()) or AccessPolicy()
@@ -101,7 +109,7 @@ async def _add_userinfo(
 
 
 async def _admit(
-    env: ClusterEnv,
+    env: OidcEnv,
     provider: Provider,
     token: IdToken,
     annotate: Callable[..., None],

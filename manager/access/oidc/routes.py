@@ -5,15 +5,16 @@ from __future__ import annotations
 from functools import partial
 from typing import Annotated
 
-from fastapi import APIRouter, Request
+from fastapi import APIRouter, Depends, Request
 
 from manager.access.logins.routes import limit_failed_logins
 from manager.access.oidc.login import (
+    OidcEnv,
     list_providers,
     log_in_with_id_token,
     start_session_with_id_token,
 )
-from manager.routing.dependencies import Cluster, body
+from manager.routing.dependencies import body, get_cluster_env
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
 from skep.api.http.principals import annotate
@@ -25,18 +26,20 @@ from skep.api.types.logins import (
 )
 from skep.api.types.providers import LoginProvider
 
+Env = Annotated[OidcEnv, Depends(get_cluster_env)]
+
 router = APIRouter()
 
 
 @router.get("/cluster/access/login/providers", openapi_extra=describe(list[LoginProvider]))
-async def get_providers(env: Cluster) -> JsonResponse:
+async def get_providers(env: Env) -> JsonResponse:
     """List the providers, with the settings that a client needs to get an ID token."""
     return JsonResponse(list_providers(env))
 
 
 @router.post("/cluster/access/login/oidc", openapi_extra=describe(LoginResponse))
 async def post_id_token_login(
-    env: Cluster, request: Request, login: Annotated[IdTokenLoginRequest, body(IdTokenLoginRequest)]
+    env: Env, request: Request, login: Annotated[IdTokenLoginRequest, body(IdTokenLoginRequest)]
 ) -> JsonResponse:
     """Exchange an ID token and a signing request for a certificate."""
     annotate(request.scope, method="oidc", provider=login.Provider)
@@ -48,7 +51,7 @@ async def post_id_token_login(
 
 @router.post("/cluster/access/login/oidc/session", openapi_extra=describe(TokenResponse))
 async def post_id_token_session_login(
-    env: Cluster,
+    env: Env,
     request: Request,
     login: Annotated[IdTokenSessionRequest, body(IdTokenSessionRequest)],
 ) -> JsonResponse:

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from fastapi import APIRouter, Request
+from typing import Annotated
+
+from fastapi import APIRouter, Depends, Request
 
 from manager.monitoring.events.core.filters import EventFilter
 from manager.monitoring.events.core.query import StreamQuery
+from manager.monitoring.events.env import EventsEnv
 from manager.monitoring.events.stream import ClusterEventStream, find_start
-from manager.routing.dependencies import Events, Query
+from manager.routing.dependencies import Query
 from skep.api.http.bodies import StreamResponse
 from skep.api.http.openapi import describe
 from skep.api.http.principals import get_principal, get_rights
@@ -24,11 +27,19 @@ _PARAMETERS = {
 }
 
 
+async def get_events_env(request: Request) -> EventsEnv:
+    """Return the sources of events."""
+    env: EventsEnv = request.app.state.events_env
+    return env
+
+
 @router.get(
     "/cluster/event-stream",
     openapi_extra=describe(ClusterEvent, media_type=_MEDIA_TYPE, query=_PARAMETERS),
 )
-async def get_event_stream(request: Request, env: Events, arguments: Query) -> StreamResponse:
+async def get_event_stream(
+    request: Request, env: Annotated[EventsEnv, Depends(get_events_env)], arguments: Query
+) -> StreamResponse:
     """Stream the events of objects, tasks and all nodes' containers, with cursors and gaps."""
     query = StreamQuery(
         start=find_start(env, arguments.text("cursor"), arguments.timestamp_ns("since")),

@@ -10,12 +10,13 @@ import structlog
 from msgspec.structs import replace
 
 from manager.autoscale.status import list_autoscalers
+from manager.monitoring.env import MonitoringEnv
 from manager.monitoring.overview.core.cluster import Voter
 from manager.monitoring.overview.core.manager_links import ManagerLink
 from manager.monitoring.overview.core.overview import Observations, build_overview
 from manager.monitoring.summaries.index_cache import TaskIndexCache
 from manager.relay.cut_off import explain_cut_off
-from manager.routing.env import ClusterEnv, ManagerEnv
+from manager.routing.env import ManagerEnv
 from manager.state.queries.scopes import get_access_policy
 from manager.swarm.status import get_cluster_status
 from manager.trust.admission import list_mirrors
@@ -26,7 +27,7 @@ log = structlog.get_logger(__name__)
 
 
 async def inspect_cluster(
-    env: ClusterEnv,
+    env: MonitoringEnv,
     manager: ManagerEnv,
     *,
     is_stale: bool,

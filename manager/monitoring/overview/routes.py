@@ -2,23 +2,28 @@
 
 from __future__ import annotations
 
-from fastapi import APIRouter, Request
+from typing import Annotated
 
+from fastapi import APIRouter, Depends, Request
+
+from manager.monitoring.env import MonitoringEnv
 from manager.monitoring.overview.inspect import inspect_cluster
 from manager.monitoring.summaries.task_index import Indexes
-from manager.routing.dependencies import Cluster, Manager
+from manager.routing.dependencies import Manager, get_cluster_env
 from manager.server.leader_proxy import IS_STALE_KEY
 from skep.api.audit.recorder import AuditRecorder
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
 from skep.api.types.overview import Overview
 
+Env = Annotated[MonitoringEnv, Depends(get_cluster_env)]
+
 router = APIRouter()
 
 
 @router.get("/cluster/overview", openapi_extra=describe(Overview))
 async def get_overview(
-    request: Request, env: Cluster, manager: Manager, indexes: Indexes
+    request: Request, env: Env, manager: Manager, indexes: Indexes
 ) -> JsonResponse:
     """List what is wrong in the cluster, and what is changing. Works without a leader."""
     is_stale = request.scope["state"].get(IS_STALE_KEY, False)

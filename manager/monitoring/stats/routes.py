@@ -9,13 +9,14 @@ from typing import Annotated, Any
 from fastapi import APIRouter, Depends, Request
 from starlette.responses import Response
 
+from manager.monitoring.env import MonitoringEnv
 from manager.monitoring.stats.core.query import StatsQuery
 from manager.monitoring.stats.core.render import StatsView
 from manager.monitoring.stats.listing import build_page, scan_nodes, scan_services, scan_tasks
 from manager.monitoring.stats.metrics import render_usage_metrics
 from manager.raft.outcomes import NotLeader
 from manager.reporting.metrics import MEDIA_TYPE
-from manager.routing.dependencies import Cluster, Manager, Query
+from manager.routing.dependencies import Manager, Query, get_cluster_env
 from manager.server.leader_proxy import FORWARDED_KEY
 from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import JsonResponse
@@ -23,13 +24,15 @@ from skep.api.http.openapi import describe
 from skep.api.types.cluster_stats import NodeStats, ServiceStats, SortKey, StatsPage, TaskStats
 from skep.transport.core.messages import MESSAGE_LIMIT_BYTES
 
+Env = Annotated[MonitoringEnv, Depends(get_cluster_env)]
+
 router = APIRouter()
 
 # A forwarded response is one gRPC message, which also holds the headers.
 _MAX_FORWARDED_BYTES = MESSAGE_LIMIT_BYTES - 4096
 
 
-async def find_stats(env: Cluster, manager: Manager) -> StatsView | None:
+async def find_stats(env: Env, manager: Manager) -> StatsView | None:
     """Return the current statistics; None unless this manager is the leader."""
     stats, clock = env.stats(), manager.clock
     if stats is None:
@@ -37,7 +40,7 @@ async def find_stats(env: Cluster, manager: Manager) -> StatsView | None:
     return StatsView(stats, env.store.view(), clock.now_s(), clock.now_ns())
 
 
-async def _require_stats(env: Cluster, manager: Manager) -> StatsView:
+async def _require_stats(env: Env, manager: Manager) -> StatsView:
     if (view := await find_stats(env, manager)) is None:
         raise NotLeader
     return view

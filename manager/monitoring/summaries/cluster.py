@@ -7,10 +7,10 @@ from collections.abc import Iterable
 
 from msgspec import Struct
 
+from manager.monitoring.env import MonitoringEnv
 from manager.monitoring.summaries.core.certificates import list_first_expiries
 from manager.monitoring.summaries.index_cache import TaskIndexCache
 from manager.reporting.stats_store import StatsStore
-from manager.routing.env import ClusterEnv
 from manager.state.core.query import View
 from manager.state.core.tables import NODES
 from manager.state.objects.secret import Secret
@@ -27,7 +27,7 @@ class _ReadyNodes(Struct, frozen=True):
 
 
 async def summarize_cluster(
-    env: ClusterEnv, cache: TaskIndexCache, secrets: Iterable[Secret], now_s: float
+    env: MonitoringEnv, cache: TaskIndexCache, secrets: Iterable[Secret], now_s: float
 ) -> ClusterSummary:
     """Return the totals. `secrets` are those that the user may list; `now_s` is monotonic."""
     async with cache.open(env.store) as (view, index):

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from enum import StrEnum
-from typing import Any, TypeVar
+from typing import Annotated, Any, TypeVar
 
-from fastapi import APIRouter, Request
+from fastapi import APIRouter, Depends, Request
 
+from manager.monitoring.env import MonitoringEnv
 from manager.monitoring.summaries import rights
 from manager.monitoring.summaries.cluster import summarize_cluster
 from manager.monitoring.summaries.core.query import DEFAULT_LIMIT, MAX_LIMIT, SummaryQuery
@@ -15,8 +16,7 @@ from manager.monitoring.summaries.secrets import summarize_secrets
 from manager.monitoring.summaries.services import summarize_services, summarize_stacks
 from manager.monitoring.summaries.task_index import Indexes
 from manager.monitoring.summaries.tasks import TaskCriteria, summarize_tasks
-from manager.routing.dependencies import Cluster, Manager, Query
-from manager.routing.env import ClusterEnv
+from manager.routing.dependencies import Manager, Query, get_cluster_env
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import JsonResponse
@@ -35,6 +35,8 @@ from skep.api.types.summaries import (
     TaskSummary,
 )
 
+Env = Annotated[MonitoringEnv, Depends(get_cluster_env)]
+
 router = APIRouter()
 
 _SelectionT = TypeVar("_SelectionT", bound=StrEnum)
@@ -52,7 +54,7 @@ def _describe_list(page: Any, searched: str, **filters: tuple[Any, str]) -> dict
 
 
 @router.get("/cluster/summary", openapi_extra=describe(ClusterSummary))
-async def get_cluster_summary(env: Cluster, manager: Manager, cache: Indexes) -> JsonResponse:
+async def get_cluster_summary(env: Env, manager: Manager, cache: Indexes) -> JsonResponse:
     """Show the totals of nodes, tasks and resources. Works without a leader."""
     if env.rights is UNRESTRICTED:
         secrets = env.store.view().secrets.scan()
@@ -65,7 +67,7 @@ async def get_cluster_summary(env: Cluster, manager: Manager, cache: Indexes) ->
     "/cluster/summary/stacks", openapi_extra=_describe_list(SummaryPage[StackSummary], "name")
 )
 async def list_stack_summaries(
-    request: Request, env: Cluster, cache: Indexes, query: Query
+    request: Request, env: Env, cache: Indexes, query: Query
 ) -> JsonResponse:
     """List a page of stacks by name."""
     _authorize(request, env, "StackInspect", query.text("ref"))
@@ -77,7 +79,7 @@ async def list_stack_summaries(
     openapi_extra=_describe_list(SummaryPage[ServiceSummary], "name or image", stack=_STACK),
 )
 async def list_service_summaries(
-    request: Request, env: Cluster, cache: Indexes, query: Query
+    request: Request, env: Env, cache: Indexes, query: Query
 ) -> JsonResponse:
     """List a page of services by name."""
     _authorize(request, env, "ServiceInspect", query.text("ref"))
@@ -97,7 +99,7 @@ async def list_service_summaries(
     ),
 )
 async def list_task_summaries(
-    request: Request, env: Cluster, cache: Indexes, query: Query
+    request: Request, env: Env, cache: Indexes, query: Query
 ) -> JsonResponse:
     """List a page of tasks by name, or of their problems, newest first."""
     criteria = TaskCriteria(
@@ -120,7 +122,7 @@ async def list_task_summaries(
         state=(NodeSelection, "The nodes to list; all by default."),
     ),
 )
-async def list_node_summaries(request: Request, env: Cluster, query: Query) -> JsonResponse:
+async def list_node_summaries(request: Request, env: Env, query: Query) -> JsonResponse:
     """List a page of nodes by name, managers first."""
     _authorize(request, env, "NodeInspect", query.text("ref"))
     state = _parse_state(query, NodeSelection)
@@ -130,13 +132,13 @@ async def list_node_summaries(request: Request, env: Cluster, query: Query) -> J
 @router.get(
     "/cluster/summary/secrets", openapi_extra=_describe_list(SummaryPage[SecretSummary], "name")
 )
-async def list_secret_summaries(request: Request, env: Cluster, query: Query) -> JsonResponse:
+async def list_secret_summaries(request: Request, env: Env, query: Query) -> JsonResponse:
     """List a page of secrets by name, each in its current version."""
     _authorize(request, env, "SecretInspect", query.text("ref"))
     return JsonResponse(await summarize_secrets(env, _parse(query)))
 
 
-def _authorize(request: Request, env: ClusterEnv, operation_name: str, ref: str) -> None:
+def _authorize(request: Request, env: MonitoringEnv, operation_name: str, ref: str) -> None:
     checked = get_access_request(request.scope)
     if ref and checked is not None and checked.rights is not UNRESTRICTED:
         rights.authorize_as(env, checked, operation_name, ref)

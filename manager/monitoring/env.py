@@ -1,0 +1,20 @@
+"""The dependencies of the overview, the summaries and the metrics."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from manager.access.oidc.login import OidcEnv
+from manager.autoscale.status import AutoscaleEnv
+from manager.health.core.reports import HealthReports
+from manager.reporting.stats_store import StatsStore
+from manager.rollouts.env import RolloutsEnv
+
+
+@dataclass(frozen=True, kw_only=True)
+class MonitoringEnv(RolloutsEnv, AutoscaleEnv, OidcEnv):
+    """Adds the leader's health reports and resource usage."""
+
+    health: Callable[[], HealthReports | None] = lambda: None
+    stats: Callable[[], StatsStore | None] = lambda: None
