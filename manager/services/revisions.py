@@ -166,7 +166,7 @@ def with_revision(
     return replace(with_new_spec(service, spec, tx.now_ns), registry_auth=revision.registry_auth)
 
 
-def compare_service_revisions(env: ClusterEnv, ref: str, old: int, new: int) -> RevisionDiff:
+def compare_service_revisions(env: TrustEnv, ref: str, old: int, new: int) -> RevisionDiff:
     """Compare two revisions of a service. Errors: NotFound."""
     view = env.store.view()
     service = resolve_service(view.services, ref)

@@ -18,7 +18,13 @@ from manager.state.core.service_spec import normalize_spec
 from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
-from manager.trust.admission import ImageAdmission, ImageChange, check_changes, has_new_image
+from manager.trust.admission import (
+    ImageAdmission,
+    ImageChange,
+    TrustEnv,
+    check_changes,
+    has_new_image,
+)
 from manager.trust.core.checks import get_policy
 from skep.api.access.redactor import hide_values
 from skep.api.access.rights import Rights
@@ -63,7 +69,7 @@ def try_hidden_update(
     return restored
 
 
-async def admit_image(env: ClusterEnv, change: ImageChange) -> ImageAdmission:
+async def admit_image(env: TrustEnv, change: ImageChange) -> ImageAdmission:
     """Check the image of one service. Errors: UntrustedImage, PermissionDenied."""
     if env.rights is not UNRESTRICTED and has_new_image(change) and get_policy(env.store.view()):
         await _try_service(env, change.spec, change.auth, change.service)
