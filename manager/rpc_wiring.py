@@ -16,7 +16,7 @@ from manager.identity.rpc import IdentityService
 from manager.leader.services import CurrentLeaderServices
 from manager.logs.rpc import LogsService
 from manager.raft.node import Consensus
-from manager.raft.transport.rpc import RaftService
+from manager.raft.rpc import RaftService
 from manager.relay.cut_off import get_node_name
 from manager.relay.rpc import RelayService
 from manager.server.control_rpc import ManagerControlService

@@ -25,13 +25,13 @@ from manager.lifecycle.process import ReadyNotice, run_process
 from manager.logs.leader_logs import LeaderLogs
 from manager.monitoring.events.env import EventsEnv
 from manager.monitoring.prometheus import PrometheusMetrics
+from manager.outbound.http_metrics_provider import HttpMetricsProvider
 from manager.overload.heartbeat_repeater import HeartbeatRepeater
 from manager.overload.monitor import LoadMonitor
 from manager.raft.node import Consensus
 from manager.raft.storage.keys import Keys
 from manager.raft.transport.grpc_transport import GrpcRaftTransport
 from manager.relay.cut_off import CutOffExplainer
-from manager.rollouts.http_metrics_provider import HttpMetricsProvider
 from manager.routing.env import ManagerEnv
 from manager.rpc_wiring import create_grpc_services
 from manager.server.app import list_leader_middleware

@@ -21,9 +21,9 @@ from manager.autoscale.queries import QueryPoller
 from manager.loops.controller import NEVER, run_controller
 from manager.loops.isolation import isolate
 from manager.orchestrator.core.replicated import get_replicas
+from manager.outbound.metrics_provider import MetricsProvider
 from manager.reporting.stats_store import StatsStore
 from manager.rollouts.analysis.core.reports import GatewayReports
-from manager.rollouts.metrics_provider import MetricsProvider
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View
 from manager.state.core.tables import SERVICES

@@ -11,7 +11,7 @@ import structlog
 from manager.autoscale.core.policy import AutoscalePolicy
 from manager.autoscale.core.reading import Reading, read_query_value
 from manager.outbound.credentials import read_credentials
-from manager.rollouts.metrics_provider import MetricsProvider
+from manager.outbound.metrics_provider import MetricsProvider
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import SkepError
 from skep.api.types.autoscale import Metric

@@ -20,14 +20,14 @@ from manager.orchestrator.drain.loop import DrainLoop, is_draining
 from manager.orchestrator.loop import OrchestrateLoop
 from manager.orchestrator.orphans import OrphanLoop
 from manager.orchestrator.task_reaper import ReapLoop
+from manager.outbound.metrics_provider import MetricsProvider
 from manager.rollouts.analysis.check_loop import AnalysisLoop
 from manager.rollouts.analysis.connection_loop import ConnectionAnalysisLoop
-from manager.rollouts.analysis.core.monitor import RolloutMonitor
 from manager.rollouts.analysis.request_loop import RequestAnalysisLoop
-from manager.rollouts.analysis.result_loop import RolloutResultLoop
 from manager.rollouts.loop import RolloutLoop
-from manager.rollouts.metrics_provider import MetricsProvider
+from manager.rollouts.metrics_store import RolloutMonitor
 from manager.rollouts.notifications.loop import NotificationLoop
+from manager.rollouts.result_loop import RolloutResultLoop
 from manager.rollouts.series import loop as series_loop
 from manager.scheduler.loop import ScheduleLoop
 from manager.secrets.generate import loop as renewal_loop

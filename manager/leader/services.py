@@ -28,15 +28,15 @@ from manager.logs.broker import LogBroker
 from manager.loops.on_demand import run_on_demand
 from manager.monitoring.stats.loop import StatsLoop
 from manager.nodes.role_loop import RoleLoop
+from manager.outbound.metrics_provider import MetricsProvider
 from manager.overload.announce import announce_overload
 from manager.overload.monitor import LoadMonitor
 from manager.raft.member_status import StatusSource
 from manager.raft.members import RaftMembers
 from manager.reporting.stats_store import StatsStore
-from manager.rollouts.analysis.core.monitor import RolloutMonitor
 from manager.rollouts.analysis.core.reports import GatewayReports
 from manager.rollouts.analysis.core.results import CheckResultCache
-from manager.rollouts.metrics_provider import MetricsProvider
+from manager.rollouts.metrics_store import RolloutMonitor
 from manager.runs.loop import OneOffLoop
 from manager.secrets.drivers import loop as driver_loop
 from manager.secrets.drivers.core.admission import is_plugin_secret

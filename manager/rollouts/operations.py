@@ -9,7 +9,6 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from manager.gateway.core.labels import PORT
-from manager.rollouts.analysis.core.monitor import get_rollout_metrics
 from manager.rollouts.analysis.core.smoke import check_smoke_test_passed
 from manager.rollouts.core.admission import admit_rollout
 from manager.rollouts.core.changes import (
@@ -21,6 +20,7 @@ from manager.rollouts.core.history import get_strategy_name
 from manager.rollouts.core.machine import RolloutCommand, apply_command
 from manager.rollouts.core.state_id import STATE_ID_SCHEMA, compute_state_id, is_failing
 from manager.rollouts.env import RolloutsEnv
+from manager.rollouts.metrics_store import get_rollout_metrics
 from manager.services.revisions import admit_revision, with_revision
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from manager.raft.core.managers import RaftMember
 from manager.raft.member_table import MemberAddress
 from manager.raft.membership import MembershipManager
-from manager.raft.transport.rpc import caller_node_id
+from manager.raft.rpc import caller_node_id
 from manager.state.core.state import FIRST_SCHEMA
 from protos.skep.v1.membership_pb2 import (
     JoinRequest,

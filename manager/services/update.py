@@ -25,10 +25,10 @@ from manager.orchestrator.core.dependencies import check_cycles
 from manager.orchestrator.core.kept_secrets import describe_kept_secrets, find_rollback_spec
 from manager.orchestrator.core.spec_versions import _next_job_run, next_spec_version, with_new_spec
 from manager.orchestrator.core.update_order import keep_unset_order
-from manager.rollouts.analysis.core.monitor import RolloutMonitor
 from manager.rollouts.core.admission import admit_rollout
 from manager.rollouts.core.changes import abort, record_service_change
 from manager.rollouts.env import RolloutsEnv
+from manager.rollouts.metrics_store import RolloutMonitor
 from manager.routing.env import ClusterEnv
 from manager.secrets.expiry.core.expiry import describe_expired_references
 from manager.services.core.services import check_service_spec

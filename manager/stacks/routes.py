@@ -6,13 +6,13 @@ from typing import Annotated
 
 from fastapi import APIRouter, Depends, Request
 
-from manager.monitoring.summaries.task_index import Indexes
 from manager.rollouts.env import RolloutsEnv
 from manager.routing.dependencies import DIFF_QUERY, Query, body, get_cluster_env
 from manager.stacks.core.history import get_settings
 from manager.stacks.deploy import deploy_stack, plan_stack
 from manager.stacks.rollback import plan_rollback, roll_back_stack
 from manager.stacks.status import compare_stack_revisions, list_history, list_stacks, report_stack
+from manager.tasks.dependencies import Indexes
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import JsonResponse

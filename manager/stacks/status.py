@@ -7,7 +7,6 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from manager.monitoring.summaries.index_cache import TaskIndexCache
 from manager.routing.env import ClusterEnv
 from manager.services.core.revision_diff import diff_revisions
 from manager.services.render import compute_service_status
@@ -17,6 +16,7 @@ from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
 from manager.state.queries.stacks import NoSuchStack, find_latest, list_revisions, list_services
+from manager.tasks.index_cache import TaskIndexCache
 from skep.api.errors import NotFound
 from skep.api.types.revisions import RevisionDiff
 from skep.api.types.stacks import (

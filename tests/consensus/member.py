@@ -24,11 +24,11 @@ import uvloop
 from manager.raft.bootstrap import bootstrap_cluster, force_new_cluster
 from manager.raft.member_table import MemberAddress
 from manager.raft.node import Consensus
+from manager.raft.rpc import RaftService
 from manager.raft.settings import ConsensusSettings
 from manager.raft.storage.interface import StoredLog
 from manager.raft.storage.sqlite_storage import SqliteRaftStorage, create_log, has_log, open_log
 from manager.raft.transport.grpc_transport import GrpcRaftTransport
-from manager.raft.transport.rpc import RaftService
 from manager.server.membership_client import MembershipClient
 from manager.server.membership_rpc import MembershipService
 from skep.api.errors import SkepError

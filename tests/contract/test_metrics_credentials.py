@@ -12,7 +12,7 @@ import pytest
 from aiohttp import web
 
 from manager.outbound.credentials import NO_CREDENTIALS, parse_credentials
-from manager.rollouts.http_metrics_provider import HttpMetricsProvider
+from manager.outbound.http_metrics_provider import HttpMetricsProvider
 from skep.api.errors import InvalidArgument, SkepError, Unavailable
 from tests.contract.test_metrics_provider import server, vector
 from tests.integration.cluster.webhook_receiver import server_context, write_certificate

@@ -11,7 +11,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from manager.rollouts.http_metrics_provider import HttpMetricsProvider
+from manager.outbound.http_metrics_provider import HttpMetricsProvider
 from skep.api.errors import InvalidArgument, SkepError, Unavailable
 
 

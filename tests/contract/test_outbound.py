@@ -35,7 +35,7 @@ from manager.gateway.core.acme_settings import AcmeSettings
 from manager.gateway.core.orders import AcmeError
 from manager.outbound import http_client
 from manager.outbound.credentials import NO_CREDENTIALS
-from manager.rollouts.http_metrics_provider import HttpMetricsProvider
+from manager.outbound.http_metrics_provider import HttpMetricsProvider
 from skep.api.errors import InvalidArgument, NotFound, SkepError, Unavailable
 from skep.api.oidc.client import ProviderClient
 from skep.api.oidc.discovery import ProviderUnavailable

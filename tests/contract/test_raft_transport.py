@@ -17,11 +17,11 @@ import pytest_asyncio
 from structlog.testing import capture_logs
 
 from manager.raft.core.messages import Entry, Message, MessageKind, Snapshot, SnapshotMeta
+from manager.raft.rpc import RaftService
 from manager.raft.storage.interface import LogDamaged
 from manager.raft.transport import grpc_transport, stream
 from manager.raft.transport.grpc_transport import GrpcRaftTransport
 from manager.raft.transport.interface import MemberRemoved, SnapshotNotSent
-from manager.raft.transport.rpc import RaftService
 from manager.raft.transport.stream import Outbox
 from protos.errors import to_status_code, to_status_details, to_trailing_metadata
 from skep.api.errors import InvalidArgument

@@ -24,13 +24,13 @@ from manager.orchestrator.orphans import OrphanLoop
 from manager.orchestrator.task_reaper import ReapLoop
 from manager.rollouts.analysis.check_loop import AnalysisLoop
 from manager.rollouts.analysis.connection_loop import ConnectionAnalysisLoop
-from manager.rollouts.analysis.core.monitor import RolloutMonitor
 from manager.rollouts.analysis.core.reports import GatewayReports
 from manager.rollouts.analysis.core.results import CheckResultCache
 from manager.rollouts.analysis.request_loop import RequestAnalysisLoop
-from manager.rollouts.analysis.result_loop import RolloutResultLoop
 from manager.rollouts.loop import RolloutLoop
+from manager.rollouts.metrics_store import RolloutMonitor
 from manager.rollouts.notifications.loop import NotificationLoop
+from manager.rollouts.result_loop import RolloutResultLoop
 from manager.scheduler.loop import ScheduleLoop
 from manager.secrets.retention_loop import RetentionLoop
 from manager.services.create import create_service

@@ -13,9 +13,9 @@ from manager.dispatcher.agent_sessions import AgentSessions
 from manager.dispatcher.loop import DispatchLoop
 from manager.dispatcher.overlays import OverlayLoop
 from manager.leader.service_loops import create_service_loops
-from manager.rollouts.analysis.core.monitor import RolloutMonitor
 from manager.rollouts.analysis.core.reports import GatewayReports
 from manager.rollouts.analysis.core.results import CheckResultCache
+from manager.rollouts.metrics_store import RolloutMonitor
 from manager.runs.loop import OneOffLoop
 from manager.secrets.vault.loop import SyncLoop
 from manager.state.replicated_store import ReplicatedStore

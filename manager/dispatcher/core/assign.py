@@ -18,8 +18,8 @@ from manager.dispatcher.core.driver_values import DriverValues
 from manager.orchestrator.claims.core.task_mounts import with_kept_mounts
 from manager.orchestrator.core.reload_progress import get_reload_number
 from manager.state.core.command import Action
-from manager.state.core.interner import Interner
 from manager.state.core.query import Rows, View
+from manager.state.objects.interner import Interner
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task, TaskNetwork

@@ -14,11 +14,11 @@ from manager.monitoring.env import MonitoringEnv
 from manager.monitoring.overview.core.cluster import Voter
 from manager.monitoring.overview.core.manager_links import ManagerLink
 from manager.monitoring.overview.core.overview import Observations, build_overview
-from manager.monitoring.summaries.index_cache import TaskIndexCache
 from manager.relay.cut_off import explain_cut_off
 from manager.routing.env import ManagerEnv
 from manager.state.queries.scopes import get_access_policy
 from manager.swarm.status import get_cluster_status
+from manager.tasks.index_cache import TaskIndexCache
 from manager.trust.admission import list_mirrors
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.types.overview import Overview

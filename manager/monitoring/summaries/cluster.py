@@ -9,12 +9,12 @@ from msgspec import Struct
 
 from manager.monitoring.env import MonitoringEnv
 from manager.monitoring.summaries.core.certificates import list_first_expiries
-from manager.monitoring.summaries.index_cache import TaskIndexCache
 from manager.reporting.stats_store import StatsStore
 from manager.state.core.query import View
 from manager.state.core.tables import NODES
 from manager.state.objects.secret import Secret
 from manager.state.queries.node_status import is_up
+from manager.tasks.index_cache import TaskIndexCache
 from skep.api.types.cluster_stats import ResourceAmount
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.summaries import ClusterSummary

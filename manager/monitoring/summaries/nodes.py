@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from functools import partial
 
-from manager.monitoring.summaries.core.query import SummaryQuery
 from manager.monitoring.summaries.steps import render_page, select_by_name
 from manager.raft.core.managers import RaftMember
+from manager.reporting.search import SummaryQuery
 from manager.routing.env import ClusterEnv
 from manager.services.render import counts_as_running
 from manager.state.core.query import View

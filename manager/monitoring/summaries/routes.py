@@ -10,13 +10,13 @@ from fastapi import APIRouter, Depends, Request
 from manager.monitoring.env import MonitoringEnv
 from manager.monitoring.summaries import rights
 from manager.monitoring.summaries.cluster import summarize_cluster
-from manager.monitoring.summaries.core.query import DEFAULT_LIMIT, MAX_LIMIT, SummaryQuery
 from manager.monitoring.summaries.nodes import summarize_nodes
 from manager.monitoring.summaries.secrets import summarize_secrets
 from manager.monitoring.summaries.services import summarize_services, summarize_stacks
-from manager.monitoring.summaries.task_index import Indexes
 from manager.monitoring.summaries.tasks import TaskCriteria, summarize_tasks
+from manager.reporting.search import DEFAULT_LIMIT, MAX_LIMIT, SummaryQuery
 from manager.routing.dependencies import Manager, Query, get_cluster_env
+from manager.tasks.dependencies import Indexes
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import JsonResponse

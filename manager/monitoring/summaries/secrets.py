@@ -7,8 +7,8 @@ from collections.abc import Iterable
 from functools import partial
 from typing import Final
 
-from manager.monitoring.summaries.core.query import SummaryQuery
 from manager.monitoring.summaries.steps import render_page, select_by_name
+from manager.reporting.search import SummaryQuery
 from manager.routing.env import ClusterEnv
 from manager.secrets.core.label_references import SWARM_REFERRER
 from manager.secrets.core.usage import (

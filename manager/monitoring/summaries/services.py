@@ -5,10 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from functools import partial
 
-from manager.monitoring.summaries.core.query import SummaryQuery, get_image, get_image_name
-from manager.monitoring.summaries.core.task_index import TaskIndex
-from manager.monitoring.summaries.index_cache import TaskIndexCache
 from manager.monitoring.summaries.steps import iter_steps, render_page, select_by_name
+from manager.reporting.search import SummaryQuery, get_image, get_image_name
 from manager.routing.env import ClusterEnv
 from manager.services.list import get_mode_name
 from manager.stacks.status import require_revisions, to_history_entry
@@ -20,6 +18,8 @@ from manager.state.queries.rollout_reasons import is_halted
 from manager.state.queries.rollouts import is_latest_update
 from manager.state.queries.stacks import find_latest, list_services
 from manager.state.refs import resolve_service
+from manager.tasks.core.index import TaskIndex
+from manager.tasks.index_cache import TaskIndexCache
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.summaries import ServiceSummary, StackSummary, SummaryPage
 from skep.process.times import to_api_time

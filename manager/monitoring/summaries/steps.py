@@ -7,7 +7,7 @@ from itertools import islice
 from operator import itemgetter
 from typing import Final, TypeVar
 
-from manager.monitoring.summaries.core.query import to_natural_key
+from manager.reporting.search import to_natural_key
 from skep.api.types.summaries import RowT, SummaryPage
 from skep.process.time_slice import TimeSlice
 

@@ -9,13 +9,11 @@ from itertools import chain, islice
 
 from msgspec import Struct
 
-from manager.monitoring.summaries.core.query import SummaryQuery, get_image
-from manager.monitoring.summaries.core.task_entry import TaskEntry, get_recency_key
-from manager.monitoring.summaries.index_cache import TaskIndexCache
 from manager.monitoring.summaries.services import find_services
 from manager.monitoring.summaries.steps import iter_steps, render_page, select_by_name
 from manager.orchestrator.core.dirty import SideClassifier
 from manager.orchestrator.core.reload_progress import list_notified_ids
+from manager.reporting.search import SummaryQuery, get_image
 from manager.routing.env import ClusterEnv
 from manager.secrets.kinds import SECRET
 from manager.secrets.queries import resolve_versions
@@ -26,6 +24,8 @@ from manager.state.objects.owners import get_owner
 from manager.state.objects.task import Task
 from manager.state.queries.rollouts import active_rollout, stable_service
 from manager.state.refs import resolve
+from manager.tasks.core.index_entry import TaskEntry, get_recency_key
+from manager.tasks.index_cache import TaskIndexCache
 from manager.tasks.refs import resolve_task
 from manager.tasks.render import get_displayed_status
 from skep.api.types.summaries import SummaryPage, TaskSelection, TaskSummary

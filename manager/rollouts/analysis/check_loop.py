@@ -14,6 +14,7 @@ import structlog
 
 from manager.loops.controller import NEVER, run_controller
 from manager.outbound.credentials import read_credentials
+from manager.outbound.metrics_provider import MetricsProvider
 from manager.rollouts.analysis.core.connections import ConnectionReports
 from manager.rollouts.analysis.core.outcomes import (
     WEBHOOK,
@@ -42,7 +43,6 @@ from manager.rollouts.core.machine import (
     may_fail_on_checks,
     needs_smoke_test,
 )
-from manager.rollouts.metrics_provider import MetricsProvider
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View
 from manager.state.core.tables import ROLLOUTS

@@ -10,7 +10,7 @@ import asyncio
 import structlog
 
 from manager.loops.controller import NEVER, run_controller
-from manager.rollouts.metrics_provider import MetricsProvider
+from manager.outbound.metrics_provider import MetricsProvider
 from manager.rollouts.notifications.sender import NotificationSender
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View

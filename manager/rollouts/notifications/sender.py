@@ -9,7 +9,7 @@ from typing import Final
 import structlog
 
 from manager.outbound.credentials import read_credentials
-from manager.rollouts.metrics_provider import MetricsProvider
+from manager.outbound.metrics_provider import MetricsProvider
 from manager.rollouts.notifications.core import labels
 from manager.rollouts.notifications.core.messages import choose_format, render
 from manager.rollouts.notifications.core.queue import finish_notification

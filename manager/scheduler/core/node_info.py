@@ -8,7 +8,7 @@ from msgspec import Struct
 
 from manager.scheduler.core.requirements import HostPort, Requirements, ServiceVersion
 from manager.scheduler.core.resources import AvailableResources
-from manager.state.core.interner import Interner
+from manager.state.objects.interner import Interner
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
 from skep.api.types.resources import GenericResource

@@ -8,7 +8,7 @@ from typing import Any
 from msgspec import Struct, field, msgpack
 from msgspec.structs import replace
 
-from manager.state.core.interner import Interner
+from manager.state.objects.interner import Interner
 from manager.state.objects.meta import StoredObject
 from manager.state.objects.task import TaskNetwork
 from skep.api.types.host_networks import HostNetworks

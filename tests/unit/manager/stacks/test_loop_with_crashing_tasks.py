@@ -8,8 +8,8 @@ import pytest
 from msgspec.structs import replace
 
 from manager.monitoring.overview.core.overview import Observations, build_overview
-from manager.monitoring.summaries.core.task_index import TaskIndex
 from manager.state.objects.task import Task
+from manager.tasks.core.index import TaskIndex
 from skep.api.types.overview import Finding
 from skep.api.types.stacks import DeployState
 from skep.api.types.tasks import TaskState

@@ -6,9 +6,9 @@ from math import inf
 
 import pytest
 
-from manager.monitoring.summaries import index_cache
-from manager.monitoring.summaries.index_cache import TaskIndexCache
 from manager.state.objects.task import Task
+from manager.tasks import index_cache
+from manager.tasks.index_cache import TaskIndexCache
 from tests.fakes.small_cluster import small_cluster, until
 
 

@@ -6,7 +6,7 @@ from typing import Annotated
 
 from fastapi import Depends, Request
 
-from manager.monitoring.summaries.index_cache import TaskIndexCache
+from manager.tasks.index_cache import TaskIndexCache
 
 
 async def _get_cache(request: Request) -> TaskIndexCache:

@@ -8,8 +8,8 @@ from msgspec import Struct
 
 from manager.monitoring.overview.core.tasks import is_steady
 from manager.monitoring.stats.core.sums import get_resources
-from manager.monitoring.summaries.core.query import get_image_name, join_searchable
 from manager.orchestrator.core.reload_progress import get_reload_error
+from manager.reporting.search import get_image_name, join_searchable
 from manager.services.render import counts_as_desired, counts_as_running
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service

@@ -10,13 +10,13 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from manager.monitoring.overview.core.overview import Observations, build_overview
-from manager.monitoring.summaries.core.task_index import TaskIndex
 from manager.services.render import compute_service_status
 from manager.state.core.query import View
 from manager.state.core.state import empty_state
 from manager.state.objects.service import JobRun, Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import mark_down
+from manager.tasks.core.index import TaskIndex
 from skep.api.types.services import GlobalService, ReplicatedJob, ServiceMode, ServiceSpec
 from skep.api.types.tasks import TaskState, TaskStatus
 from tests.fakes.small_cluster import NOW_NS, worker_node

@@ -10,17 +10,17 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from manager.monitoring.overview.core.tasks import SlotCounts
-from manager.monitoring.summaries.core.task_entry import (
+from manager.state.core.query import View
+from manager.state.core.state import empty_state
+from manager.state.core.tables import NODES, SERVICES, TASKS, T, Table
+from manager.state.objects.service import Service
+from manager.tasks.core.index_entry import (
     TaskEntry,
     build_entry,
     get_node_inputs,
     get_recency_key,
     get_service_inputs,
 )
-from manager.state.core.query import View
-from manager.state.core.state import empty_state
-from manager.state.core.tables import NODES, SERVICES, TASKS, T, Table
-from manager.state.objects.service import Service
 from skep.api.types.summaries import TaskSelection
 
 

@@ -9,9 +9,9 @@ from itertools import count
 from math import inf
 from typing import Final
 
-from manager.monitoring.summaries.core.task_index import TaskIndex
 from manager.state.core.query import View
 from manager.state.interface import Store
+from manager.tasks.core.index import TaskIndex
 from skep.process.time_slice import TimeSlice
 
 _IDLE_S: Final = 120.0
