@@ -1,4 +1,4 @@
-"""HTTP clients for rollouts: Prometheus queries, analysis webhooks, and notifications.
+"""HTTP clients for Prometheus queries, analysis webhooks, and notifications.
 
 A URL may contain a password or a secret path, so error messages include only its host.
 """

@@ -1,4 +1,4 @@
-"""The interface to a rollout's external servers: Prometheus, webhooks, notification receivers."""
+"""The interface to Prometheus, analysis webhooks and the receivers of notifications."""
 
 from __future__ import annotations
 

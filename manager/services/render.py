@@ -16,6 +16,7 @@ from manager.state.objects.node import Node
 from manager.state.objects.service import Service as StoredService
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_up
+from manager.state.queries.task_state import counts_as_desired, counts_as_running
 from skep.api.types.cluster_networks import EndpointSpec
 from skep.api.types.objects import ObjectVersion
 from skep.api.types.services import JobStatus, Service, ServiceStatus
@@ -61,19 +62,6 @@ def to_api(
             NextExecution=to_api_time(next_ns) if next_ns else UNSET,
         ),
     )
-
-
-def counts_as_running(task: Task, node: Node | None) -> bool:
-    """Return whether a task's desired and actual state are running, on a node that is up."""
-    is_desired = task.desired_state <= TaskState.COMPLETE
-    return is_desired and task.status.State is TaskState.RUNNING and is_up(node)
-
-
-def counts_as_desired(task: Task) -> bool:
-    """Return whether a global service's task should run, or a global job's task is unfinished."""
-    if task.job_iteration is None:
-        return task.desired_state is TaskState.RUNNING
-    return task.desired_state is TaskState.COMPLETE and task.status.State is not TaskState.COMPLETE
 
 
 def compute_service_status(

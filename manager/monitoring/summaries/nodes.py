@@ -9,11 +9,11 @@ from manager.monitoring.summaries.steps import render_page, select_by_name
 from manager.raft.core.managers import RaftMember
 from manager.reporting.search import SummaryQuery
 from manager.routing.env import ClusterEnv
-from manager.services.render import counts_as_running
 from manager.state.core.query import View
 from manager.state.core.tables import NODES
 from manager.state.objects.node import Node
 from manager.state.queries.node_status import is_disconnected, is_up
+from manager.state.queries.task_state import counts_as_running
 from manager.state.refs import resolve
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.summaries import NodeSelection, NodeSummary, SummaryPage

@@ -20,6 +20,8 @@ STABLE_NS: Final = 10 * MINUTE_NS
 MAX_CRASHES: Final = 3
 """A slot whose tasks have failed this often in a row is crashing."""
 
+CRASH_LOOP_EXITS: Final = 2
+"""So many early exits in a row are a crash loop."""
 EARLY_EXIT_NS: Final = 10 * SECOND_NS
 """A task that ends within this time after its start counts as an early exit."""
 
@@ -77,3 +79,9 @@ def has_outlasted(task: Task, crashes: CrashCount, now_ns: int) -> bool:
 
 def _get_end_ns(task: Task, crashes: CrashCount) -> int:
     return crashes.last_ns + restart_policy(task.spec).delay_ns + STABLE_NS
+
+
+def is_steady(task: Task, *, is_node_up: bool) -> bool:
+    """Return whether a task fills its slot, whatever the time."""
+    is_crashing = task.consecutive_early_exits >= CRASH_LOOP_EXITS or is_in_slow_loop(task)
+    return is_node_up and task.status.State is TaskState.RUNNING and not is_crashing

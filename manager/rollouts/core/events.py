@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from manager.reporting.object_events import ObjectEvent
 from manager.state.core.apply import StoreEvent
-from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
-from manager.state.queries.rollout_reasons import is_halted
+from manager.state.queries.rollouts import has_progressed
 
 
 def to_rollout_event(service: Service, event: StoreEvent) -> ObjectEvent | None:
@@ -26,14 +25,3 @@ def to_rollout_event(service: Service, event: StoreEvent) -> ObjectEvent | None:
     }
     non_empty = {key: value for key, value in attributes.items() if value}
     return ObjectEvent("service", f"rollout_{rollout.state}", rollout.id, non_empty)
-
-
-def has_progressed(before: Rollout, after: Rollout) -> bool:
-    """Return whether a change of a rollout triggers an event and a notification."""
-    return _progress_key(before) != _progress_key(after)
-
-
-def _progress_key(rollout: Rollout) -> tuple[object, ...]:
-    # Ignore the canary weight while a step starts: in a global service, it rises with each node.
-    share = None if rollout.state is RolloutState.STARTING else rollout.share
-    return rollout.canary, rollout.state, rollout.step, share, is_halted(rollout)

@@ -14,6 +14,7 @@ from manager.state.objects.rollout import FULL_SET, FULL_SHARE, MATCH_SHARE, Rol
 from manager.state.objects.service import Service
 from manager.state.queries import rollout_reasons
 from manager.state.queries.revisions import get_revision
+from manager.state.queries.rollout_reasons import is_halted
 from skep.api.labels.tasks import with_task_labels
 
 _STACK_IMAGE_LABEL = "com.docker.stack.image"
@@ -111,3 +112,14 @@ def desired_canaries(rollout: Rollout, replicas: int) -> int:
 def is_kept_for_inspection(rollout: Rollout) -> bool:
     """Return whether the canary has failed, and `on-fail=pause` keeps it without traffic."""
     return rollout.pauses_on_failure and not rollout.share and rollout_reasons.is_halted(rollout)
+
+
+def has_progressed(before: Rollout, after: Rollout) -> bool:
+    """Return whether a change of a rollout triggers an event and a notification."""
+    return _progress_key(before) != _progress_key(after)
+
+
+def _progress_key(rollout: Rollout) -> tuple[object, ...]:
+    # Ignore the canary weight while a step starts: in a global service, it rises with each node.
+    share = None if rollout.state is RolloutState.STARTING else rollout.share
+    return rollout.canary, rollout.state, rollout.step, share, is_halted(rollout)

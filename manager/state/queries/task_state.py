@@ -14,7 +14,9 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from manager.state.core.transaction import Transaction
+from manager.state.objects.node import Node
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import is_up
 from skep.api.types.tasks import TaskState, TaskStatus
 from skep.process.times import to_api_time
 
@@ -87,3 +89,16 @@ def reject_task(tx: Transaction, task_id: str, reason: str) -> None:
         ContainerStatus=task.status.ContainerStatus,
     )
     tx.tasks.update(apply_status(task, status, now_ns))
+
+
+def counts_as_running(task: Task, node: Node | None) -> bool:
+    """Return whether a task's desired and actual state are running, on a node that is up."""
+    is_desired = task.desired_state <= TaskState.COMPLETE
+    return is_desired and task.status.State is TaskState.RUNNING and is_up(node)
+
+
+def counts_as_desired(task: Task) -> bool:
+    """Return whether a global service's task should run, or a global job's task is unfinished."""
+    if task.job_iteration is None:
+        return task.desired_state is TaskState.RUNNING
+    return task.desired_state is TaskState.COMPLETE and task.status.State is not TaskState.COMPLETE

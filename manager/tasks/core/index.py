@@ -6,10 +6,11 @@ The store's memos do not suffice here: one changed task discards those of its wh
 from __future__ import annotations
 
 from bisect import bisect_left, insort
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from typing import Final
 
-from manager.monitoring.overview.core.tasks import SlotCounts
+from msgspec import Struct
+
 from manager.state.core.query import View
 from manager.state.core.state import empty_state
 from manager.state.core.tables import NODES, SERVICES, TASKS, T, Table
@@ -170,3 +171,11 @@ class TaskIndex:
         if entry.service_id not in self._services:
             self._services[entry.service_id] = IndexedTasks()
         self._services[entry.service_id].add(entry)
+
+
+class SlotCounts(Struct, frozen=True):
+    """Known facts about a replicated service's slots, which spare a visit of its steady tasks."""
+
+    steady_count: int
+    other_slots: Collection[int]
+    has_running_errors: bool

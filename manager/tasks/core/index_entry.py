@@ -6,15 +6,14 @@ from typing import Final
 
 from msgspec import Struct
 
-from manager.monitoring.overview.core.tasks import is_steady
-from manager.monitoring.stats.core.sums import get_resources
+from manager.orchestrator.core.crash_loops import is_steady
 from manager.orchestrator.core.reload_progress import get_reload_error
 from manager.reporting.search import get_image_name, join_searchable
-from manager.services.render import counts_as_desired, counts_as_running
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_temporarily_down, is_up
+from manager.state.queries.task_state import counts_as_desired, counts_as_running
 from skep.api.types.cluster_stats import ResourceAmount
 from skep.api.types.tasks import TaskState
 
@@ -88,3 +87,16 @@ def get_service_inputs(service: Service | None) -> object:
 def get_recency_key(entry: TaskEntry) -> tuple[int, str]:
     """Return a sort key that puts the latest change first."""
     return -entry.changed_ns, entry.id
+
+
+def get_resources(task: Task) -> tuple[ResourceAmount, ResourceAmount]:
+    """Return a task's reservation and limit."""
+    if (resources := task.spec.Resources) is None:
+        return _NO_RESOURCES, _NO_RESOURCES
+    reserved, limit = resources.Reservations, resources.Limits
+    return (
+        _NO_RESOURCES
+        if reserved is None
+        else ResourceAmount(reserved.NanoCPUs, reserved.MemoryBytes),
+        _NO_RESOURCES if limit is None else ResourceAmount(limit.NanoCPUs, limit.MemoryBytes),
+    )

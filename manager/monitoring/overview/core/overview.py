@@ -27,7 +27,7 @@ from manager.monitoring.overview.core.cluster import (
 from manager.monitoring.overview.core.deploys import check_stacks, check_update
 from manager.monitoring.overview.core.manager_links import ManagerLink, check_manager_links
 from manager.monitoring.overview.core.networks import check_addresses, check_subnets
-from manager.monitoring.overview.core.tasks import SlotCounts, check_credentials, check_tasks
+from manager.monitoring.overview.core.tasks import check_credentials, check_tasks
 from manager.orchestrator.data_loss.core.findings import check_left_data, list_cluster_risks
 from manager.overload.core.findings import check_evictions, check_overload
 from manager.reporting.finding import FindingSubject
@@ -38,6 +38,7 @@ from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.queries.scopes import get_access_policy
 from manager.state.queries.task_summaries import TaskSummaries
+from manager.tasks.core.index import SlotCounts
 from manager.trust.core.findings import check_trust
 from skep.api.types.autoscale import AutoscalerStatus
 from skep.api.types.gateway import GatewayReport

@@ -13,7 +13,7 @@ from manager.monitoring.overview.core.crash_loops import check_crash_loop, list_
 from manager.orchestrator.claims.core.placement import WAITS_FOR_DATA
 from manager.orchestrator.claims.core.serving import describe_serving, find_serving_task
 from manager.orchestrator.core.completion import has_completed
-from manager.orchestrator.core.crash_loops import EARLY_EXIT_NS, is_in_slow_loop
+from manager.orchestrator.core.crash_loops import CRASH_LOOP_EXITS, EARLY_EXIT_NS
 from manager.orchestrator.core.dependencies import describe_unmet_dependencies
 from manager.orchestrator.core.replicated import get_replicas
 from manager.orchestrator.core.restart import is_finished
@@ -29,6 +29,7 @@ from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_disconnected, is_up
 from manager.state.queries.task_state import is_refused_by_scheduler
 from manager.state.queries.task_summaries import TaskSummaries
+from manager.tasks.core.index import SlotCounts
 from skep.api.labels.compose import MAY_EXIT
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
@@ -41,7 +42,6 @@ _SLOW_START: Final = "not started after five minutes"
 _DELAYED_START_NS: Final = 12 * SECOND_NS
 """A task that no node works on after this time gets a warning. A pull may take longer."""
 _LEVELS: Final = tuple(Level)
-_CRASH_LOOP_EXITS: Final = 2
 # Tasks report errors only as text.
 _IMAGE_ERROR: Final = re.compile(r"image|pull|manifest|registry|/v2/", re.IGNORECASE)
 _FAILED_STATES: Final = (TaskState.FAILED, TaskState.REJECTED, TaskState.COMPLETE)
@@ -60,20 +60,6 @@ _SERVER_ENDED: Final = _Cause(
     "exited",
     "it has exited with 0, although other services need it; `restart: always` would restart it",
 )
-
-
-class SlotCounts(Struct, frozen=True):
-    """Known facts about a replicated service's slots, which spare a visit of its steady tasks."""
-
-    steady_count: int
-    other_slots: Collection[int]
-    has_running_errors: bool
-
-
-def is_steady(task: Task, *, is_node_up: bool) -> bool:
-    """Return whether a task fills its slot, whatever the time."""
-    is_crashing = task.consecutive_early_exits >= _CRASH_LOOP_EXITS or is_in_slow_loop(task)
-    return is_node_up and task.status.State is TaskState.RUNNING and not is_crashing
 
 
 def check_tasks(
@@ -185,7 +171,7 @@ def _is_fine(view: View, task: Task, now_ns: int) -> bool:
     """Return whether a task runs, other than between two crashes, or has completed its job."""
     if task.status.State is not TaskState.RUNNING:
         return task.job_iteration is not None and task.status.State is TaskState.COMPLETE
-    is_crashing = task.consecutive_early_exits >= _CRASH_LOOP_EXITS
+    is_crashing = task.consecutive_early_exits >= CRASH_LOOP_EXITS
     if is_crashing and now_ns - task.running_ns < EARLY_EXIT_NS:
         return False
     return is_up(view.nodes.get(task.node_id))
@@ -223,7 +209,7 @@ def _find_cause(view: View, service: Service, tasks: list[Task], now_ns: int) ->
     )
     is_restart = newest.attempt > 0 or ended is newest
     if ended is not None and is_restart and ended.status.State in _FAILED_STATES:
-        if newest.consecutive_early_exits >= _CRASH_LOOP_EXITS:
+        if newest.consecutive_early_exits >= CRASH_LOOP_EXITS:
             return _describe_failure(ended, "crash loop", "crash-loop")
         return _describe_failure(ended, "restarting", "exited")
     return _describe_start(view, newest, now_ns)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from manager.monitoring.stats.core.sums import TaskSum, get_resources
+from manager.monitoring.stats.core.sums import TaskSum
 from manager.reporting.stats_series import SeriesTable, TimedSample
 from manager.reporting.stats_store import ReportProblem, StatsStore
 from manager.state.core.query import View
@@ -13,6 +13,7 @@ from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.task_state import is_terminal
+from manager.tasks.core.index_entry import get_resources
 from skep.api.types.cluster_stats import (
     NodeStats,
     ResourceAmount,

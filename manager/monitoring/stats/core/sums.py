@@ -9,11 +9,11 @@ from msgspec.structs import astuple
 from manager.reporting.stats_series import TimedSample
 from manager.reporting.stats_store import StatsStore
 from manager.state.objects.task import Task
+from manager.tasks.core.index_entry import get_resources
 from skep.api.types.cluster_stats import ResourceAmount
 from skep.api.types.tasks import TaskState
 from skep.api.types.usage import Usage
 
-_NONE = ResourceAmount()
 # A task with a health check is STARTING until it is healthy, although its container runs.
 _RUNNING_STATES = (TaskState.RUNNING, TaskState.STARTING)
 
@@ -31,17 +31,6 @@ def sample_running_tasks(
             sample = stats.tasks.get_latest(task.id, not_before_s)
             if sample is not None or task.desired_state < TaskState.SHUTDOWN:
                 yield task, sample
-
-
-def get_resources(task: Task) -> tuple[ResourceAmount, ResourceAmount]:
-    """Return a task's reservation and limit."""
-    if (resources := task.spec.Resources) is None:
-        return _NONE, _NONE
-    reserved, limit = resources.Reservations, resources.Limits
-    return (
-        _NONE if reserved is None else ResourceAmount(reserved.NanoCPUs, reserved.MemoryBytes),
-        _NONE if limit is None else ResourceAmount(limit.NanoCPUs, limit.MemoryBytes),
-    )
 
 
 class UsageSum:

@@ -9,7 +9,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.rollouts.core.events import has_progressed
 from manager.rollouts.notifications.core.labels import find_webhook_labels
 from manager.state.core.additions import FIELDS
 from manager.state.core.transaction import Transaction
@@ -17,6 +16,7 @@ from manager.state.objects.rollout import Notification, Rollout
 from manager.state.objects.service import Service
 from manager.state.queries.revisions import revisions_of
 from manager.state.queries.rollout_reasons import is_halted
+from manager.state.queries.rollouts import has_progressed
 from skep.process.printable import sanitize_line
 
 MAX_QUEUED: Final = 20
