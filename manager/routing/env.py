@@ -1,15 +1,14 @@
 """The dependencies of the operations on cluster objects."""
 
 from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
-
 from manager.raft.leadership import Leadership
 from manager.raft.member_status import StatusSource
 from manager.raft.members import RaftMembers
-from manager.reporting.metrics import Gauge, Metrics
-from manager.secrets.vault.interface import FieldSource
+from manager.reporting.metrics import Gauge
+from manager.reporting.metrics import Metrics
+from manager.secrets.vault.core.reading import FieldSource
 from manager.state.backup_codec import BackupCodec
 from manager.state.interface import Store
 from manager.state.replicated_store import ReplicatedStore

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from manager.reporting.metrics import Gauge
+from manager.secrets.core.sync_problems import find_problem
 from manager.secrets.findings import list_expiring_versions, list_visible_versions
 from manager.secrets.generate.core.renewals import compute_renewal_ns
-from manager.secrets.vault.core.status import find_problem, list_synced_secrets
+from manager.secrets.vault.core.status import list_synced_secrets
 from manager.state.core.query import View
 from manager.state.queries.secret_names import get_kind_name, is_older_version
 from manager.state.queries.secret_versions import get_current_since_ns

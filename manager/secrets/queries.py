@@ -10,10 +10,10 @@ from msgspec.structs import replace
 from manager.routing.env import ClusterEnv
 from manager.secrets.core.progress import assess_rotation
 from manager.secrets.core.retention import list_keepers
+from manager.secrets.core.sync_problems import describe_current_problem
 from manager.secrets.core.usage import collect_label_uses, list_users, list_uses
 from manager.secrets.expiry.core.expiry import get_expiry
 from manager.secrets.kinds import SecretOrConfigKind
-from manager.secrets.vault.core.status import describe_current_problem
 from manager.state.core.query import View
 from manager.state.queries.secret_names import get_original_name, is_older_version
 from manager.state.queries.secret_versions import T, list_versions

@@ -8,7 +8,7 @@ from manager.allocator.core.networks import is_address_visible
 from manager.orchestrator.core.anchors import find_anchors
 from manager.orchestrator.core.reload_progress import get_reload_error
 from manager.orchestrator.core.update_reasons import get_blocked_reason
-from manager.secrets.vault.core.status import describe_task_problem
+from manager.secrets.core.sync_problems import describe_task_problem
 from manager.state.core.query import View
 from manager.state.core.tables import slot_key
 from manager.state.objects.node import Node

@@ -13,6 +13,7 @@ import structlog
 
 from manager.loops.controller import NEVER, run_controller
 from manager.loops.isolation import isolate
+from manager.secrets.core.sync_problems import format_problem_id
 from manager.secrets.vault.core.groups import (
     SyncGroup,
     compute_first_read_s,
@@ -26,13 +27,11 @@ from manager.secrets.vault.core.problems import (
     Problems,
     describe_outage,
     describe_problems,
-    format_problem_id,
     select_changed,
     store_problems,
 )
-from manager.secrets.vault.core.reading import VaultReading
+from manager.secrets.vault.core.reading import FieldSource, VaultReading
 from manager.secrets.vault.core.status import list_synced_secrets
-from manager.secrets.vault.interface import FieldSource
 from manager.secrets.vault.sync import SyncOutdated, apply_plan, load_members
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View

@@ -31,9 +31,10 @@ from manager.monitoring.overview.core.tasks import check_credentials, check_task
 from manager.orchestrator.data_loss.core.findings import check_left_data, list_cluster_risks
 from manager.overload.core.findings import check_evictions, check_overload
 from manager.reporting.finding import FindingSubject
+from manager.secrets.core.sync_problems import check_synced_secrets
 from manager.secrets.findings import check_expiries
-from manager.secrets.generate.core.findings import check_renewals
-from manager.secrets.vault.core.status import check_synced_secrets, check_unstable_secrets
+from manager.secrets.generate.core.renewals import check_renewals
+from manager.secrets.vault.core.status import check_unstable_secrets
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.queries.scopes import get_access_policy

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Set
+from collections.abc import Iterator, Set
+from typing import Final
 
+from manager.gateway.core.certificate_secrets import format_time
 from manager.orchestrator.core.updater import has_unfinished_update, is_update_paused
+from manager.reporting.finding import FindingSubject
 from manager.secrets.core.usage import list_services_using
 from manager.secrets.generate.core.settings import is_generated, parse_settings
 from manager.state.core.query import View
@@ -18,6 +21,31 @@ from manager.state.queries.secret_names import is_older_version
 from manager.state.queries.secret_versions import get_current_since_ns, list_older_versions
 from manager.state.queries.specs_in_use import task_specs_in_use
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.types.overview import Finding
+from skep.api.types.overview import FindingLevel as Level
+from skep.process.durations import MINUTE_NS
+
+_FAILURE_DELAY_NS: Final = MINUTE_NS
+
+
+def check_renewals(view: View, now_ns: int) -> Iterator[Finding]:
+    """Report the renewals that wait for a service, or that the leader has failed to commit."""
+    for secret in view.secrets.scan():
+        if 0 < (due_ns := compute_renewal_ns(secret)) <= now_ns:
+            yield from _report(view, secret, due_ns, now_ns)
+
+
+def _report(view: View, secret: Secret, due_ns: int, now_ns: int) -> Iterator[Finding]:
+    subject = FindingSubject("secret", secret.spec.Name)
+    renewal = f"the renewal of {format_time(due_ns)}"
+    if obstacle := describe_obstacle(view, secret):
+        command = f"skep secret usage {subject.name}"
+        yield subject.report(
+            Level.WARNING, "renewal-waits", f"{renewal} waits: {obstacle}", command
+        )
+    elif now_ns - due_ns >= _FAILURE_DELAY_NS:
+        command = f"skep secret rotate --dry-run {subject.name}"
+        yield subject.report(Level.ERROR, "renewal-overdue", f"{renewal} is overdue", command)
 
 
 def compute_renewal_ns(version: Secret | Config) -> int:

@@ -7,6 +7,7 @@ from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
+from manager.secrets.core.sync_problems import format_problem_id
 from manager.secrets.vault.core.plan import SyncPlan
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
@@ -19,11 +20,6 @@ SERVER_PROBLEM_ID: Final = "vault"
 
 Problems: TypeAlias = Mapping[str, SyncProblem | None]
 """Maps ids to their problems, or to None where there is none."""
-
-
-def format_problem_id(secret_name: str) -> str:
-    """Return the id of a secret's problem, which outlasts its versions."""
-    return f"secret/{secret_name}"
 
 
 def describe_outage(reason: str) -> Problems:

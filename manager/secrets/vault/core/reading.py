@@ -1,9 +1,9 @@
-"""The result of one read of a synced path."""
+"""The result of one read of a synced path, and the interface of the reader."""
 
 from __future__ import annotations
 
 import math
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 from msgspec import Struct
 
@@ -28,6 +28,18 @@ class VaultReading(Struct, frozen=True):
 
     def __repr__(self) -> str:
         return f"VaultReading(reread_s={self.reread_s})"  # omits the data
+
+
+class FieldSource(Protocol):
+    """Reads stored values with the rights of a stack."""
+
+    async def read(self, stack: str, role: str, path: str, *, is_polling: bool) -> VaultReading:
+        """Return the fields at a path. An empty role is the swarm's.
+
+        is_polling: no user waits, so a denial need not lead to a new login at once.
+        Errors:  a subclass of VaultError; InvalidSpec for the swarm's settings.
+        """
+        ...
 
 
 def to_reading(response: VaultResponse, epoch_s: float) -> VaultReading:

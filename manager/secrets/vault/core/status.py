@@ -7,24 +7,15 @@ from collections.abc import Iterator
 from itertools import pairwise
 from typing import Final
 
-from manager.reporting.finding import FindingSubject, join_names
-from manager.reporting.object_events import ObjectEvent
+from manager.reporting.finding import FindingSubject
 from manager.secrets.vault.core.groups import is_current_synced, parse_member
-from manager.secrets.vault.core.problems import SERVER_PROBLEM_ID, format_problem_id
-from manager.state.core.apply import StoreEvent
-from manager.state.core.command import Action
 from manager.state.core.query import View
-from manager.state.core.secret_references import secret_and_config_ids
-from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
-from manager.state.objects.sync_problem import SyncProblem
-from manager.state.queries.secret_names import get_original_name, is_older_version
 from manager.state.queries.secret_versions import list_versions
 from skep.api.types.contents import Cause
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
-from skep.api.types.tasks import TaskSpec
-from skep.vault.core.sources import MODE, PATH, is_synced
+from skep.vault.core.sources import MODE, PATH
 
 _UNSTABLE_VERSIONS: Final = 4
 
@@ -32,45 +23,6 @@ _UNSTABLE_VERSIONS: Final = 4
 def list_synced_secrets(view: View) -> list[Secret]:
     """Return the current versions of the synced secrets."""
     return [secret for secret in view.secrets.by(label=PATH) if is_current_synced(secret)]
-
-
-def find_problem(view: View, secret: Secret) -> SyncProblem | None:
-    """Return why a secret, in any version, does not follow Vault."""
-    if not is_synced(secret.spec):
-        return None
-    rows = view.sync_problems
-    return rows.get(SERVER_PROBLEM_ID) or rows.get(format_problem_id(get_original_name(secret)))
-
-
-def describe_current_problem(view: View, version: Secret | Config) -> str:
-    """Return why a current version does not follow Vault; "" for any other version."""
-    if isinstance(version, Config) or is_older_version(version):
-        return ""
-    problem = find_problem(view, version)
-    return "" if problem is None else problem.reason
-
-
-def describe_task_problem(view: View, spec: TaskSpec) -> str:
-    """Return why one of a task's secrets may be out of date, or ""."""
-    if not len(view.sync_problems):
-        return ""
-    for secret in filter(None, map(view.secrets.get, secret_and_config_ids(spec))):
-        problem = find_problem(view, secret)
-        if problem is not None and not problem.is_rollback:
-            return f"secret {get_original_name(secret)} is not synced: {problem.reason}"
-    return ""
-
-
-def check_synced_secrets(view: View) -> Iterator[Finding]:
-    """Report each secret that does not follow Vault, and an outage once."""
-    for problem in view.sync_problems:
-        name, reason = problem.secret_name, problem.reason
-        if not name and (names := [secret.spec.Name for secret in list_synced_secrets(view)]):
-            message = f"{reason}; not synced: {join_names(names)}"
-            yield _report(FindingSubject("secret"), Level.ERROR, message, min(names))
-        elif name and view.secrets.find(name=name) is not None:
-            level = Level.WARNING if problem.is_rollback else Level.ERROR
-            yield _report(FindingSubject("secret", name), level, f"not synced: {reason}", name)
 
 
 def check_unstable_secrets(view: View, now_ns: int) -> Iterator[Finding]:
@@ -97,20 +49,3 @@ def _changes_at_each_read(view: View, secret: Secret, now_ns: int) -> bool:
     times_ns = [record.created_ns for record in records]
     limit_ns = parse_member(secret)[1].interval_s * 1.5e9
     return all(later - earlier < limit_ns for earlier, later in pairwise([*times_ns, now_ns]))
-
-
-def to_sync_event(event: StoreEvent) -> ObjectEvent:
-    """Return the event for a problem that begins, changes or ends. An outage is named `vault`."""
-    problem = event.object
-    attributes = {"name": problem.secret_name or problem.id}
-    if event.action is Action.REMOVE:
-        action = "sync-resumed"
-    else:
-        action = "sync-paused" if problem.is_rollback else "sync-failed"
-        attributes["error"] = problem.reason
-    return ObjectEvent("secret", action, problem.secret_id or problem.id, attributes)
-
-
-def _report(subject: FindingSubject, level: Level, message: str, secret_name: str) -> Finding:
-    command = f"skep secret history {shlex.quote(secret_name)}"
-    return subject.report(level, "not-synced", message, command)

@@ -10,8 +10,7 @@ from msgspec.structs import replace
 from structlog.testing import capture_logs
 
 from manager.rollouts.core.machine import RolloutCommand
-from manager.secrets.generate.core.findings import check_renewals
-from manager.secrets.generate.core.renewals import compute_renewal_ns
+from manager.secrets.generate.core.renewals import check_renewals, compute_renewal_ns
 from manager.secrets.kinds import SECRET
 from manager.secrets.operations import remove_object
 from manager.secrets.rotate import rotate_secret_or_config

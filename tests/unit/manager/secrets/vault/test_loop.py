@@ -9,13 +9,14 @@ from collections import Counter
 import pytest
 from msgspec.structs import replace
 
+from manager.secrets.core.sync_problems import check_synced_secrets
 from manager.secrets.kinds import SECRET
 from manager.secrets.metrics import build_secret_gauges
 from manager.secrets.operations import remove_object
 from manager.secrets.queries import list_history
 from manager.secrets.rollback import roll_back_secret_or_config
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.secrets.vault.core.status import check_synced_secrets, check_unstable_secrets
+from manager.secrets.vault.core.status import check_unstable_secrets
 from manager.services.update import roll_back_service, update_service
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
