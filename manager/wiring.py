@@ -224,7 +224,7 @@ def _wire(
         rollout_monitor=leader.create_getter(lambda term: term.monitor),
         stats=leader.create_getter(lambda term: term.stats),
         access_feed=leader.create_getter(lambda term: term.access_feed),
-        vault=leader.create_getter(lambda term: term.vault),
+        secret_clients=leader.create_getter(lambda term: term.secret_clients),
         renew_one_off=leader.create_getter(lambda term: term.one_offs.renew),
         scaling_evaluations=leader.create_getter(lambda term: term.autoscaling.evaluations),
     )

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from functools import partial
-from secrets import token_bytes
 
 from manager.access.logins import loop as credential_loop
 from manager.allocator.loop import AllocateLoop
@@ -30,8 +29,6 @@ from manager.rollouts.notifications.loop import NotificationLoop
 from manager.rollouts.result_loop import RolloutResultLoop
 from manager.rollouts.series import loop as series_loop
 from manager.scheduler.loop import ScheduleLoop
-from manager.secrets.generate import loop as renewal_loop
-from manager.secrets.generate.core.settings import is_generated
 from manager.secrets.retention_loop import RetentionLoop
 from manager.stacks import loop as stack_loop
 from manager.state.core.tables import (
@@ -103,13 +100,6 @@ def create_service_loops(
             lambda _: True,
             partial(_run_stacks, store, clock, now_ns, open_stream),
         ),
-        "renewals": partial(
-            run_on_demand,
-            store,
-            SECRETS,
-            lambda secret: is_generated(secret.spec),
-            partial(_run_renewals, store, clock),
-        ),
         "credentials": partial(
             run_on_demand,
             store,
@@ -139,10 +129,6 @@ async def _run_stacks(
     store: ReplicatedStore, clock: Clock, now_ns: Callable[[], int], open_stream: OpenStream
 ) -> None:
     await stack_loop.StackLoop(store, clock, now_ns, open_stream).run()
-
-
-async def _run_renewals(store: ReplicatedStore, clock: Clock) -> None:
-    await renewal_loop.RenewalLoop(store, clock, token_bytes).run()
 
 
 async def _expire_credentials(store: ReplicatedStore, clock: Clock) -> None:

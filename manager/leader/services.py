@@ -38,12 +38,13 @@ from manager.rollouts.analysis.core.reports import GatewayReports
 from manager.rollouts.analysis.core.results import CheckResultCache
 from manager.rollouts.metrics_store import RolloutMonitor
 from manager.runs.loop import OneOffLoop
-from manager.secrets.drivers import loop as driver_loop
-from manager.secrets.drivers.core.admission import is_plugin_secret
-from manager.secrets.vault import loop as sync_loop
-from manager.secrets.vault.core.groups import is_current_synced
-from manager.secrets.vault.reader import VaultReader
-from manager.state.core.tables import SECRETS, VOLUMES
+from manager.secrets.sources import (
+    SourceClient,
+    SourceLoopEnv,
+    create_source_clients,
+    create_source_loops,
+)
+from manager.state.core.tables import VOLUMES
 from manager.state.replicated_store import ReplicatedStore
 from manager.trust.standby import run_verifier_standby
 from manager.tunnel.broker import NodeBroker
@@ -95,7 +96,7 @@ class LeaderServices:
     autoscaling: AutoscaleLoop
     one_offs: OneOffLoop
     stats: StatsStore
-    vault: VaultReader
+    secret_clients: Mapping[str, SourceClient]
     loops: Mapping[str, Loop]
 
 
@@ -138,7 +139,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
     certificates = CertificateLoop(
         store, clock, store.now_ns, env.connect_acme, overlays.wait_confirmed
     )
-    vault = VaultReader(store, clock)
+    secret_clients = create_source_clients(store, clock)
     one_offs = OneOffLoop(store, clock)
     return LeaderServices(
         sessions=sessions,
@@ -152,7 +153,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
         autoscaling=autoscaling,
         one_offs=one_offs,
         stats=sessions.stats,
-        vault=vault,
+        secret_clients=secret_clients,
         loops={
             "sessions": sessions.run,
             "overload": partial(announce_overload, env.node_id, store, env.load.meter, clock),
@@ -162,18 +163,17 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
             "schema": SchemaLoop(store, env.members, env.statuses, clock).run,
             "access feed": access_feed.run,
             "dispatch": dispatch.run,
-            "secret drivers": partial(_run_secret_drivers, store, clock, dispatch),
             "volumes": partial(_run_volumes, store, clock),
             "stats": StatsLoop(store, clock, sessions.stats).run,
             "logs": log_broker.run,
             "overlays": overlays.run,
             "network keys": network_keys.run,
-            "synced secrets": partial(_sync_secrets, store, clock, vault),
             "signing keys": SigningKeyLoop(store, clock, partial(check_key, store)).run,
             "verifier": partial(run_verifier_standby, store, env.keep_verifier_ready),
             "autoscale": autoscaling.run,
             "one-off tasks": one_offs.run,
             "certificates": certificates.run,
+            **create_source_loops(SourceLoopEnv(store, clock, dispatch, secret_clients)),
             **create_service_loops(
                 store,
                 clock,
@@ -187,25 +187,8 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
     )
 
 
-async def _run_secret_drivers(store: ReplicatedStore, clock: Clock, dispatch: DispatchLoop) -> None:
-    async def run() -> None:
-        await driver_loop.DriverLoop(store, clock, dispatch).run()
-
-    await run_on_demand(store, SECRETS, lambda secret: is_plugin_secret(secret.spec), run)
-
-
 async def _run_volumes(store: ReplicatedStore, clock: Clock) -> None:
     async def run() -> None:
         await volume_loop.VolumeLoop(store, clock, csi_plugin.connect_controller).run()
 
     await run_on_demand(store, VOLUMES, lambda _: True, run)
-
-
-async def _sync_secrets(store: ReplicatedStore, clock: Clock, vault: VaultReader) -> None:
-    async def run() -> None:
-        await sync_loop.SyncLoop(store, clock, vault).run()
-
-    try:
-        await run_on_demand(store, SECRETS, is_current_synced, run)
-    finally:
-        await vault.close()

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Final
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final, TypeAlias
 
 from msgspec import Struct
 
@@ -14,6 +14,9 @@ from skep.process.times import DAY_NS
 
 _RECENT_NS: Final = DAY_NS
 _MAX_NAMES: Final = 3
+
+
+FindingCheck: TypeAlias = Callable[[], Iterable[Finding]]
 
 
 class FindingSubject(Struct, frozen=True):

@@ -1,14 +1,15 @@
 """The dependencies of the operations on cluster objects."""
 
 from __future__ import annotations
-from collections.abc import Callable
+
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from typing import Any
+
 from manager.raft.leadership import Leadership
 from manager.raft.member_status import StatusSource
 from manager.raft.members import RaftMembers
-from manager.reporting.metrics import Gauge
-from manager.reporting.metrics import Metrics
-from manager.secrets.vault.core.reading import FieldSource
+from manager.reporting.metrics import Gauge, Metrics
 from manager.state.backup_codec import BackupCodec
 from manager.state.interface import Store
 from manager.state.replicated_store import ReplicatedStore
@@ -44,4 +45,4 @@ class ClusterEnv:
     store: Store
     rights: Rights | Unrestricted
     members: RaftMembers
-    vault: Callable[[], FieldSource | None] = lambda: None
+    secret_clients: Callable[[], Mapping[str, Any] | None] = lambda: None

@@ -1,16 +1,29 @@
-"""The life cycle of secrets and configs: versions, reloads, generated values and outside stores.
+"""The life cycle of secrets and configs: versions, reloads, generated values and external stores.
 
-    rotate.py  rollback.py  update.py   the operations that change the current version
-    update_services.py                  gives the services the new version's id
-    sources.py  source_specs.py         values that no user supplies
-    plan.py  queries.py  metrics.py     the dry run; history, usage and progress; gauges
-    retention_loop.py                   removes older versions
-    core/                               numbers, names, uses and retention of versions
-    reload/  generate/  expiry/  drivers/  vault/
+    routes.py  operations.py  update.py   Docker's API: create, list, inspect, update, remove
+    version_routes.py                     the routes that Skep adds
+    rotate.py  rollback.py  dry_run.py    change the current version, or plan that
+    queries.py                            history, usage and progress
+    distribute.py                         gives a new version to the services
+    kinds.py                              the differences between secrets and configs
+    sources.py  complete_spec.py          the table of sources; asks one for a spec's value
+    findings.py  metrics.py               `skep status`; gauges
+    retention_loop.py                     removes older versions
+    core/  expiry/  reload/               decisions about versions, their expiry, and reloads
+    generate/  vault/  drivers/           one folder for each source
 
 Invariants:
 - A version's data never changes. A new value is a new object, made current by `make_current`.
 - A rotation and the updates of its services are one transaction.
 - The leader removes no version that a task, a previous spec or a revision refers to.
 - No error, event or log line contains a value, a part of it, or its hash.
+
+To add a source (tests/unit/manager/secrets/test_sources.py has a small one):
+1. Create its folder here, with functions that recognize its secrets by their driver's name,
+   validate their settings, and fetch a value. A loop, a client and findings are optional.
+2. Add a row to `SOURCES`, above the row of plugins. Only sources.py may import the folder.
+
+A loop stores a version with `make_current` and `distribute_version`, and a failure as a
+`SyncProblem`. Events, the history, the tasks' errors and `skep status` then show both. A restricted
+user needs the entitlement for plugins to use the source, unless access/admission/ confines it.
 """

@@ -25,7 +25,7 @@ async def complete_spec(env: ClusterEnv, spec: SecretSpec, current: Secret | Non
 
     Errors:  InvalidSpec, and those of the source.
     """
-    source = find_source(Secret(id="", spec=spec))
+    source = find_source(spec)
     if source is None or spec.Driver is None:
         return spec
     if spec.Data:
@@ -34,12 +34,12 @@ async def complete_spec(env: ClusterEnv, spec: SecretSpec, current: Secret | Non
     if current is not None and keeps_value(current, spec):
         return spec
     secret = Secret(id="", spec=spec, owner=_predict_owner(env, spec, current))
-    return replace(spec, Data=await source.fetch(env, secret))
+    return spec if source.fetch is None else replace(spec, Data=await source.fetch(env, secret))
 
 
 def move_options_to_labels(spec: SecretSpec) -> SecretSpec:
     """Return a spec as it is stored: built-in drivers' options are labels. Errors: InvalidSpec."""
-    source = find_source(Secret(id="", spec=spec))
+    source = find_source(spec)
     if source is None or source.collect_labels is None or spec.Driver is None:
         return spec
     labels = {**spec.Labels, **source.collect_labels(spec)}
@@ -58,10 +58,10 @@ def _predict_owner(env: ClusterEnv, spec: SecretSpec, current: Secret | None) ->
 
 def keeps_value(current: Secret, spec: SecretSpec) -> bool:
     """Return whether a spec has a secret's source, and asks it for the same value."""
-    source = find_source(current)
+    source = find_source(current.spec)
     return (
         source is not None
-        and source is find_source(Secret(id="", spec=spec))
+        and source is find_source(spec)
         and current.spec.Templating == spec.Templating
         and source.has_same_value(current.spec, spec)
     )

@@ -1,4 +1,4 @@
-"""Update the services that use an older version of a secret or config.
+"""Give the current version of a secret or config to the services that use an older one.
 
 A service in a canary or blue-green rollout has two sides, stable and canary, and both are updated.
 `new_ids` maps the id of each older version to the id of the current version.
@@ -7,6 +7,7 @@ A service in a canary or blue-green rollout has two sides, stable and canary, an
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -20,7 +21,7 @@ from manager.secrets.core.label_references import check_new_version, find_label_
 from manager.secrets.core.usage import list_services_using
 from manager.secrets.core.variables import check_variable_values
 from manager.secrets.expiry.core.expiry import describe_expired
-from manager.secrets.kinds import SecretOrConfigKind
+from manager.state.core.query import Rows
 from manager.state.core.secret_references import secret_and_config_ids, with_versions
 from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
@@ -29,7 +30,7 @@ from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from manager.state.queries.revisions import revisions_of
 from manager.state.queries.rollouts import active_rollout, stable_service
-from manager.state.queries.secret_versions import T, get_number, list_older_versions
+from manager.state.queries.secret_versions import get_number, list_older_versions
 from manager.state.queries.specs_in_use import specs_in_use
 from skep.api.access.principal import SYSTEM
 from skep.api.labels.tasks import has_same_tasks
@@ -39,8 +40,7 @@ from skep.api.types.services import ServiceSpec
 
 def distribute_version(
     tx: Transaction,
-    kind: SecretOrConfigKind[T],
-    current: T,
+    current: Secret | Config,
     author: str,
     *,
     is_new: bool,
@@ -50,7 +50,7 @@ def distribute_version(
 
     siblings: current versions of other names, which each service gets in the same update.
     """
-    rows = tx.rows(kind.table)
+    rows: Rows[Any] = tx.secrets if isinstance(current, Secret) else tx.configs
     names: set[str] = set()
     if is_new and isinstance(current, Secret):
         check_new_version(tx, current)
@@ -63,7 +63,7 @@ def distribute_version(
         for version in versions
         for older in list_older_versions(rows, version.spec.Name)
     }
-    services: list[Service] = update_services(tx, new_ids, author)
+    services: list[Service] = _update_services(tx, new_ids, author)
     return RotateResponse(
         ID=current.id,
         Version=get_number(rows, current),
@@ -85,7 +85,7 @@ def check_gateway_tls_use(tx: Transaction, stored: Secret | Config) -> tuple[lis
     return check_certificate_secret(tx, stored) if isinstance(stored, Secret) else ([], [])
 
 
-def update_services(tx: Transaction, new_ids: Mapping[str, str], author: str) -> list[Service]:
+def _update_services(tx: Transaction, new_ids: Mapping[str, str], author: str) -> list[Service]:
     """Update each service by its own policy, and return these services as they were before."""
     services = [s for s in list_services_using(tx, new_ids) if _uses_old_version(tx, s, new_ids)]
     for service in services:

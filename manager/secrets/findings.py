@@ -1,15 +1,17 @@
-"""Findings of `skep status` about secrets and configs that have expired, or soon will."""
+"""Findings of `skep status` about secrets and configs: expiries, and problems of sources."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 
 from msgspec import Struct
 
-from manager.reporting.finding import FindingSubject, join_names
+from manager.reporting.finding import FindingCheck, FindingSubject, join_names
+from manager.secrets.core.sync_problems import check_synced_secrets
 from manager.secrets.core.usage import iter_certificate_uses
 from manager.secrets.expiry.core.expiry import Expiry, get_expiry
-from manager.secrets.generate.core.renewals import compute_renewal_ns
+from manager.secrets.sources import get_renewal_ns, iter_source_checks
 from manager.state.core.query import View
 from manager.state.core.secret_references import secret_and_config_ids
 from manager.state.objects.config import Config
@@ -34,8 +36,15 @@ class ExpiringVersion(Struct, frozen=True):
 
     def needs_attention(self, now_ns: int) -> bool:
         """Return whether the expiry is near or past, and no scheduled renewal comes before it."""
-        will_be_renewed = now_ns < compute_renewal_ns(self.version) <= self.expiry.end_ns
+        will_be_renewed = now_ns < get_renewal_ns(self.version) <= self.expiry.end_ns
         return now_ns >= self.expiry.warning_ns and not will_be_renewed
+
+
+def iter_secret_checks(view: View, now_ns: int) -> Iterator[tuple[str, FindingCheck]]:
+    """Yield the subject and the function of each check."""
+    yield "expiries", partial(check_expiries, view, now_ns)
+    yield "synced secrets", partial(check_synced_secrets, view)
+    yield from iter_source_checks(view, now_ns)
 
 
 def list_visible_versions(view: View) -> list[Secret | Config]:

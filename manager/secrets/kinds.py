@@ -5,16 +5,20 @@ The API returns the data of a config. The data of a secret is sent only to tasks
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Generic, TypeAlias
 
 from msgspec.structs import replace
 
+from manager.secrets.core.keep_label import KEEP_LABEL, parse_keep_count
 from manager.secrets.core.validate import check_config_spec, check_secret_spec
+from manager.secrets.expiry.core.label import check_expires
+from manager.secrets.sources import check_source_labels, find_source
 from manager.state.core.tables import CONFIGS, SECRETS, Table
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
+from manager.state.queries.secret_names import check_version_label
 from manager.state.queries.secret_versions import T
 from skep.api.types.configs import Config as ApiConfig
 from skep.api.types.configs import ConfigSpec
@@ -44,6 +48,22 @@ class SecretOrConfigKind(Generic[T]):
     is_hidden: Callable[[T], bool]
 
 
+def check_changed_labels(spec: SecretSpec | ConfigSpec, stored: Mapping[str, str]) -> None:
+    """Reject invalid labels, except those that an older release has stored. Errors: InvalidSpec."""
+    check_expires(spec.Labels, stored)
+    check_source_labels(spec, stored)
+    check_version_label(spec.Name, spec.Labels, stored)
+    if spec.Labels.get(KEEP_LABEL) != stored.get(KEEP_LABEL):
+        parse_keep_count(spec.Labels)
+
+
+def _check_secret(spec: SecretSpec) -> None:
+    source = find_source(spec)
+    if source is not None:
+        source.validate(spec)
+    check_secret_spec(spec, needs_data=source is None or source.fetch is not None)
+
+
 def _render_secret(secret: Secret) -> ApiSecret:
     return ApiSecret(
         ID=secret.id,
@@ -68,7 +88,7 @@ SECRET = SecretOrConfigKind(
     table=SECRETS,
     spec=SecretSpec,
     factory=lambda object_id, spec: Secret(id=object_id, spec=spec),
-    check=check_secret_spec,
+    check=_check_secret,
     to_api=_render_secret,
     is_hidden=lambda secret: secret.is_internal,
 )

@@ -5,8 +5,7 @@ from __future__ import annotations
 from manager.reporting.metrics import Gauge
 from manager.secrets.core.sync_problems import find_problem
 from manager.secrets.findings import list_expiring_versions, list_visible_versions
-from manager.secrets.generate.core.renewals import compute_renewal_ns
-from manager.secrets.vault.core.status import list_synced_secrets
+from manager.secrets.sources import find_source, get_renewal_ns
 from manager.state.core.query import View
 from manager.state.queries.secret_names import get_kind_name, is_older_version
 from manager.state.queries.secret_versions import get_current_since_ns
@@ -21,7 +20,7 @@ def build_secret_gauges(view: View, now_ns: int) -> list[Gauge]:
         labels = (get_kind_name(version), version.spec.Name)
         if not is_older_version(version):
             rotations[labels] = get_current_since_ns(version) / 1e9
-        if due_ns := compute_renewal_ns(version):
+        if due_ns := get_renewal_ns(version):
             renewals[labels] = due_ns / 1e9
     ends: dict[tuple[str, str], float] = {}
     expiring: dict[tuple[str, str], float] = {}
@@ -30,7 +29,11 @@ def build_secret_gauges(view: View, now_ns: int) -> list[Gauge]:
         ends.setdefault(labels, item.expiry.end_ns / 1e9)
         expiring[labels] = max(expiring.get(labels, 0.0), float(item.needs_attention(now_ns)))
     problems = (
-        (secret.spec.Name, find_problem(view, secret)) for secret in list_synced_secrets(view)
+        (secret.spec.Name, find_problem(view, secret))
+        for secret in view.secrets
+        if (source := find_source(secret.spec))
+        and source.is_synced
+        and not is_older_version(secret)
     )
     failing = {
         ("secret", name): float(problem is not None and not problem.is_rollback)

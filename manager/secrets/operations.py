@@ -17,10 +17,9 @@ from manager.routing.env import ClusterEnv
 from manager.secrets.complete_spec import complete_spec
 from manager.secrets.core.label_references import find_label_referrers
 from manager.secrets.core.takeover import check_older_versions
-from manager.secrets.core.validate import check_changed_labels
 from manager.secrets.core.versions import create_first_version, remove_version
 from manager.secrets.distribute import check_gateway_tls_use
-from manager.secrets.kinds import SecretOrConfigKind, Spec
+from manager.secrets.kinds import SecretOrConfigKind, Spec, check_changed_labels
 from manager.state.core.secret_references import secret_and_config_ids
 from manager.state.core.transaction import Transaction
 from manager.state.object_filters import NameFilters

@@ -16,7 +16,7 @@ from manager.secrets.distribute import distribute_version
 from manager.secrets.expiry.core.label import inherit_labels
 from manager.secrets.kinds import SecretOrConfigKind
 from manager.secrets.rotate import resolve_newest
-from manager.secrets.vault.core.groups import list_rollback_siblings
+from manager.secrets.sources import find_source
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
 from manager.state.queries.secret_names import VERSION_OF_LABEL, get_original_name, is_older_version
@@ -49,22 +49,27 @@ async def roll_back_secret_or_config(
                 f"`skep secret rotate {name}` makes the tasks fetch it again"
             )
         if not is_older_version(target):
-            return distribute_version(tx, kind, target, author, is_new=False)
+            return distribute_version(tx, target, author, is_new=False)
         siblings: list[T] = []
         if isinstance(target, Secret) and isinstance(newest, Secret):
-            siblings = [
-                _restore(tx, kind, v, author) for v in list_rollback_siblings(tx, newest, target)
-            ]
+            siblings = [_restore(tx, kind, v, author) for v in _list_siblings(tx, newest, target)]
         current = _restore(tx, kind, target, author)
-        response = distribute_version(tx, kind, current, author, is_new=True, siblings=siblings)
+        response = distribute_version(tx, current, author, is_new=True, siblings=siblings)
         warnings = list(response.Warnings)
         for sibling in siblings:
-            distribute_version(tx, kind, sibling, author, is_new=True)
+            distribute_version(tx, sibling, author, is_new=True)
             warnings.append(f"secret {sibling.spec.Name} reads the same path, and went back too")
         restored_number = current.records[-1].restored_number
         return replace(response, RestoredVersion=restored_number, Warnings=warnings)
 
     return await env.store.update(change)
+
+
+def _list_siblings(tx: Transaction, newest: Secret, target: Secret) -> list[Secret]:
+    source = find_source(newest.spec)
+    if source is None or source.list_rollback_siblings is None:
+        return []
+    return source.list_rollback_siblings(tx, newest, target)
 
 
 def _restore(tx: Transaction, kind: SecretOrConfigKind[T], target: T, author: str) -> T:

@@ -37,7 +37,7 @@ async def rotate_secret_or_config(
 ) -> RotateResponse:
     """Store a user's data as a new version; without data, ask the secret's source for it.
 
-    Errors:  InvalidArgument, Conflict, those of `store_version`, and those of the source.
+    Errors:  InvalidArgument, Conflict, those of `_store_version`, and those of the source.
     """
     rotation = await prepare_rotation(
         env, kind, ref, data, principal.author, labels, expires=expires
@@ -58,7 +58,7 @@ async def prepare_rotation(
     """Get the value of a rotation, and return the change that stores it."""
     view = await env.store.read_current()
     newest = resolve_newest(kind, view.rows(kind.table), ref)
-    source = find_source(newest)
+    source = find_source(newest.spec)
     if data is None and source and source.prepare_rotation and isinstance(newest, Secret):
         if expires:
             raise InvalidArgument(
@@ -71,14 +71,20 @@ async def prepare_rotation(
     def change(tx: Transaction) -> RotateResponse:
         if data is None and resolve_newest(kind, tx.rows(kind.table), ref).id != newest.id:
             raise Conflict(f"{kind.table.kind} {ref} got another version meanwhile: try again")
-        return store_version(
+        return _store_version(
             tx, kind, ref, value, author=author, cause=cause, labels=labels, expires=expires
         )
 
     return change
 
 
-def store_version(
+def resolve_newest(kind: SecretOrConfigKind[T], rows: Rows[T], ref: str) -> T:
+    """Return the current version of a reference, or the named version if that has been removed."""
+    requested = resolve(kind.table, rows, ref)
+    return rows.find(name=get_original_name(requested)) or requested
+
+
+def _store_version(
     tx: Transaction,
     kind: SecretOrConfigKind[T],
     ref: str,
@@ -114,7 +120,7 @@ def store_version(
     else:
         new = kind.factory(new_object_id(), spec)
         current = make_current(tx, kind.table, new, new_labels, author=author, cause=cause)
-    response: RotateResponse = distribute_version(tx, kind, current, author, is_new=not is_same)
+    response: RotateResponse = distribute_version(tx, current, author, is_new=not is_same)
     if has_date(newest.spec.Labels) and EXPIRES not in new_labels:
         warning = f"the date in {EXPIRES} stays with the old version: --expires sets a new one"
         return replace(response, Warnings=[*response.Warnings, warning])
@@ -126,7 +132,7 @@ async def _choose_value(
 ) -> tuple[bytes, Cause]:
     """Return the user's data, or else the source's next value. Errors: InvalidArgument."""
     subject = f"{kind.table.kind} {get_original_name(newest)}"
-    source = find_source(newest)
+    source = find_source(newest.spec)
     if data is not None:
         if source is not None and source.refusal:
             raise InvalidArgument(f"{subject} takes no content from a file: {source.refusal}")
@@ -138,13 +144,7 @@ async def _choose_value(
             f"{subject} is neither generated nor read from an outside store: name a file with "
             "the new content, or - for standard input"
         )
-    return await source.fetch(env, newest), source.cause
-
-
-def resolve_newest(kind: SecretOrConfigKind[T], rows: Rows[T], ref: str) -> T:
-    """Return the current version of a reference, or the named version if that has been removed."""
-    requested = resolve(kind.table, rows, ref)
-    return rows.find(name=get_original_name(requested)) or requested
+    return b"" if source.fetch is None else await source.fetch(env, newest), source.cause
 
 
 def _has_data(version: T, data: bytes) -> bool:

@@ -9,10 +9,9 @@ from msgspec.structs import replace
 from manager.routing.env import ClusterEnv
 from manager.secrets.complete_spec import complete_spec, keeps_value
 from manager.secrets.core.takeover import check_relabelling
-from manager.secrets.core.validate import check_changed_labels
 from manager.secrets.core.versions import make_current
 from manager.secrets.distribute import distribute_version
-from manager.secrets.kinds import SECRET, SecretOrConfigKind, Spec
+from manager.secrets.kinds import SECRET, SecretOrConfigKind, Spec, check_changed_labels
 from manager.secrets.operations import update_object
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.state.core.transaction import Transaction
@@ -73,7 +72,7 @@ async def _update_with_driver(
             raise StaleVersion
         new = SECRET.factory(new_object_id(), spec)
         current = make_current(tx, SECRET.table, new, labels, author=author, cause=Cause.ROTATED)
-        distribute_version(tx, SECRET, current, author, is_new=True)
+        distribute_version(tx, current, author, is_new=True)
 
     await env.store.update(change)
 

@@ -10,11 +10,10 @@ from msgspec.structs import replace
 from manager.secrets.complete_spec import keeps_value
 from manager.secrets.core.label_references import check_new_version
 from manager.secrets.core.takeover import check_older_versions
-from manager.secrets.core.validate import check_changed_labels
 from manager.secrets.core.versions import make_current
 from manager.secrets.distribute import check_gateway_tls_use
-from manager.secrets.generate.core.settings import is_generated
-from manager.secrets.kinds import CONFIG, SECRET, SecretOrConfigKind, Spec
+from manager.secrets.kinds import CONFIG, SECRET, SecretOrConfigKind, Spec, check_changed_labels
+from manager.secrets.sources import find_source
 from manager.stacks.changeset import Changeset
 from manager.stacks.credentials import add_secret_hazard, add_variable_hazards, keep_rotated_value
 from manager.state.objects.config import Config
@@ -125,7 +124,8 @@ def _make_newest(
     fields = [] if current is None else diff_values(current.spec.Labels, labels, "Labels")
     if current is None or current.id != version.id:
         # A rollback keeps a new generated secret: a volume may already depend on its value.
-        is_kept = current is None and isinstance(version, Secret) and is_generated(version.spec)
+        source = find_source(version.spec)
+        is_kept = current is None and source is not None and not source.is_external
         if (current is None or version.id not in rows) and not is_kept:
             changeset.created_ids.append(version.id)
         if isinstance(current, Secret) and isinstance(version, Secret):

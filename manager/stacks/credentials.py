@@ -14,7 +14,7 @@ from manager.secrets.core.env_changes import (
 from manager.secrets.core.old_values import find_replaced_number
 from manager.secrets.core.usage import list_services_using
 from manager.secrets.expiry.core.label import inherit_labels
-from manager.secrets.generate.core.settings import is_generated
+from manager.secrets.sources import find_source
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.hotfix import is_undone_value
 from manager.state.core.secret_references import with_versions
@@ -257,9 +257,9 @@ def _keep_secret(changeset: Changeset, saved: SavedContent) -> SavedContent:
         last = max(versions, key=lambda other: get_number(tx.secrets, other))
         return SavedContent(last.id, saved.labels) if last.spec.Driver is None else saved
     # The place in Vault or in a driver's store is code, and the value follows from it.
-    has_source = version.spec.Driver is not None and not is_generated(version.spec)
+    source = find_source(version.spec)
     if (
-        has_source
+        (source is not None and source.is_external)
         or current.id == version.id
         or keeps_value(current, version.spec)
         or not changeset.owns(current.spec.Labels)

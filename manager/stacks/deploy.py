@@ -16,7 +16,7 @@ from manager.access.core.redaction import hide_service_names
 from manager.rollouts.env import RolloutsEnv
 from manager.rollouts.metrics_store import RolloutMonitor
 from manager.secrets.complete_spec import complete_spec, move_options_to_labels
-from manager.secrets.generate.core.settings import is_generated
+from manager.secrets.sources import find_source
 from manager.stacks.apply import apply_spec
 from manager.stacks.changeset import Changeset, describe_fault
 from manager.stacks.core.admission import check_deadline, check_stack_spec
@@ -52,7 +52,6 @@ from skep.api.types.stacks import (
     StackPlan,
     StackSpec,
 )
-from skep.vault.core.sources import is_synced
 
 _PLAN_ID_LENGTH: Final = 16
 _SUMMARY_NAMES: Final = 5
@@ -149,7 +148,8 @@ def _check_content_rights(view: View, rights: Rights, stack: StackSpec) -> None:
 async def _try_without_requests(env: RolloutsEnv, request: StackDeployRequest) -> None:
     """Judge a restricted user's deploy before it reaches Vault or a registry. Errors: Forbidden."""
     stack = request.Spec
-    if get_policy(env.store.view()) is None and not any(map(is_synced, stack.Secrets)):
+    sources = filter(None, map(find_source, stack.Secrets))
+    if get_policy(env.store.view()) is None and not any(source.is_synced for source in sources):
         return
     secrets = [*map(_complete_for_trial, stack.Secrets)]
     await _plan(env, replace(request, Spec=replace(stack, Secrets=secrets)), StackImages({}))
@@ -159,7 +159,8 @@ def _complete_for_trial(spec: SecretSpec) -> SecretSpec:
     """Return the result of `complete_spec`, but with a placeholder for a source's value."""
     with suppress(InvalidSpec):  # the deploy reports it among the stack's faults
         spec = move_options_to_labels(spec)
-    return replace(spec, Data=b"-") if is_synced(spec) or is_generated(spec) else spec
+    source = find_source(spec)
+    return spec if source is None or source.fetch is None else replace(spec, Data=b"-")
 
 
 async def _plan(env: RolloutsEnv, request: StackDeployRequest, images: StackImages) -> StackPlan:

@@ -29,3 +29,6 @@ class FakeVault:
         if error is not None or fields is None:
             raise error or VaultNotFound(f"Vault has no value at {path}")
         return VaultReading(fields, self.is_stored, self.reread_s)
+
+    async def close(self) -> None:
+        """Do nothing: there is no connection."""

@@ -17,7 +17,7 @@ from manager.rollouts.analysis.core.reports import GatewayReports
 from manager.rollouts.analysis.core.results import CheckResultCache
 from manager.rollouts.metrics_store import RolloutMonitor
 from manager.runs.loop import OneOffLoop
-from manager.secrets.vault.loop import SyncLoop
+from manager.secrets.sources import SourceLoopEnv, create_source_loops
 from manager.state.replicated_store import ReplicatedStore
 from tests.fakes.metrics_provider import FakeMetricsProvider
 from tests.fakes.proposer import FakeProposer
@@ -82,8 +82,9 @@ class Leader(SmallCluster):
         one_offs = OneOffLoop(store, clock)
         self.env = replace(self.env, renew_one_off=lambda: one_offs.renew)
         self._spawn(one_offs.run())
-        self.env = replace(self.env, vault=lambda: self.vault)
-        self._spawn(SyncLoop(store, clock, self.vault).run())
+        clients = {"vault": self.vault}
+        self.env = replace(self.env, secret_clients=lambda: clients)
+        loops |= create_source_loops(SourceLoopEnv(store, clock, self.dispatch, clients))
         for loop in (self.sessions.run, self.dispatch.run, self.overlays.run, *loops.values()):
             self._spawn(loop())
 

@@ -11,7 +11,6 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import cached_property, partial
 from typing import Any, Final, Generic
 
-from manager.secrets.vault.core.problems import SERVER_PROBLEM_ID
 from manager.state.core.memos import Memo
 from manager.state.core.query import Rows, RowSource, View
 from manager.state.core.state import StoreState
@@ -142,7 +141,7 @@ class ScopedView(View):
     def _list_shared_ids(self, table: Table[Any], stacks: Collection[str]) -> set[str]:
         rows = self._unfiltered.rows(table)
         if table is SYNC_PROBLEMS:
-            return {SERVER_PROBLEM_ID} if stacks and SERVER_PROBLEM_ID in rows else set()
+            return {problem.id for problem in rows.scan() if stacks and not problem.secret_name}
         return {
             item.id
             for scope in self._scopes

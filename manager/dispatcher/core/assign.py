@@ -6,41 +6,38 @@ when the last such task has ended or was reloaded with another version.
 """
 
 from __future__ import annotations
+
 from collections import Counter
-from collections.abc import Iterable
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from typing import TypeAlias
+
+from msgspec import Struct
+
 from manager.allocator.core.tasks import has_addresses
 from manager.orchestrator.claims.core.task_mounts import with_kept_mounts
 from manager.orchestrator.core.reload_progress import get_reload_number
 from manager.secrets.core.driver_values import DriverValues
 from manager.state.core.command import Action
-from manager.state.core.query import Rows
-from manager.state.core.query import View
+from manager.state.core.query import Rows, View
 from manager.state.objects.interner import Interner
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
-from manager.state.objects.task import Task
-from manager.state.objects.task import TaskNetwork
-from manager.state.queries.cluster_network import find_network
-from manager.state.queries.cluster_network import network_to_api
+from manager.state.objects.task import Task, TaskNetwork
+from manager.state.queries.cluster_network import find_network, network_to_api
 from manager.state.queries.image_registry import get_registry
-from manager.state.queries.rollouts import active_rollout
-from manager.state.queries.rollouts import stable_service
-from msgspec import Struct
+from manager.state.queries.rollouts import active_rollout, stable_service
 from skep.api.labels.tasks import required_task_version
-from skep.api.types.assignments import AssignedConfig
-from skep.api.types.assignments import AssignedNetwork
-from skep.api.types.assignments import AssignedSecret
-from skep.api.types.assignments import AssignedTask
-from skep.api.types.assignments import Confinement
-from skep.api.types.cluster_networks import ClusterNetwork
-from skep.api.types.cluster_networks import PortConfig
-from skep.api.types.tasks import TaskSpec
-from skep.api.types.tasks import TaskState
+from skep.api.types.assignments import (
+    AssignedConfig,
+    AssignedNetwork,
+    AssignedSecret,
+    AssignedTask,
+    Confinement,
+)
+from skep.api.types.cluster_networks import ClusterNetwork, PortConfig
+from skep.api.types.tasks import TaskSpec, TaskState
 from skep.api.wire_version import VERSION
-from skep.vault.core.sources import collect_labels
-from skep.vault.core.sources import is_leased
-from typing import TypeAlias
+from skep.vault.core.sources import collect_labels, is_leased
 
 AssignedObject: TypeAlias = AssignedTask | AssignedSecret | AssignedConfig | ClusterNetwork
 AssignmentKey: TypeAlias = tuple[type[AssignedObject], str]

@@ -16,6 +16,7 @@ from manager.monitoring.overview.core.manager_links import ManagerLink
 from manager.monitoring.overview.core.overview import Observations, build_overview
 from manager.relay.cut_off import explain_cut_off
 from manager.routing.env import ManagerEnv
+from manager.secrets.findings import iter_secret_checks
 from manager.state.queries.scopes import get_access_policy
 from manager.swarm.status import get_cluster_status
 from manager.tasks.index_cache import TaskIndexCache
@@ -76,6 +77,7 @@ async def inspect_cluster(
         provider_failures={p.Name: env.id_tokens.get_failure(p) for p in providers},
         sees_whole_cluster=env.rights is UNRESTRICTED
         or env.rights.get_stacks("inspect", "cluster") is UNRESTRICTED,
+        secret_checks=iter_secret_checks,
         failed_checks=failures,
     )
     with _record_failure("autoscaling", failures):

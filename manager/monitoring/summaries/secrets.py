@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable
 from functools import partial
-from typing import Final
 
 from manager.monitoring.summaries.steps import render_page, select_by_name
 from manager.reporting.search import SummaryQuery
@@ -17,9 +16,8 @@ from manager.secrets.core.usage import (
     list_services_using,
     list_sides,
 )
-from manager.secrets.drivers.core.admission import is_plugin_secret
 from manager.secrets.expiry.core.expiry import get_expiry
-from manager.secrets.generate.core.settings import is_generated
+from manager.secrets.sources import find_source
 from manager.state.core.query import View
 from manager.state.core.secret_references import secret_and_config_ids
 from manager.state.core.tables import SECRETS
@@ -30,14 +28,6 @@ from manager.state.queries.secret_versions import get_current_since_ns, get_numb
 from manager.state.refs import resolve
 from skep.api.types.summaries import SecretSummary, SummaryPage
 from skep.process.times import to_api_time
-from skep.vault.core.sources import is_leased, is_synced
-
-_SOURCES: Final = (
-    ("lease", is_leased),
-    ("vault", is_synced),
-    ("generated", is_generated),
-    ("driver", is_plugin_secret),
-)
 
 
 async def summarize_secrets(env: ClusterEnv, query: SummaryQuery) -> SummaryPage[SecretSummary]:
@@ -58,13 +48,13 @@ async def summarize_secrets(env: ClusterEnv, query: SummaryQuery) -> SummaryPage
 
 
 def _render(view: View, label_uses: LabelUses, secret: Secret) -> SecretSummary:
-    expiry = get_expiry(secret)
+    expiry, source = get_expiry(secret), find_source(secret.spec)
     return SecretSummary(
         ID=secret.id,
         Name=secret.spec.Name,
         Stack=get_owner(secret),
         Version=get_number(view.secrets, secret),
-        Source=next((name for name, matches in _SOURCES if matches(secret.spec)), ""),
+        Source="" if source is None else source.name,
         Services=_count_services(view, label_uses, secret),
         CreatedAt=to_api_time(get_current_since_ns(secret)),
         ExpiresAt="" if expiry is None else to_api_time(expiry.end_ns),

@@ -10,11 +10,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 from msgspec.structs import replace
 
-from manager.secrets.drivers.core.admission import is_plugin_secret
 from manager.state.core.query import View
 from manager.state.core.secret_references import with_versions
 from manager.state.objects.secret import Secret
@@ -22,7 +21,9 @@ from manager.state.objects.task import Task
 from manager.state.queries.secret_names import get_original_name
 from skep.api.labels.change_mode import is_reloadable
 from skep.api.types.assignments import AssignedSecret
+from skep.api.types.secrets import SecretSpec
 from skep.api.types.tasks import TaskState
+from skep.vault.core.sources import is_leased
 
 
 class ReuseScope(NamedTuple):
@@ -134,6 +135,21 @@ class DriverValues:
             Data=data,
             Templating=secret.spec.Templating,
         )
+
+
+class TaskDispatcher(Protocol):
+    """Holds a task back from its node until `driver_values` has its values."""
+
+    driver_values: DriverValues
+
+    def resend(self, node_id: str, task_id: str) -> None:
+        """Send a task to its node again."""
+        ...
+
+
+def is_plugin_secret(spec: SecretSpec) -> bool:
+    """Return whether a stored secret has no value, and its nodes cannot fetch one themselves."""
+    return spec.Driver is not None and not spec.Data and not is_leased(spec)
 
 
 def _format_id(secret_id: str, task_id: str) -> str:

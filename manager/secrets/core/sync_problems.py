@@ -1,4 +1,8 @@
-"""TODO."""
+"""Show why a secret does not follow its external store: on tasks, as findings and as events.
+
+A source's loop stores each reason as a `SyncProblem`. An outage of the whole store is one problem,
+whose id is the name of the secrets' driver.
+"""
 
 from __future__ import annotations
 
@@ -7,8 +11,6 @@ from collections.abc import Iterator
 
 from manager.reporting.finding import FindingSubject, join_names
 from manager.reporting.object_events import ObjectEvent
-from manager.secrets.vault.core.problems import SERVER_PROBLEM_ID
-from manager.secrets.vault.core.status import list_synced_secrets
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action
 from manager.state.core.query import View
@@ -20,7 +22,6 @@ from manager.state.queries.secret_names import get_original_name, is_older_versi
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 from skep.api.types.tasks import TaskSpec
-from skep.vault.core.sources import is_synced
 
 
 def format_problem_id(secret_name: str) -> str:
@@ -29,15 +30,15 @@ def format_problem_id(secret_name: str) -> str:
 
 
 def find_problem(view: View, secret: Secret) -> SyncProblem | None:
-    """Return why a secret, in any version, does not follow Vault."""
-    if not is_synced(secret.spec):
+    """Return why a secret, in any version, does not follow its store."""
+    if not (driver := _get_copying_driver(secret)):
         return None
     rows = view.sync_problems
-    return rows.get(SERVER_PROBLEM_ID) or rows.get(format_problem_id(get_original_name(secret)))
+    return rows.get(driver) or rows.get(format_problem_id(get_original_name(secret)))
 
 
 def describe_current_problem(view: View, version: Secret | Config) -> str:
-    """Return why a current version does not follow Vault; "" for any other version."""
+    """Return why a current version does not follow its store; "" for any other version."""
     if isinstance(version, Config) or is_older_version(version):
         return ""
     problem = find_problem(view, version)
@@ -56,10 +57,10 @@ def describe_task_problem(view: View, spec: TaskSpec) -> str:
 
 
 def check_synced_secrets(view: View) -> Iterator[Finding]:
-    """Report each secret that does not follow Vault, and an outage once."""
+    """Report each secret that does not follow its store, and an outage once."""
     for problem in view.sync_problems:
         name, reason = problem.secret_name, problem.reason
-        if not name and (names := [secret.spec.Name for secret in list_synced_secrets(view)]):
+        if not name and (names := _list_affected_names(view, problem)):
             message = f"{reason}; not synced: {join_names(names)}"
             yield _report(FindingSubject("secret"), Level.ERROR, message, min(names))
         elif name and view.secrets.find(name=name) is not None:
@@ -68,7 +69,7 @@ def check_synced_secrets(view: View) -> Iterator[Finding]:
 
 
 def to_sync_event(event: StoreEvent) -> ObjectEvent:
-    """Return the event for a problem that begins, changes or ends. An outage is named `vault`."""
+    """Return the event for a problem that begins, changes or ends."""
     problem = event.object
     attributes = {"name": problem.secret_name or problem.id}
     if event.action is Action.REMOVE:
@@ -77,6 +78,19 @@ def to_sync_event(event: StoreEvent) -> ObjectEvent:
         action = "sync-paused" if problem.is_rollback else "sync-failed"
         attributes["error"] = problem.reason
     return ObjectEvent("secret", action, problem.secret_id or problem.id, attributes)
+
+
+def _get_copying_driver(secret: Secret) -> str:
+    """Return the driver of a secret whose value the cluster stores, or ""."""
+    return secret.spec.Driver.Name if secret.spec.Driver is not None and secret.spec.Data else ""
+
+
+def _list_affected_names(view: View, outage: SyncProblem) -> list[str]:
+    return [
+        secret.spec.Name
+        for secret in view.secrets
+        if _get_copying_driver(secret) == outage.id and not is_older_version(secret)
+    ]
 
 
 def _report(subject: FindingSubject, level: Level, message: str, secret_name: str) -> Finding:

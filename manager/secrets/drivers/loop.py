@@ -10,11 +10,9 @@ from typing import Final
 
 import structlog
 
-from manager.dispatcher.loop import DispatchLoop
 from manager.loops.controller import NEVER, run_controller
-from manager.secrets.core.driver_values import ReuseScope
+from manager.secrets.core.driver_values import ReuseScope, TaskDispatcher, is_plugin_secret
 from manager.secrets.core.validate import SECRET_LIMIT_BYTES
-from manager.secrets.drivers.core.admission import is_plugin_secret
 from manager.secrets.drivers.core.problems import is_same_error, with_driver_error
 from manager.secrets.drivers.core.protocol import (
     CAPABILITY,
@@ -55,7 +53,7 @@ class DriverLoop:
         self,
         store: ReplicatedStore,
         clock: Clock,
-        dispatch: DispatchLoop,
+        dispatch: TaskDispatcher,
         directories: PluginDirectories | None = None,
     ) -> None:
         self._store = store

@@ -1,28 +1,33 @@
-"""The leader's loop that renews generated secrets on their schedules."""
+"""Generate the values of secrets: on request, and on their schedules in the leader's loop."""
 
 from __future__ import annotations
 
 import asyncio
 from functools import partial
+from secrets import token_bytes
 from typing import Final
 
 import structlog
+from msgspec.structs import replace
 
 from manager.loops.controller import NEVER, run_controller
 from manager.loops.isolation import isolate
+from manager.secrets.core.versions import make_current
+from manager.secrets.distribute import distribute_version
+from manager.secrets.expiry.core.label import inherit_labels
 from manager.secrets.generate.core.renewals import compute_renewal_ns, describe_obstacle
 from manager.secrets.generate.core.settings import is_generated, parse_settings
 from manager.secrets.generate.core.values import RandomBytes, generate_value
-from manager.secrets.kinds import SECRET
-from manager.secrets.rotate import store_version
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View
 from manager.state.core.tables import SECRETS
 from manager.state.core.transaction import Transaction
 from manager.state.core.watch import WatchFilter
+from manager.state.objects.secret import Secret
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import SkepError
+from skep.api.ids import new_object_id
 from skep.api.types.contents import Cause
 from skep.process.clock import Clock
 from skep.process.times import SECOND_NS
@@ -33,6 +38,11 @@ _BATCH_SIZE: Final = 50
 _RETRY_NS: Final = 5 * SECOND_NS
 # Timers use the monotonic clock. Waking regularly notices a step of the wall clock.
 _MAX_SLEEP_S: Final = 60.0
+
+
+async def fetch_random_value(_env: object, secret: Secret) -> bytes:
+    """Return a new value in a generated secret's format. Errors: InvalidSpec."""
+    return generate_value(parse_settings(secret.spec).value, token_bytes)
 
 
 class RenewalLoop:
@@ -98,5 +108,8 @@ class RenewalLoop:
         if obstacle := describe_obstacle(tx, secret):
             return obstacle
         value = generate_value(parse_settings(secret.spec).value, self._random_bytes)
-        store_version(tx, SECRET, secret_id, value, author=SYSTEM.author, cause=Cause.GENERATED)
+        new = Secret(id=new_object_id(), spec=replace(secret.spec, Data=value))
+        labels, author = inherit_labels(secret.spec.Labels, {}), SYSTEM.author
+        current = make_current(tx, SECRETS, new, labels, author=author, cause=Cause.GENERATED)
+        distribute_version(tx, current, author, is_new=True)
         return ""

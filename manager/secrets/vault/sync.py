@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -11,7 +12,6 @@ from manager.routing.env import ClusterEnv
 from manager.secrets.core.versions import make_current
 from manager.secrets.distribute import distribute_version
 from manager.secrets.expiry.core.label import inherit_labels
-from manager.secrets.kinds import SECRET
 from manager.secrets.vault.core.groups import (
     SyncGroup,
     find_members,
@@ -20,7 +20,7 @@ from manager.secrets.vault.core.groups import (
 )
 from manager.secrets.vault.core.plan import SyncMember, SyncPlan, build_data, plan_sync
 from manager.secrets.vault.core.problems import describe_problems, store_problems
-from manager.secrets.vault.core.reading import VaultReading
+from manager.secrets.vault.core.reading import FieldSource, VaultReading
 from manager.state.core.query import View
 from manager.state.core.tables import SECRETS
 from manager.state.core.transaction import Transaction
@@ -32,6 +32,8 @@ from skep.api.types.contents import Cause, RotateResponse
 from skep.api.types.secrets import SecretSpec
 from skep.vault.core.sources import MODE, VaultSource, parse_source
 from skep.vault.core.values import UnusableValue
+
+SOURCE_NAME: Final = "vault"
 
 # Two reads may differ by chance, as when a static role rotates between them.
 _MAX_FIRST_READS = 3
@@ -99,18 +101,18 @@ def apply_plan(
         if tx.secrets.get(secret.id) != secret or parse_source(secret.spec) != source:
             raise SyncOutdated(name)
         if name in plan.values:
-            new = SECRET.factory(new_object_id(), replace(secret.spec, Data=plan.values[name]))
+            new = Secret(id=new_object_id(), spec=replace(secret.spec, Data=plan.values[name]))
             labels, cause = inherit_labels(secret.spec.Labels, {}), Cause.SYNCED
-            currents.append(make_current(tx, SECRET.table, new, labels, author=author, cause=cause))
+            currents.append(make_current(tx, SECRETS, new, labels, author=author, cause=cause))
         elif name == requested:
             currents.append(secret)
     store_problems(tx, describe_problems((secret for secret, _ in members), plan))
     # The first call updates all services; the others only check their values.
     first, *others = sorted(currents, key=lambda current: current.spec.Name != requested)
     is_new = first.spec.Name in plan.values
-    response = distribute_version(tx, SECRET, first, author, is_new=is_new, siblings=others)
+    response = distribute_version(tx, first, author, is_new=is_new, siblings=others)
     for other in others:
-        distribute_version(tx, SECRET, other, author, is_new=True)
+        distribute_version(tx, other, author, is_new=True)
     notes = [
         f"secret {other.spec.Name} reads the same path, and gets a new version too"
         for other in others
@@ -122,9 +124,10 @@ async def _read(env: ClusterEnv, secret: Secret, group: SyncGroup) -> VaultReadi
     """Read a secret's path, unless the user could not store the value."""
     if env.rights is not UNRESTRICTED:
         await _try_secret(env, secret.spec)
-    vault = env.vault()
-    if vault is None:
+    clients = env.secret_clients()
+    if clients is None:
         raise NotLeader
+    vault: FieldSource = clients[SOURCE_NAME]
     return await vault.read(*group, is_polling=False)
 
 

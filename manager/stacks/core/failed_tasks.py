@@ -9,7 +9,6 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from manager.dispatcher.core.member_names import get_container_id
-from manager.secrets.drivers.core.admission import is_plugin_secret
 from manager.stacks.core.masking import is_maskable, list_secret_texts, summarize_output
 from manager.stacks.core.progress import ServiceProgress, get_error, list_failures
 from manager.state.core.additions import FIELDS
@@ -21,7 +20,6 @@ from manager.state.queries.secret_names import get_original_name
 from skep.api.types.stacks import DeployState, FailedTask, ServiceState
 from skep.api.types.tasks import TaskState
 from skep.process.printable import sanitize_line
-from skep.vault.core.sources import is_leased
 
 MAX_TASKS: Final = 5
 """The most tasks for the failure of a deploy, and as many for that of its rollback."""
@@ -91,7 +89,7 @@ def describe_failed_task(view: View, task: Task, output: TaskOutput) -> FailedTa
         Note=sanitize_line(output.problem),
     )
     secrets = _list_secrets(view, task)
-    if secrets is None or any(is_leased(s.spec) or is_plugin_secret(s.spec) for s in secrets):
+    if secrets is None or not all(secret.spec.Data for secret in secrets):
         return _withhold(
             record, "the managers do not know all of its secrets, and cannot mask them"
         )

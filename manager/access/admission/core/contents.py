@@ -9,11 +9,7 @@ from msgspec.structs import replace
 
 from manager.access.admission.core.labels import list_label_requirements
 from manager.access.admission.core.limits import list_vault_requirements
-from manager.access.admission.core.owners import (
-    check_owner_kept,
-    choose_new_owner,
-    store_owner,
-)
+from manager.access.admission.core.owners import check_owner_kept, choose_new_owner, store_owner
 from manager.access.admission.core.references import iter_label_secrets
 from manager.access.admission.core.review import Review
 from manager.access.admission.core.services import require_held_entitlements
@@ -21,7 +17,6 @@ from manager.gateway.core.ca_labels import get_swarm_labels
 from manager.gateway.core.certificate_label import CERTIFICATE
 from manager.secrets.core.label_references import SECRET_LABELS, parse_secret_names
 from manager.secrets.core.usage import list_services_using
-from manager.secrets.drivers.core.admission import is_plugin_secret
 from manager.state.core.secret_references import uses_any
 from manager.state.core.tables import CONFIGS, SECRETS, SERVICES, Table
 from manager.state.objects.config import Config
@@ -37,13 +32,14 @@ from skep.api.access.rights import AdminRequired, MissingRight, Requirement
 from skep.api.labels.row import LabelScope
 from skep.api.types.access import Entitlement
 from skep.api.types.objects import Driver
-from skep.api.types.secrets import SecretSpec
 from skep.vault.core.sources import parse_source
 
 Content = Secret | Config
 
 _SWARM_LABELS: Final = ("skep.acme.ca", "skep.vault.ca", "skep.rollout.notify.secret")
 """The swarm's labels that name a secret or config. A secret hides a config of the same name."""
+_CONFINED_DRIVERS: Final = ("generate", "vault")
+"""The drivers that respect scopes. Any other driver may return a value of another scope."""
 
 
 def admit_content(review: Review, old: Content | None, new: Content | None) -> None:
@@ -135,9 +131,8 @@ def _iter_users(review: Review, table: Table[Any], content: Content) -> Iterator
 
 
 def _list_driver_requirements(driver: Driver, field: str) -> list[Requirement]:
-    # A plugin may return any value of its store, whichever scope that belongs to.
-    is_plugin = is_plugin_secret(SecretSpec(Driver=driver))
-    return require_if(is_plugin, f"{field} {driver.Name}", Entitlement.DAEMON_REQUESTS)
+    is_unconfined = driver.Name not in _CONFINED_DRIVERS
+    return require_if(is_unconfined, f"{field} {driver.Name}", Entitlement.DAEMON_REQUESTS)
 
 
 CONTENT_RULES: Final[Mapping[str, FieldRule]] = {

@@ -30,11 +30,7 @@ from manager.monitoring.overview.core.networks import check_addresses, check_sub
 from manager.monitoring.overview.core.tasks import check_credentials, check_tasks
 from manager.orchestrator.data_loss.core.findings import check_left_data, list_cluster_risks
 from manager.overload.core.findings import check_evictions, check_overload
-from manager.reporting.finding import FindingSubject
-from manager.secrets.core.sync_problems import check_synced_secrets
-from manager.secrets.findings import check_expiries
-from manager.secrets.generate.core.renewals import check_renewals
-from manager.secrets.vault.core.status import check_unstable_secrets
+from manager.reporting.finding import FindingCheck, FindingSubject
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.queries.scopes import get_access_policy
@@ -53,13 +49,12 @@ _LEVELS: Final = tuple(Level)
 _KINDS: Final = ("cluster", "node", "network", "stack", "service", "secret", "config", "gateway")
 _CLUSTER: Final = FindingSubject("cluster")
 
-_Check = Callable[[], Iterable[Finding]]
-
 
 class Observations(Struct, frozen=True, kw_only=True):
     """The facts that are not in the store. `gateway_reports` is None except on the leader.
 
     sees_whole_cluster:  the user is not limited to scopes, so free text may name any object.
+    secret_checks:       yields the checks of secrets, whose table of sources does I/O.
     failed_checks:       why facts could not be gathered, by their subject.
     """
 
@@ -77,6 +72,7 @@ class Observations(Struct, frozen=True, kw_only=True):
     audit_problems: Sequence[str] = ()
     slot_counts: Mapping[str, SlotCounts] = {}
     sees_whole_cluster: bool = False
+    secret_checks: Callable[[View, int], Iterable[tuple[str, FindingCheck]]] = lambda _v, _t: ()
     failed_checks: Mapping[str, str] = {}
 
 
@@ -116,7 +112,9 @@ def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[
         yield _CLUSTER.report(Level.WARNING, "incomplete", message, "skep cluster status")
 
 
-def _iter_checks(view: View, observed: Observations, now_ns: int) -> Iterator[tuple[str, _Check]]:
+def _iter_checks(
+    view: View, observed: Observations, now_ns: int
+) -> Iterator[tuple[str, FindingCheck]]:
     reports, shows_text = observed.health_reports, observed.sees_whole_cluster
     quorum = partial(check_quorum, observed.voters, observed.cut_off_message)
     yield "the quorum", partial(quorum, has_leader=observed.has_leader)
@@ -145,10 +143,7 @@ def _iter_checks(view: View, observed: Observations, now_ns: int) -> Iterator[tu
             known = observed.slot_counts.get(service.id)
             yield "a service", partial(_check_service, view, summaries, service, known, now_ns)
     yield "volumes", partial(check_left_data, view)
-    yield "expiries", partial(check_expiries, view, now_ns)
-    yield "synced secrets", partial(check_synced_secrets, view)
-    yield "synced secrets", partial(check_unstable_secrets, view, now_ns)
-    yield "renewals", partial(check_renewals, view, now_ns)
+    yield from observed.secret_checks(view, now_ns)
     yield "autoscaling", partial(_check_autoscalers, observed.autoscalers)
     yield "the gateway", partial(_check_gateway, view, observed.gateway_reports or {}, now_ns)
 

@@ -1,20 +1,10 @@
-"""Recognize and validate the secrets that a plugin supplies."""
+"""Validate the secrets that a plugin supplies."""
 
 from __future__ import annotations
-
-from typing import Final
 
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.plugins.names import is_plugin_name
 from skep.api.types.secrets import SecretSpec
-
-_BUILT_IN_DRIVERS: Final = ("generate", "vault")
-# The name becomes part of a path.
-
-
-def is_plugin_secret(spec: SecretSpec) -> bool:
-    """Return whether a secret's driver is a plugin."""
-    return spec.Driver is not None and spec.Driver.Name not in _BUILT_IN_DRIVERS
 
 
 def check_plugin_secret(spec: SecretSpec) -> None:
@@ -25,9 +15,9 @@ def check_plugin_secret(spec: SecretSpec) -> None:
     if spec.Driver is None or not spec.Driver.Name:
         raise InvalidSpec("secret driver must have a name")
     name = spec.Driver.Name
-    if not is_plugin_name(name):
+    if not is_plugin_name(name):  # the name becomes part of a path
         raise InvalidSpec(
-            f"secret driver {name[:100]!r}: write {', '.join(_BUILT_IN_DRIVERS)}, or the name of a "
+            f"secret driver {name[:100]!r}: write generate, vault, or the name of a "
             "plugin's socket or spec file, in up to 64 letters, digits and _ . -, or a name from "
             "`docker plugin ls`"
         )

@@ -1,4 +1,4 @@
-"""Decide when a generated secret is renewed, and whether a service makes the renewal wait."""
+"""Decide when a generated secret is renewed, and report the renewals that wait or are overdue."""
 
 from __future__ import annotations
 
@@ -13,7 +13,6 @@ from manager.secrets.generate.core.settings import is_generated, parse_settings
 from manager.state.core.query import View
 from manager.state.core.secret_references import uses_any
 from manager.state.core.transaction import Transaction
-from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from manager.state.queries.rollouts import active_rollout
@@ -23,34 +22,14 @@ from manager.state.queries.specs_in_use import task_specs_in_use
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
-from skep.process.durations import MINUTE_NS
+from skep.process.times import MINUTE_NS
 
 _FAILURE_DELAY_NS: Final = MINUTE_NS
 
 
-def check_renewals(view: View, now_ns: int) -> Iterator[Finding]:
-    """Report the renewals that wait for a service, or that the leader has failed to commit."""
-    for secret in view.secrets.scan():
-        if 0 < (due_ns := compute_renewal_ns(secret)) <= now_ns:
-            yield from _report(view, secret, due_ns, now_ns)
-
-
-def _report(view: View, secret: Secret, due_ns: int, now_ns: int) -> Iterator[Finding]:
-    subject = FindingSubject("secret", secret.spec.Name)
-    renewal = f"the renewal of {format_time(due_ns)}"
-    if obstacle := describe_obstacle(view, secret):
-        command = f"skep secret usage {subject.name}"
-        yield subject.report(
-            Level.WARNING, "renewal-waits", f"{renewal} waits: {obstacle}", command
-        )
-    elif now_ns - due_ns >= _FAILURE_DELAY_NS:
-        command = f"skep secret rotate --dry-run {subject.name}"
-        yield subject.report(Level.ERROR, "renewal-overdue", f"{renewal} is overdue", command)
-
-
-def compute_renewal_ns(version: Secret | Config) -> int:
+def compute_renewal_ns(version: Secret) -> int:
     """Return when a version is due for renewal, which may be in the past; 0 for never."""
-    if isinstance(version, Config) or not is_generated(version.spec) or is_older_version(version):
+    if not is_generated(version.spec) or is_older_version(version):
         return 0
     try:
         return parse_settings(version.spec).compute_due_ns(get_current_since_ns(version))
@@ -76,6 +55,26 @@ def describe_obstacle(view: View | Transaction, secret: Secret) -> str:
         if _is_paused(view, service) and uses_any(service.spec.TaskTemplate, {secret.id}):
             return f"the update of service {service.spec.Name} is paused"
     return ""
+
+
+def check_renewals(view: View, now_ns: int) -> Iterator[Finding]:
+    """Report the renewals that wait for a service, or that the leader has failed to commit."""
+    for secret in view.secrets.scan():
+        if 0 < (due_ns := compute_renewal_ns(secret)) <= now_ns:
+            yield from _report(view, secret, due_ns, now_ns)
+
+
+def _report(view: View, secret: Secret, due_ns: int, now_ns: int) -> Iterator[Finding]:
+    subject = FindingSubject("secret", secret.spec.Name)
+    renewal = f"the renewal of {format_time(due_ns)}"
+    if obstacle := describe_obstacle(view, secret):
+        command = f"skep secret usage {subject.name}"
+        yield subject.report(
+            Level.WARNING, "renewal-waits", f"{renewal} waits: {obstacle}", command
+        )
+    elif now_ns - due_ns >= _FAILURE_DELAY_NS:
+        command = f"skep secret rotate --dry-run {subject.name}"
+        yield subject.report(Level.ERROR, "renewal-overdue", f"{renewal} is overdue", command)
 
 
 def _is_rotating(view: View | Transaction, service: Service, older_ids: Set[str]) -> bool:

@@ -14,8 +14,9 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner
 from manager.state.objects.secret import Secret
 from manager.state.objects.sync_problem import SyncProblem
+from skep.vault.core.sources import DRIVER
 
-SERVER_PROBLEM_ID: Final = "vault"
+SERVER_PROBLEM_ID: Final = DRIVER
 """The id of the problem that affects all secrets."""
 
 Problems: TypeAlias = Mapping[str, SyncProblem | None]

@@ -1,4 +1,4 @@
-"""Show the problems of synced secrets: on tasks, as findings and as events."""
+"""Find the synced secrets whose value is different at each read."""
 
 from __future__ import annotations
 

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from manager.monitoring.overview.core.cluster import Voter
 from manager.monitoring.overview.core.overview import Observations, build_overview
 from manager.rollouts.core.machine import RolloutCommand
-from manager.secrets.findings import check_expiries
+from manager.secrets.findings import check_expiries, iter_secret_checks
 from manager.secrets.kinds import CONFIG, SECRET
 from manager.secrets.metrics import build_secret_gauges
 from manager.secrets.operations import create_object
@@ -94,7 +94,8 @@ def test_new_service_gets_an_expired_secret_with_a_warning(shop: Shop) -> None:
 def test_doctor_names_an_expired_config(shop: Shop) -> None:
     config = ConfigSpec(Name="licence", Data=b"x", Labels={"skep.expires": "2001-01-01"})
     shop.call(create_object(shop.env, CONFIG, config))
-    observed = Observations(has_leader=True, voters=[Voter("m1", is_reachable=True)])
+    voters = [Voter("m1", is_reachable=True)]
+    observed = Observations(has_leader=True, voters=voters, secret_checks=iter_secret_checks)
 
     assert diagnose_secrets(build_overview(shop.view, observed, shop.clock.now_ns())) == [
         "config licence: the current version expired at 2001-01-01T00:00:00Z: "

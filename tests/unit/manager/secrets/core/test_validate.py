@@ -10,6 +10,7 @@ from manager.secrets.core.validate import (
     check_config_spec,
     check_secret_spec,
 )
+from manager.secrets.kinds import SECRET
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import SkepError
 from skep.api.types.configs import ConfigSpec
@@ -82,7 +83,7 @@ def test_secret_of_a_plugin_needs_a_plain_name_and_no_data(
     name: str, data: bytes, reason: str
 ) -> None:
     with pytest.raises(InvalidSpec, match=reason):
-        check_secret_spec(SecretSpec(Name="db", Data=data, Driver=Driver(Name=name)))
+        SECRET.check(SecretSpec(Name="db", Data=data, Driver=Driver(Name=name)))
 
 
 @pytest.mark.parametrize(

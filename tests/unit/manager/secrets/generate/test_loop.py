@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import subprocess
-import sys
-
 import pytest
 from msgspec.structs import replace
 from structlog.testing import capture_logs
@@ -177,9 +174,3 @@ def test_renewal_that_is_not_committed_becomes_an_error(shop: Shop) -> None:
     findings = check_renewals(shop.view, shop.clock.now_ns() + 121 * 10**9)
 
     assert [(f.Level, f.Reason) for f in findings] == [("error", "renewal-overdue")]
-
-
-def test_manager_starts_without_importing_the_loop() -> None:
-    code = "import sys, manager.wiring; sys.exit('manager.secrets.generate.loop' in sys.modules)"
-
-    assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0

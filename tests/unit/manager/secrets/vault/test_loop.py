@@ -299,7 +299,7 @@ def test_secret_that_returns_in_another_case_is_synced(cluster: Cluster) -> None
 
 
 def test_manager_starts_without_the_loop_the_client_and_the_signing_library() -> None:
-    lazy = {"manager.secrets.vault.loop", "skep.vault.client", "joserfc"}
+    lazy = {"skep.vault.client", "joserfc"}
     code = f"import sys, manager.wiring; sys.exit(any(name in sys.modules for name in {lazy}))"
 
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
