@@ -12,10 +12,10 @@ from functools import partial
 from secrets import token_bytes
 from typing import Any, Final, Protocol, TypeAlias
 
+from manager.dispatcher.loop import DispatchLoop
 from manager.loops.on_demand import wait_for_object
 from manager.reporting.finding import FindingCheck
 from manager.routing.env import ClusterEnv
-from manager.secrets.core.driver_values import TaskDispatcher
 from manager.secrets.drivers.core.admission import check_plugin_secret
 from manager.secrets.drivers.loop import DriverLoop
 from manager.secrets.generate.core import renewals
@@ -57,7 +57,7 @@ class SourceLoopEnv:
 
     store: ReplicatedStore
     clock: Clock
-    dispatcher: TaskDispatcher
+    dispatcher: DispatchLoop
     clients: Mapping[str, Any]
 
 

@@ -14,9 +14,9 @@ from typing import TypeAlias
 from msgspec import Struct
 
 from manager.allocator.core.tasks import has_addresses
+from manager.dispatcher.core.plugin_values import DriverValues
 from manager.orchestrator.claims.core.task_mounts import with_kept_mounts
 from manager.orchestrator.core.reload_progress import get_reload_number
-from manager.secrets.core.driver_values import DriverValues
 from manager.state.core.command import Action
 from manager.state.core.query import Rows, View
 from manager.state.objects.interner import Interner

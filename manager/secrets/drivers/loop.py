@@ -10,8 +10,9 @@ from typing import Final
 
 import structlog
 
+from manager.dispatcher.core.plugin_values import ReuseScope, is_plugin_secret
+from manager.dispatcher.loop import DispatchLoop
 from manager.loops.controller import NEVER, run_controller
-from manager.secrets.core.driver_values import ReuseScope, TaskDispatcher, is_plugin_secret
 from manager.secrets.core.validate import SECRET_LIMIT_BYTES
 from manager.secrets.drivers.core.problems import is_same_error, with_driver_error
 from manager.secrets.drivers.core.protocol import (
@@ -53,7 +54,7 @@ class DriverLoop:
         self,
         store: ReplicatedStore,
         clock: Clock,
-        dispatch: TaskDispatcher,
+        dispatch: DispatchLoop,
         directories: PluginDirectories | None = None,
     ) -> None:
         self._store = store

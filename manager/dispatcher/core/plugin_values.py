@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple, Protocol
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -135,16 +135,6 @@ class DriverValues:
             Data=data,
             Templating=secret.spec.Templating,
         )
-
-
-class TaskDispatcher(Protocol):
-    """Holds a task back from its node until `driver_values` has its values."""
-
-    driver_values: DriverValues
-
-    def resend(self, node_id: str, task_id: str) -> None:
-        """Send a task to its node again."""
-        ...
 
 
 def is_plugin_secret(spec: SecretSpec) -> bool:
