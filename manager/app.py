@@ -38,6 +38,7 @@ from manager.secrets import version_routes
 from manager.server.app import create_app
 from manager.services import routes as services
 from manager.services import volume_routes
+from manager.services.revisions import retry_rollout
 from manager.stacks import routes as stacks
 from manager.swarm import cluster_routes
 from manager.swarm import routes as swarm
@@ -100,6 +101,7 @@ def create_manager_app(
     app.openapi = build_openapi  # type: ignore[method-assign] # as FastAPI's manual does
     app.state.cluster_env = env
     app.state.limit_env = limit_env
+    app.state.retry_rollout = retry_rollout
     app.state.login_failures = FailureLimiter()
     return app
 

@@ -1,4 +1,4 @@
-"""Inspect and control a service's canary or blue-green rollout: promote, pause, abort, retry.
+"""Inspect and control a service's canary or blue-green rollout: promote, pause, resume, abort.
 
 A rollout has two sides, the stable and the canary tasks. Each step sends a share (a percentage) of
 the traffic to the canary, and holds it for a set time.
@@ -10,9 +10,7 @@ from msgspec.structs import replace
 
 from manager.gateway.core.labels import PORT
 from manager.rollouts.analysis.core.smoke import check_smoke_test_passed
-from manager.rollouts.core.admission import admit_rollout
 from manager.rollouts.core.changes import (
-    record_service_change,
     split_canary_and_stable,
     store_rollout,
 )
@@ -21,16 +19,13 @@ from manager.rollouts.core.machine import RolloutCommand, apply_command
 from manager.rollouts.core.state_id import STATE_ID_SCHEMA, compute_state_id, is_failing
 from manager.rollouts.env import RolloutsEnv
 from manager.rollouts.metrics_store import get_rollout_metrics
-from manager.services.revisions import admit_revision, with_revision
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import Rollout, RolloutState
-from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.rollout_reasons import is_halted
 from manager.state.queries.rollouts import describe, is_latest_update
 from manager.state.refs import resolve_service
-from skep.api.access.principal import Principal
 from skep.api.errors import Conflict, NotFound
 from skep.api.types.rollouts import (
     RolloutCheck,
@@ -56,7 +51,7 @@ class NoRollout(NotFound):
 def inspect_rollout(env: RolloutsEnv, ref: str) -> RolloutStatus:
     """Return the status of a service's last rollout. Errors: NoSuchService, NoRollout."""
     view = env.store.view()
-    return _to_api(env, view, _resolve_rollout(view, ref))
+    return _to_api(env, view, resolve_rollout(view, ref))
 
 
 def list_rollouts(env: RolloutsEnv) -> list[RolloutStatus]:
@@ -114,7 +109,7 @@ async def control_rollout(
     """
 
     def change(tx: Transaction) -> None:
-        rollout = _resolve_rollout(tx, ref)
+        rollout = resolve_rollout(tx, ref)
         if revision not in (0, rollout.canary):
             raise StaleRollout("revision", revision, rollout.canary)
         if step not in (0, rollout.step + 1):
@@ -130,44 +125,6 @@ async def control_rollout(
 
     await env.store.update(change)
     return inspect_rollout(env, ref)
-
-
-async def retry_rollout(env: RolloutsEnv, ref: str, principal: Principal) -> RolloutStatus:
-    """Restart the last aborted rollout from its first step.
-
-    Errors:  NoSuchService, NoRollout, NothingToRetry, InvalidSpec, UntrustedImage; any error of
-             `with_revision`.
-    """
-
-    def resolve_aborted(tx: Transaction) -> tuple[Service, Rollout]:
-        rollout = _resolve_rollout(tx, ref)
-        if rollout.state is not RolloutState.ABORTED:
-            raise NothingToRetry(rollout.state)
-        return tx.services.require(rollout.id), rollout
-
-    current, aborted = await env.store.update(resolve_aborted)
-    image = await admit_revision(env, current, aborted.canary)
-
-    def change(tx: Transaction) -> None:
-        service, rollout = resolve_aborted(tx)
-        if rollout.canary != aborted.canary:
-            raise StaleRollout("revision", aborted.canary, rollout.canary)
-        updated = with_revision(tx, service, rollout.canary, image, use_latest_secrets=True)
-        stored = tx.services.update(updated)
-        record_service_change(tx, service, stored, principal.author)
-        # The service may since have gained a port or a network that the old revision lacks.
-        admit_rollout(tx, stored, rollout)
-        image.record(tx, service.id)
-
-    await env.store.update(change)
-    return inspect_rollout(env, ref)
-
-
-class NothingToRetry(Conflict):
-    """Only an aborted rollout can be retried."""
-
-    def __init__(self, state: RolloutState) -> None:
-        super().__init__(f"cannot retry a rollout that is {state}")
 
 
 class StaleRollout(Conflict):
@@ -187,7 +144,8 @@ class UnseenRolloutState(Conflict):
         )
 
 
-def _resolve_rollout(view: View | Transaction, ref: str) -> Rollout:
+def resolve_rollout(view: View | Transaction, ref: str) -> Rollout:
+    """Return a service's last rollout. Errors: NoSuchService, NoRollout."""
     service = resolve_service(view.services, ref)
     rollout = view.rollouts.get(service.id)
     if rollout is None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from typing import Annotated
 
 from fastapi import APIRouter, Depends, Request
@@ -15,10 +16,10 @@ from manager.rollouts.operations import (
     inspect_rollout,
     list_rollout_results,
     list_rollouts,
-    retry_rollout,
 )
 from manager.routing.dependencies import Query, get_cluster_env
-from manager.server.leader_proxy import IS_STALE_KEY
+from manager.routing.local_call import IS_STALE_KEY
+from skep.api.access.principal import Principal
 from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
@@ -26,6 +27,8 @@ from skep.api.http.principals import get_principal
 from skep.api.types.rollouts import RolloutResult, RolloutSeries, RolloutStatus
 
 Env = Annotated[RolloutsEnv, Depends(get_cluster_env)]
+RetryRollout = Callable[[RolloutsEnv, str, Principal], Awaitable[RolloutStatus]]
+"""A retry is an update of the service, so manager/app.py supplies it from `services/`."""
 
 router = APIRouter()
 _RETRY_COMMAND = "retry"
@@ -74,7 +77,8 @@ async def post_rollout(
     if verb == _RETRY_COMMAND:
         if query.text("state"):
             raise InvalidArgument("retry takes no state: an aborted rollout does not change")
-        return JsonResponse(await retry_rollout(env, ref, get_principal(request.scope)))
+        retry: RetryRollout = request.app.state.retry_rollout
+        return JsonResponse(await retry(env, ref, get_principal(request.scope)))
     if verb not in [*RolloutCommand]:
         raise InvalidArgument(
             f"unknown verb {verb!r}: expected {', '.join([*RolloutCommand, _RETRY_COMMAND])}"

@@ -9,6 +9,11 @@ from starlette.types import ASGIApp, Message, Scope
 from manager.raft.leadership import ApiRequest, ApiResponse
 from skep.api.http.principals import PRINCIPAL_KEY
 
+FORWARDED_KEY = "forwarded"
+"""Set in the scope's state if another manager has forwarded the request."""
+IS_STALE_KEY = "is_stale"
+"""Set in the scope's state if a read is served without a leader."""
+
 
 async def serve_local(
     app: ASGIApp, request: ApiRequest, state: dict[str, object] | None = None

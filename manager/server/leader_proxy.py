@@ -12,7 +12,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from manager.raft.leadership import ApiRequest, ApiResponse, LeaderClient, Leadership
 from manager.raft.outcomes import NotDone, NotLeader, OutcomeUnknown
-from manager.routing.local_call import serve_local
+from manager.routing.local_call import FORWARDED_KEY, IS_STALE_KEY, serve_local
 from skep.api.access.control import PageNotFound
 from skep.api.access.operation import Operation, Server
 from skep.api.access.table import find_operation
@@ -34,11 +34,6 @@ _MAX_FORWARD_S = 600.0
 _RESPONSE_GRACE_S = 0.5
 _RETRY_INTERVAL_S = 0.05
 _LEADER_READ_TIMEOUT_S = 3.0
-
-FORWARDED_KEY = "forwarded"
-"""The key of a `ForwardedState` in the scope's state."""
-IS_STALE_KEY = "is_stale"
-"""Set in the scope's state if a read is served without a leader."""
 
 
 class ForwardedState:

@@ -1,4 +1,4 @@
-"""List a service's revision history, and roll back to an earlier revision."""
+"""List and compare the revisions of a service, roll back to one, and retry an aborted one."""
 
 from __future__ import annotations
 
@@ -12,7 +12,13 @@ from manager.orchestrator.core.kept_secrets import (
     with_present_secrets,
 )
 from manager.orchestrator.core.spec_versions import with_new_spec
-from manager.rollouts.core.changes import supersede_rollout
+from manager.rollouts.core.admission import admit_rollout
+from manager.rollouts.core.changes import (
+    record_service_change,
+    supersede_rollout,
+)
+from manager.rollouts.env import RolloutsEnv
+from manager.rollouts.operations import StaleRollout, inspect_rollout, resolve_rollout
 from manager.services.core.revision_diff import diff_revisions
 from manager.services.references import check_ports, check_references
 from manager.services.trials import admit_image
@@ -25,16 +31,24 @@ from manager.state.core.query import View
 from manager.state.core.secret_references import with_versions
 from manager.state.core.transaction import Transaction
 from manager.state.objects.revision import Revision
+from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.queries.revisions import record_revision, revisions_of
-from manager.state.queries.rollouts import active_rollout, as_revision, with_revision_labels
+from manager.state.queries.rollouts import (
+    active_rollout,
+    as_revision,
+    with_revision_labels,
+)
 from manager.state.queries.secret_versions import find_newest_versions
 from manager.state.refs import resolve_service
 from manager.trust.admission import ImageAdmission, ImageChange, TrustEnv
 from manager.upgrades.core.features import IMMEDIATE_ROLLBACKS, FeatureUnavailable
 from skep.api.access.principal import Principal
-from skep.api.errors import NotFound
+from skep.api.errors import Conflict, NotFound
 from skep.api.types.revisions import RevisionDiff, ServiceRevision
+from skep.api.types.rollouts import (
+    RolloutStatus,
+)
 from skep.api.types.services import ServiceUpdateResponse
 from skep.process.times import to_api_time
 
@@ -173,3 +187,41 @@ def compare_service_revisions(env: TrustEnv, ref: str, old: int, new: int) -> Re
     name = service.spec.Name
     revisions = {r.number: {name: r.spec} for r in revisions_of(view, service.id)}
     return diff_revisions(f"service {name}", revisions, old, new)
+
+
+async def retry_rollout(env: RolloutsEnv, ref: str, principal: Principal) -> RolloutStatus:
+    """Restart the last aborted rollout from its first step.
+
+    Errors:  NoSuchService, NoRollout, NothingToRetry, InvalidSpec, UntrustedImage; any error of
+             `with_revision`.
+    """
+
+    def resolve_aborted(tx: Transaction) -> tuple[Service, Rollout]:
+        rollout = resolve_rollout(tx, ref)
+        if rollout.state is not RolloutState.ABORTED:
+            raise NothingToRetry(rollout.state)
+        return tx.services.require(rollout.id), rollout
+
+    current, aborted = await env.store.update(resolve_aborted)
+    image = await admit_revision(env, current, aborted.canary)
+
+    def change(tx: Transaction) -> None:
+        service, rollout = resolve_aborted(tx)
+        if rollout.canary != aborted.canary:
+            raise StaleRollout("revision", aborted.canary, rollout.canary)
+        updated = with_revision(tx, service, rollout.canary, image, use_latest_secrets=True)
+        stored = tx.services.update(updated)
+        record_service_change(tx, service, stored, principal.author)
+        # The service may since have gained a port or a network that the old revision lacks.
+        admit_rollout(tx, stored, rollout)
+        image.record(tx, service.id)
+
+    await env.store.update(change)
+    return inspect_rollout(env, ref)
+
+
+class NothingToRetry(Conflict):
+    """Only an aborted rollout can be retried."""
+
+    def __init__(self, state: RolloutState) -> None:
+        super().__init__(f"cannot retry a rollout that is {state}")

@@ -1,4 +1,4 @@
-"""Routes under /cluster for `skep cluster`: status, compatibility, backup and events."""
+"""Routes under /cluster for `skep cluster`: status, compatibility and backup."""
 
 from __future__ import annotations
 
@@ -6,8 +6,6 @@ from typing import Annotated
 
 from fastapi import APIRouter, Request
 
-from manager.monitoring.events.docker_events import stream_events
-from manager.reporting.object_events import ObjectEvent
 from manager.routing.dependencies import Cluster, Manager, body
 from manager.state.queries.compatibility import get_level
 from manager.swarm.backup import back_up
@@ -51,11 +49,3 @@ async def get_backup(env: Manager, request: Request) -> StreamResponse:
     """
     key, chunks = await back_up(env, request.headers.get(KEY_HEADER, ""))
     return StreamResponse(chunks, media_type="application/octet-stream", headers={KEY_HEADER: key})
-
-
-@router.get(
-    "/cluster/events", openapi_extra=describe(ObjectEvent, media_type="application/x-ndjson")
-)
-async def get_events(env: Manager) -> StreamResponse:
-    """Stream changes of nodes, services, networks, secrets and configs as JSON lines."""
-    return StreamResponse(stream_events(env), media_type="application/x-ndjson")

@@ -24,13 +24,13 @@ from manager.nodes.update import update_node
 from manager.orchestrator.claims.operations import ClaimInUse, release_claim
 from manager.orchestrator.drain.operations import drain_node
 from manager.rollouts.core.machine import RolloutCommand
-from manager.rollouts.operations import control_rollout, retry_rollout
+from manager.rollouts.operations import control_rollout
 from manager.secrets.operations import create_object, remove_object
 from manager.secrets.rollback import roll_back_secret_or_config
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.services.create import create_service
 from manager.services.remove import remove_service
-from manager.services.revisions import roll_back_to_revision
+from manager.services.revisions import retry_rollout, roll_back_to_revision
 from manager.services.update import roll_back_service, update_service
 from manager.stacks.deploy import DeployInProgress, StackRefused
 from manager.state.objects.service import Service

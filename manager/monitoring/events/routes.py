@@ -1,4 +1,4 @@
-"""The route behind `skep events`."""
+"""The routes behind `skep events`, and behind the cluster's part of `docker events`."""
 
 from __future__ import annotations
 
@@ -8,9 +8,11 @@ from fastapi import APIRouter, Depends, Request
 
 from manager.monitoring.events.core.filters import EventFilter
 from manager.monitoring.events.core.query import StreamQuery
+from manager.monitoring.events.docker_events import stream_events
 from manager.monitoring.events.env import EventsEnv
 from manager.monitoring.events.stream import ClusterEventStream, find_start
-from manager.routing.dependencies import Query
+from manager.reporting.object_events import ObjectEvent
+from manager.routing.dependencies import Manager, Query
 from skep.api.http.bodies import StreamResponse
 from skep.api.http.openapi import describe
 from skep.api.http.principals import get_principal, get_rights
@@ -48,3 +50,9 @@ async def get_event_stream(
         principal=get_principal(request.scope),
     )
     return StreamResponse(ClusterEventStream(env, query).iter_lines(), _MEDIA_TYPE)
+
+
+@router.get("/cluster/events", openapi_extra=describe(ObjectEvent, media_type=_MEDIA_TYPE))
+async def get_events(env: Manager) -> StreamResponse:
+    """Stream changes of nodes, services, networks, secrets and configs as JSON lines."""
+    return StreamResponse(stream_events(env), media_type=_MEDIA_TYPE)

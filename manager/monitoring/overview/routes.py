@@ -9,7 +9,7 @@ from fastapi import APIRouter, Depends, Request
 from manager.monitoring.env import MonitoringEnv
 from manager.monitoring.overview.inspect import inspect_cluster
 from manager.routing.dependencies import Manager, get_cluster_env
-from manager.server.leader_proxy import IS_STALE_KEY
+from manager.routing.local_call import IS_STALE_KEY
 from manager.tasks.dependencies import Indexes
 from skep.api.audit.recorder import AuditRecorder
 from skep.api.http.bodies import JsonResponse

@@ -17,7 +17,7 @@ from manager.monitoring.stats.metrics import render_usage_metrics
 from manager.raft.outcomes import NotLeader
 from manager.reporting.metrics import MEDIA_TYPE
 from manager.routing.dependencies import Manager, Query, get_cluster_env
-from manager.server.leader_proxy import FORWARDED_KEY
+from manager.routing.local_call import FORWARDED_KEY
 from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe

@@ -8,7 +8,8 @@ import pytest
 from msgspec.structs import replace
 
 from manager.rollouts.core.machine import RolloutCommand
-from manager.rollouts.operations import NothingToRetry, control_rollout, retry_rollout
+from manager.rollouts.operations import control_rollout
+from manager.services.revisions import NothingToRetry, retry_rollout
 from manager.services.update import roll_back_service
 from manager.state.objects.rollout import Rollout, RolloutState
 from skep.api.types.services import ServiceSpec

@@ -7,9 +7,10 @@ from msgspec.structs import replace
 
 from manager.rollouts.core.machine import RolloutCommand
 from manager.rollouts.core.traffic import compute_target_weights
-from manager.rollouts.operations import inspect_rollout, retry_rollout
+from manager.rollouts.operations import inspect_rollout
 from manager.secrets.kinds import SECRET
 from manager.secrets.rotate import rotate_secret_or_config
+from manager.services.revisions import retry_rollout
 from manager.services.update import update_service
 from manager.state.objects.rollout import RolloutState
 from manager.state.queries import rollout_reasons

@@ -6,8 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 from manager.rollouts.core.machine import RolloutCommand
-from manager.rollouts.operations import inspect_rollout, retry_rollout
-from manager.services.revisions import roll_back_to_revision
+from manager.rollouts.operations import inspect_rollout
+from manager.services.revisions import retry_rollout, roll_back_to_revision
 from manager.services.update import roll_back_service, update_service
 from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import RolloutState

@@ -9,13 +9,9 @@ import pytest
 from manager.rollouts.core.history import MAX_RESULTS
 from manager.rollouts.core.machine import RolloutCommand
 from manager.rollouts.metrics import build_rollout_gauges
-from manager.rollouts.operations import (
-    control_rollout,
-    inspect_rollout,
-    list_rollout_results,
-    retry_rollout,
-)
+from manager.rollouts.operations import control_rollout, inspect_rollout, list_rollout_results
 from manager.services.remove import remove_service
+from manager.services.revisions import retry_rollout
 from manager.services.update import roll_back_service
 from manager.state.objects.rollout import RolloutState
 from skep.api.types.rollouts import RolloutResult, RolloutStatus

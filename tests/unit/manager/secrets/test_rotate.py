@@ -13,13 +13,13 @@ from manager.orchestrator.core.spec_versions import with_new_spec
 from manager.rollouts.core.changes import record_service_change
 from manager.rollouts.core.machine import RolloutCommand
 from manager.rollouts.core.traffic import compute_target_weights
-from manager.rollouts.operations import control_rollout, retry_rollout
+from manager.rollouts.operations import control_rollout
 from manager.secrets.kinds import SECRET
 from manager.secrets.operations import create_object, remove_object, update_object
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.secrets.update import update_secret_or_config
 from manager.services.create import create_service
-from manager.services.revisions import roll_back_to_revision
+from manager.services.revisions import retry_rollout, roll_back_to_revision
 from manager.services.update import update_service
 from manager.state.core.transaction import Transaction
 from manager.state.objects.network import Network

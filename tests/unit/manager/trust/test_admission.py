@@ -10,9 +10,8 @@ from msgspec.structs import replace
 from manager.monitoring.events.core.changes import convert_entry
 from manager.monitoring.events.core.cursor import EventPosition
 from manager.monitoring.events.core.filters import EventFilter
-from manager.rollouts.operations import retry_rollout
 from manager.services.create import create_service
-from manager.services.revisions import roll_back_to_revision
+from manager.services.revisions import retry_rollout, roll_back_to_revision
 from manager.services.update import roll_back_service, update_service
 from manager.state.core.tables import CLUSTERS, SERVICES
 from manager.state.core.watch import WatchFilter

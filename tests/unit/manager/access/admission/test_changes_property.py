@@ -24,9 +24,9 @@ from engine.core.volume import plan_mount
 from manager.dispatcher.core.assign import _to_assigned_task
 from manager.dispatcher.core.network_members import build_network_member, build_overlay_service
 from manager.rollouts.core.machine import RolloutCommand
-from manager.rollouts.operations import control_rollout, retry_rollout
+from manager.rollouts.operations import control_rollout
 from manager.services.remove import remove_service
-from manager.services.revisions import roll_back_to_revision
+from manager.services.revisions import retry_rollout, roll_back_to_revision
 from manager.stacks.rollback import roll_back_stack
 from manager.state.core.query import View
 from manager.state.objects.task import Task

@@ -10,7 +10,8 @@ import pytest
 from msgspec.structs import replace
 
 from manager.rollouts.core.machine import RolloutCommand
-from manager.rollouts.operations import control_rollout, retry_rollout
+from manager.rollouts.operations import control_rollout
+from manager.services.revisions import retry_rollout
 from manager.state.objects.rollout import RolloutState
 from skep.api.types.services import ServiceSpec
 from tests.fakes.access import user

@@ -9,9 +9,10 @@ from msgspec.structs import replace
 from manager.rollouts.core.machine import RolloutCommand
 from manager.rollouts.notifications.core.queue import MAX_QUEUED
 from manager.rollouts.notifications.sender import MAX_ATTEMPTS
-from manager.rollouts.operations import inspect_rollout, retry_rollout
+from manager.rollouts.operations import inspect_rollout
 from manager.secrets.kinds import SECRET
 from manager.secrets.operations import remove_object
+from manager.services.revisions import retry_rollout
 from manager.state.objects.rollout import RolloutState
 from manager.swarm.update import RotationFlags, update_swarm
 from skep.api.access.principal import SYSTEM

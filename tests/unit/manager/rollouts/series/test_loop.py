@@ -5,9 +5,10 @@ from __future__ import annotations
 import pytest
 
 from manager.rollouts.core.machine import RolloutCommand
-from manager.rollouts.operations import control_rollout, get_rollout_series, retry_rollout
+from manager.rollouts.operations import control_rollout, get_rollout_series
 from manager.rollouts.series import loop
 from manager.services.remove import remove_service
+from manager.services.revisions import retry_rollout
 from skep.api.types.rollouts import RolloutSeries
 from tests.fakes.access import user
 from tests.fakes.gateway_traffic import BROKEN, FakeGateway

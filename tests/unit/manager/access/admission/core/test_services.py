@@ -6,10 +6,10 @@ import pytest
 from manager.access.store import restrict_env
 from manager.orchestrator.claims.operations import move_claim, release_claim
 from manager.rollouts.core.machine import RolloutCommand
-from manager.rollouts.operations import control_rollout, retry_rollout
+from manager.rollouts.operations import control_rollout
 from manager.services.create import create_service
 from manager.services.remove import remove_service
-from manager.services.revisions import roll_back_to_revision
+from manager.services.revisions import retry_rollout, roll_back_to_revision
 from manager.state.core.service_spec import with_defaults
 from manager.state.objects.access import ACCESS_SETTINGS_ID
 from skep.api.access.grants import NO_POLICY, GrantIndex
