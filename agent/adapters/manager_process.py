@@ -175,3 +175,6 @@ class _ManagerSubprocess:
                 await self._process.wait()
         except TimeoutError:
             await kill_child(self._process)
+        # Only now: the end of its input would make a manager of `launch_early` start.
+        assert self._process.stdin is not None
+        self._process.stdin.close()

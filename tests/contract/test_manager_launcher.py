@@ -14,7 +14,11 @@ from agent.ports.manager_process import ManagerArguments
 
 ARGUMENTS = ManagerArguments(state_dir=Path("/unused"), listen="", advertise="")
 # Stands in for the manager: it reads its input, reports its process ID as the node's, and waits.
-_PROGRAM = ["sh", "-c", 'cat; echo "{\\"ready\\": true, \\"node_id\\": \\"$$\\"}"; exec sleep 60']
+_PROGRAM = [
+    "sh",
+    "-c",
+    'read _; echo "{\\"ready\\": true, \\"node_id\\": \\"$$\\"}"; exec sleep 60',
+]
 
 
 @pytest.fixture
