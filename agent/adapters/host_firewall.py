@@ -9,6 +9,7 @@ from typing import Final
 
 from agent.core.port_drops import PortFlow, find_dropped_flows, select_foreign_chains
 from engine.adapters.network.nft_context import FirewallFailed, NftContext
+from engine.core.networks.nft_batch import parse_target
 from engine.core.overlay.mesh import Port
 from engine.overlay.state import OverlayState
 from skep.api.addresses import get_ip_version
@@ -44,7 +45,7 @@ def _list_flows(state: OverlayState) -> set[PortFlow]:
             translated = {redirects[number]}
         else:
             targets = () if state.host_mesh is None else state.host_mesh.targets(port)
-            translated = {int(t.rpartition(" ")[2]) for t in targets if get_ip_version(t) == 4}
+            translated = {parse_target(t)[1] for t in targets if get_ip_version(t) == 4}
         flows.update(PortFlow(protocol, number, target) for target in translated or {0})
     return flows
 

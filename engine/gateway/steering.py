@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Mapping
 
 import structlog
 
-from engine.core.networks.nft_batch import delete_table_script
+from engine.core.networks.nft_batch import delete_table_script, parse_target
 from engine.core.overlay.overlay import format_differences
 from engine.gateway.core.tables import (
     CLIENT_TABLE,
@@ -81,7 +81,7 @@ class GatewayDnat:
     def map_host_ports(self) -> dict[int, int]:
         """Return the gateway's port for each TCP port that the host redirects to it for IPv4."""
         return {
-            int(key): int(target.rpartition(" ")[2])
+            int(key): parse_target(target)[1]
             for (map_name, key), target in self._host_elements().items()
             if map_name == "routes4"
         }

@@ -29,6 +29,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 import structlog
 
+from engine.core.networks.nft_batch import parse_target
 from engine.core.overlay.mesh import Port
 from engine.networks.record import EndpointRecord, SandboxRecord
 from engine.networks.sandbox import HOST_NETNS, INGRESS_SANDBOX, SYSTEM_SANDBOXES
@@ -192,8 +193,7 @@ def _to_flow_kinds(protocols: Collection[str]) -> FlowKind:
 
 
 def _parse_host_target(target: str) -> FlowTarget:
-    address, _, port = target.partition(" . ")
-    return FlowTarget("", address, int(port))
+    return FlowTarget("", *parse_target(target))
 
 
 async def _delete_on_network(

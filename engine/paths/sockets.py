@@ -7,7 +7,6 @@ encryption and firewalls.
 from __future__ import annotations
 
 import asyncio
-import ctypes
 import errno
 import fcntl
 import select
@@ -20,15 +19,15 @@ from pathlib import Path
 
 from engine.adapters.network.host_links import translate_errors
 from engine.adapters.network.netns import enter_network
+from engine.adapters.network.socket_options import attach_filter, set_buffer_size
 from engine.adapters.own_thread import run_in_new_thread
 from engine.paths.core.frames import ECHO_REPLY, ICMP, build_echo_request
-from engine.paths.core.socket_filters import INSTRUCTION, build_answer_filter, build_traffic_filter
+from engine.paths.core.socket_filters import Program, build_answer_filter, build_traffic_filter
 from skep.api.addresses import get_ip_version
 from skep.process.tasks import finish_in_thread
 
 _ETH_P_ALL = 0x0003
 _SOL_PACKET, _PACKET_IGNORE_OUTGOING = 263, 23
-_SO_ATTACH_FILTER, _SO_SNDBUFFORCE, _SO_RCVBUFFORCE = 26, 32, 33
 _SIOCGIFMTU = 0x8921
 _IFREQ = struct.Struct("16si20x")
 _PROBE_BUFFER_BYTES = 2 << 20
@@ -139,23 +138,16 @@ def _open_tunnels(network_id: str, namespace: Path, vnis: Sequence[int]) -> list
     return tunnels
 
 
-def _open_socket(undo: ExitStack, vni: int, program: bytes, buffer_bytes: int) -> socket.socket:
+def _open_socket(undo: ExitStack, vni: int, program: Program, buffer_bytes: int) -> socket.socket:
     opened = undo.enter_context(
         socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK)
     )
-    instructions = ctypes.create_string_buffer(program)
-    description = struct.pack(
-        "HP", len(program) // INSTRUCTION.size, ctypes.addressof(instructions)
-    )
-    opened.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, description)
+    attach_filter(opened, program)
     with suppress(OSError):  # since Linux 4.20; it saves a copy of each outgoing packet
         opened.setsockopt(_SOL_PACKET, _PACKET_IGNORE_OUTGOING, 1)
     # A probe to a dead machine stays charged to the socket for as long as it waits for ARP.
-    for forced, limited in (_SO_RCVBUFFORCE, socket.SO_RCVBUF), (_SO_SNDBUFFORCE, socket.SO_SNDBUF):
-        try:
-            opened.setsockopt(socket.SOL_SOCKET, forced, buffer_bytes)
-        except PermissionError:
-            opened.setsockopt(socket.SOL_SOCKET, limited, buffer_bytes)
+    for option in socket.SO_RCVBUF, socket.SO_SNDBUF:
+        set_buffer_size(opened, option, buffer_bytes)
     # A bridge takes its ports' frames before any socket for a single protocol sees them.
     opened.bind((f"vx{vni}", _ETH_P_ALL))
     return opened

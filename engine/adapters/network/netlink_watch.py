@@ -6,7 +6,6 @@ Source:  netlink(7); Documentation/networking/filter.rst for socket filters.
 from __future__ import annotations
 
 import asyncio
-import ctypes
 import errno
 import select
 import socket
@@ -14,13 +13,13 @@ import struct
 from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import NamedTuple
 
+from engine.adapters.network.socket_options import attach_filter, set_buffer_size
+
 _HEADER = struct.Struct("=IHHII")  # struct nlmsghdr
 _KIND_OFFSET, _SENDER_OFFSET = 4, 12
-_SO_ATTACH_FILTER, _SO_RCVBUFFORCE = 26, 33
 _QUEUE_BYTES = 2 << 20
 _PACKET_BYTES = 1 << 16
 _MAX_PACKETS = 256
-_INSTRUCTION = struct.Struct("=HBBI")  # struct sock_filter
 _LOAD_WORD, _LOAD_HALF, _JUMP_IF_EQUAL, _RETURN = 0x20, 0x28, 0x15, 0x06
 
 
@@ -50,10 +49,7 @@ class NetlinkWatch:
         except OSError:
             self._socket.close()
             raise
-        try:
-            self._socket.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _QUEUE_BYTES)
-        except PermissionError:  # in a user namespace
-            self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _QUEUE_BYTES)
+        set_buffer_size(self._socket, socket.SO_RCVBUF, _QUEUE_BYTES)
 
     def ignore(self, sender: int, kinds: Collection[int] = ()) -> None:
         """Have the kernel drop the notifications of a sender, and of these kinds. Errors: OSError.
@@ -63,15 +59,10 @@ class NetlinkWatch:
         # A filter loads numbers in network byte order, while netlink uses the host's.
         tests = [(_LOAD_WORD, _SENDER_OFFSET, socket.htonl(sender))]
         tests += [(_LOAD_HALF, _KIND_OFFSET, socket.htons(kind)) for kind in kinds]
-        program = b"".join(
-            _INSTRUCTION.pack(load, 0, 0, offset)
-            + _INSTRUCTION.pack(_JUMP_IF_EQUAL, 0, 1, value)
-            + _INSTRUCTION.pack(_RETURN, 0, 0, 0)
-            for load, offset, value in tests
-        ) + _INSTRUCTION.pack(_RETURN, 0, 0, 0xFFFFFFFF)
-        buffer = ctypes.create_string_buffer(program)
-        header = struct.pack("HP", len(program) // _INSTRUCTION.size, ctypes.addressof(buffer))
-        self._socket.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, header)
+        program = []
+        for load, offset, value in tests:
+            program += [(load, 0, 0, offset), (_JUMP_IF_EQUAL, 0, 1, value), (_RETURN, 0, 0, 0)]
+        attach_filter(self._socket, [*program, (_RETURN, 0, 0, 0xFFFFFFFF)])
 
     def start(self, on_readable: Callable[[], None]) -> None:
         """Call `on_readable` on the running event loop whenever notifications wait."""

@@ -16,6 +16,12 @@ def replace_table_script(table: str, content: str, *commands: str, family: str =
     return "\n".join(part for part in parts if part)
 
 
+def parse_target(target: str) -> tuple[str, int]:
+    """Return the address and the port of a DNAT target, which nft writes as `ADDRESS . PORT`."""
+    address, _, port = target.partition(" . ")
+    return address, int(port)
+
+
 class NftBatch:
     """Collects changes to one table, in this order: new chains, deleted and added elements.
 

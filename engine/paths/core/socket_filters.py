@@ -5,13 +5,12 @@ Source:  the kernel's Documentation/networking/filter.rst.
 
 from __future__ import annotations
 
-import struct
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
 from engine.paths.core import frames
 
-INSTRUCTION: Final = struct.Struct("=HBBI")
+Program = list[tuple[int, int, int, int]]
 
 _LOAD_HALF, _LOAD_BYTE, _AND, _JUMP_IF_EQUAL, _RETURN = 0x28, 0x30, 0x54, 0x15, 0x06
 _ETHER_TYPE_OFFSET, _FRAGMENT_OFFSET = 12, 20
@@ -27,7 +26,7 @@ class _Field(NamedTuple):
     mask: int = 0xFFFF
 
 
-def build_answer_filter() -> bytes:
+def build_answer_filter() -> Program:
     """Return the program that accepts the answers to probes."""
     rules = []
     for version, start in _list_transport_offsets():
@@ -46,7 +45,7 @@ def build_answer_filter() -> bytes:
     return _compile(rules)
 
 
-def build_traffic_filter() -> bytes:
+def build_traffic_filter() -> Program:
     """Return the program that accepts SYN-ACKs, the traffic that proves both directions."""
     flags = frames.SYN | frames.ACK
     return _compile(
@@ -69,7 +68,7 @@ def _match_protocol(version: int, protocol: int) -> Iterator[_Field]:
         yield _Field(_LOAD_HALF, _FRAGMENT_OFFSET, 0, 0x1FFF)
 
 
-def _compile(rules: Sequence[Sequence[_Field]]) -> bytes:
+def _compile(rules: Sequence[Sequence[_Field]]) -> Program:
     """Return a program that accepts a frame if it meets all conditions of any rule."""
     program = []
     for rule in rules:
@@ -82,4 +81,4 @@ def _compile(rules: Sequence[Sequence[_Field]]) -> bytes:
             ]
         program.append((_RETURN, 0, 0, _CAPTURED_BYTES))
     program.append((_RETURN, 0, 0, 0))
-    return b"".join(INSTRUCTION.pack(*instruction) for instruction in program)
+    return program
