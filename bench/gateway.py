@@ -20,10 +20,10 @@ from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 from pathlib import Path
 
-from agent.adapters.unix_http import send_request
 from bench.gateway_faults import measure_daemon_away, measure_power_cut
 from bench.network_cluster import BenchCluster
 from bench.store import Report
+from skep.client.connection.api_client import connect_socket
 from tests.integration.cluster.gateway import (
     Connection,
     load_web,
@@ -272,8 +272,8 @@ def _update(cluster: BenchCluster, tag: str) -> None:
 
 
 def _control_rollout(cluster: BenchCluster, action: str = "promote") -> None:
-    with send_request(
-        cluster.manager.socket, "POST", f"/services/web/rollout/{action}"
+    with connect_socket(cluster.manager.socket).open(
+        "POST", f"/services/web/rollout/{action}"
     ) as response:
         response.read()
 

@@ -17,9 +17,9 @@ from typing import Any
 
 import msgspec
 
-from agent.adapters.unix_http import send_request
 from bench.network_cluster import CLIENT, HEALTH, SERVER, WEB, BenchCluster, bench_cluster
 from bench.store import Report
+from skep.client.connection.api_client import connect_socket
 from tests.integration.cluster.steady_client import RequestStats, steady_load
 from tests.integration.node.dns_client import resolve_addresses
 from tests.integration.node.node import wait_until
@@ -164,15 +164,17 @@ def _update(cluster: BenchCluster, version: str, *labels: str) -> None:
 
 
 def _control_rollout(cluster: BenchCluster, action: str) -> None:
-    with send_request(
-        cluster.manager.socket, "POST", f"/services/web/rollout/{action}"
+    with connect_socket(cluster.manager.socket).open(
+        "POST", f"/services/web/rollout/{action}"
     ) as response:
         response.read()
 
 
 def _wait_for_state(cluster: BenchCluster, state: str, percent: int) -> None:
     def has_state() -> bool:
-        with send_request(cluster.manager.socket, "GET", "/services/web/rollout") as response:
+        with connect_socket(cluster.manager.socket).open(
+            "GET", "/services/web/rollout"
+        ) as response:
             status = msgspec.json.decode(response.read())
         assert status["State"] != "aborted", status["Message"]
         return bool(status["State"] == state and status["Share"] == percent)

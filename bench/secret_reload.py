@@ -16,9 +16,9 @@ import time
 from itertools import count
 from pathlib import Path
 
-from agent.adapters.unix_http import send_request
 from bench.swarm_measure import HEADER, Case, Metric, measure
 from bench.swarms import Swarm, swarms
+from skep.client.connection.api_client import connect_socket
 from tests.integration.cluster.services import create_service, remove_services, running_tasks
 from tests.integration.node.node import wait_until
 
@@ -54,7 +54,9 @@ class Service:
         value, task_ids = next(self._values), self._list_task_ids()
         body = {"Data": base64.b64encode(value.encode()).decode()}
         start = time.perf_counter()
-        with send_request(self._manager.socket, "POST", f"/secrets/{self._name}/rotate", body):
+        with connect_socket(self._manager.socket).open(
+            "POST", f"/secrets/{self._name}/rotate", body=body
+        ):
             self._wait_for_value(value)
         elapsed_s = time.perf_counter() - start
         wait_until(self._is_updated, "the update", _LIMIT_S)

@@ -15,17 +15,16 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable
-from functools import partial
 from pathlib import Path
 from typing import Any
 
 import msgspec
 from msgspec.structs import replace
 
-from agent.adapters.unix_http import send_request
 from bench.swarm_measure import HEADER, Case, Metric, Result, measure
 from bench.swarms import Swarm, swarms
 from skep.api.types.signers import Signer
+from skep.client.connection.api_client import connect_socket
 from skep.signatures.core.proof import SignatureFormat
 from tests.fakes.signatures import push_signatures
 from tests.integration.cluster.host import Host
@@ -92,10 +91,10 @@ class Deploys:
         return self._time_start(f"{name}0", path, service["Spec"])
 
     def _time_start(self, service: str, path: str, spec: dict[str, Any]) -> float:
-        request = partial(send_request, self._manager.socket)
+        request = connect_socket(self._manager.socket).open
         with request("GET", _STARTS) as events:
             start_ns = time.time_ns()
-            with request("POST", path, spec):
+            with request("POST", path, body=spec):
                 elapsed_ns: int = json.loads(events.readline())["timeNano"] - start_ns
         wait_for_tasks(self._manager, service, 1)
         return elapsed_ns / 1e6

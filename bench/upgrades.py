@@ -18,9 +18,9 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
-from agent.adapters.unix_http import send_request
 from bench.store import Report
 from skep.api.errors import SkepError
+from skep.client.connection.api_client import connect_socket
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.releases import FIRST_RELEASE, UpgradableHost, unpack_release
@@ -69,7 +69,7 @@ class Writer:
             manager = self.managers[number % len(self.managers)]
             spec = {"Name": name, "Data": base64.b64encode(b"x").decode()}
             try:
-                with send_request(manager.socket, "POST", "/configs/create", spec):
+                with connect_socket(manager.socket).open("POST", "/configs/create", body=spec):
                     self.acknowledged.add(name)
             except SkepError:
                 time.sleep(0.01)

@@ -9,9 +9,9 @@ import sys
 import time
 from pathlib import Path
 
-from agent.adapters.unix_http import send_request
 from bench.store import Report
 from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.client.connection.api_client import connect_socket
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.swarm import create_swarm
@@ -67,7 +67,7 @@ def _create_secret(manager: Host, vault: VaultServer, name: str, stack: str, **o
     vault.write(path, data={"password": os.urandom(16).hex()})
     driver = {"Name": "vault", "Options": {"path": path, "field": "password", **options}}
     spec = {"Name": name, "Labels": {NAMESPACE_LABEL: stack}, "Driver": driver}
-    with send_request(manager.socket, "POST", "/secrets/create", spec):
+    with connect_socket(manager.socket).open("POST", "/secrets/create", body=spec):
         return path
 
 

@@ -7,13 +7,11 @@ would remain until the next boot. Data and configuration are kept.
 from __future__ import annotations
 
 import asyncio
-import json
 import subprocess
 import sys
 from pathlib import Path
 from typing import Any
 
-from agent.adapters.unix_http import send_request
 from agent.cli import take_over
 from agent.startup.config import read_file
 from agent.startup.systemd import STOP_MARKER
@@ -23,6 +21,7 @@ from engine.core.networks.firewall import NetworkRules
 from engine.core.networks.link_names import mac_from_bytes
 from engine.ports.network import BridgeSpec
 from skep.api.errors import SkepError
+from skep.client.connection.api_client import connect_socket
 
 _SOCKET = Path("/run/skep.sock")
 _CONFIG_FILE = Path("/etc/skep/daemon.json")
@@ -51,8 +50,7 @@ def main() -> int:
 
 
 def _list_bridges() -> list[BridgeSpec]:
-    with send_request(_SOCKET, "GET", "/networks") as response:
-        networks: list[dict[str, Any]] = json.loads(response.read())
+    networks = connect_socket(_SOCKET).get("/networks", list[dict[str, Any]])
     return [_to_bridge_spec(network) for network in networks if network["Driver"] == "bridge"]
 
 

@@ -16,10 +16,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-import msgspec
 from sqlalchemy.exc import SQLAlchemyError
 
-from agent.adapters.unix_http import send_request
 from agent.cli.host_flag import add_host_flag, parse_socket_path
 from agent.cli.take_over import is_listening
 from agent.cli.upgrade_changes import LevelInfo, check_behavior_changes
@@ -49,6 +47,7 @@ from skep.api.formats import CLUSTER_SCHEMA, FILES, MIN_RELEASE_BY_SCHEMA
 from skep.api.types.services import Service
 from skep.api.versions import SKEP_COMPONENT
 from skep.client.command import Command
+from skep.client.connection.api_client import connect_socket
 from skep.process.sqlite import open_database, read_version
 from skep.process.version import installed_version
 
@@ -137,7 +136,7 @@ def _read_release(directory: Path | None) -> _Release:
 def _run_checks(
     socket: Path, data_root: Path | None, release: _Release
 ) -> Iterator[UpgradeFinding]:
-    info = _fetch_info(socket)
+    info = _fetch_json(socket, "/info") if is_listening(socket) else {}
     root = data_root or Path(info.get("DockerRootDir") or Settings().data_root)
     running_version = _fetch_running_version(socket) if info else ""
     yield from check_node(
@@ -186,11 +185,10 @@ def _find_level(
         return read_origin(root).compatibility_level
     path = "/cluster/compatibility" if is_manager else "/skep/compatibility"
     # Releases before 0.4.0 do not have these routes.
-    with suppress(SkepError), send_request(socket, "GET", path) as response:
-        return msgspec.json.decode(response.read(), type=Compatibility).Level
+    with suppress(SkepError):
+        return connect_socket(socket).get(path, Compatibility).Level
     if is_manager:  # the oldest manager decides
-        with send_request(socket, "GET", "/cluster/status") as response:
-            schema = json.loads(response.read()).get("Schema") or _INITIAL_FORMAT_VERSION
+        schema = _fetch_json(socket, "/cluster/status").get("Schema") or _INITIAL_FORMAT_VERSION
         return get_level_of_release(MIN_RELEASE_BY_SCHEMA.get(schema, running_version))
     return get_level_of_release(running_version)
 
@@ -216,19 +214,13 @@ def _check_swarm(
 def _fetch_services(socket: Path) -> list[Service] | None:
     """Return the services; None without a quorum, which is reported as a separate finding."""
     try:
-        with send_request(socket, "GET", "/services") as response:
-            return msgspec.json.decode(response.read(), type=list[Service])
+        return connect_socket(socket).get("/services", list[Service])
     except SkepError:
         return None
 
 
-def _fetch_info(socket: Path) -> dict[str, Any]:
-    """Return the response of GET /info; {} if no daemon is running."""
-    if not is_listening(socket):
-        return {}
-    with send_request(socket, "GET", "/info") as response:
-        info: dict[str, Any] = json.loads(response.read())
-    return info
+def _fetch_json(socket: Path, path: str) -> dict[str, Any]:
+    return connect_socket(socket).get(path, dict[str, Any])
 
 
 def _fetch_running_version(socket: Path) -> str:
@@ -236,16 +228,14 @@ def _fetch_running_version(socket: Path) -> str:
 
     Releases up to 0.2.0 list no Skep component, and report it in the `Version` field.
     """
-    with send_request(socket, "GET", "/version") as response:
-        version = json.loads(response.read())
+    version = _fetch_json(socket, "/version")
     versions = {component["Name"]: component["Version"] for component in version["Components"]}
     return str(versions.get(SKEP_COMPONENT, version["Version"]))
 
 
 def _fetch_cluster(socket: Path, release: _Release, *, is_autolock: bool) -> ClusterUpgradeInfo:
     """Return the managers' versions and schemas; a manager of 0.1.0 reports no schemas."""
-    with send_request(socket, "GET", "/cluster/status") as response:
-        status = json.loads(response.read())
+    status = _fetch_json(socket, "/cluster/status")
     managers = [
         ManagerVersion(
             hostname=member["Hostname"],

@@ -6,16 +6,15 @@ import base64
 import json
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
-from http.client import HTTPException, HTTPResponse
+from http.client import HTTPResponse
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any
 from urllib.parse import quote, urlencode
 
-from agent.adapters.unix_http import send_request
 from agent.core.migration.inventory import Inventory, Json, get_userns_mapping
-from skep.api.errors import SkepError, Unavailable
-from skep.client.connection.api_client import ErrorResponse
+from skep.api.errors import SkepError
+from skep.client.connection.api_client import ErrorResponse, connect_socket
 
 _TIMEOUT_S = 600.0
 _CHUNK_BYTES = 1 << 20
@@ -105,12 +104,12 @@ class DaemonClient:
         headers: Mapping[str, str] = MappingProxyType({}),
     ) -> Iterator[HTTPResponse]:
         try:
-            with send_request(self._path, method, target, body, headers, _TIMEOUT_S) as response:
+            with connect_socket(self._path).open(
+                method, target, body=body, headers=headers, timeout_s=_TIMEOUT_S
+            ) as response:
                 yield response
         except ErrorResponse as error:
             raise DaemonError(f"{self._name}: {error.message}") from error
-        except (HTTPException, OSError) as error:
-            raise Unavailable(f"{self._name} sent an incomplete response: {error}") from error
 
 
 def with_query(target: str, /, **params: object) -> str:

@@ -8,10 +8,12 @@ import sys
 import threading
 import time
 import weakref
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import closing, contextmanager
 from contextvars import ContextVar
 from http.client import HTTPException, HTTPResponse, IncompleteRead
+from itertools import chain
+from pathlib import Path
 from typing import TypedDict, TypeVar, Unpack
 from urllib.parse import quote, urlencode
 
@@ -48,7 +50,7 @@ class RequestOptions(TypedDict, total=False):
     query: Mapping[str, object]
     """None omits a parameter, a list repeats it, and a mapping is sent as JSON."""
     body: object
-    """Bytes are sent as they are, anything else as JSON."""
+    """Bytes are sent as they are, an iterator of bytes in chunks, and anything else as JSON."""
     headers: Mapping[str, str]
     timeout_s: float | None
     """The longest silence of the server; None for no limit."""
@@ -161,7 +163,8 @@ class ApiClient:
         while True:
             stream, response = self._send(method, path, options)
             delay_s = _get_retry_after_s(response)
-            if delay_s is None or time.monotonic() + delay_s > deadline_s:
+            is_consumed = isinstance(options.get("body"), Iterator)
+            if delay_s is None or is_consumed or time.monotonic() + delay_s > deadline_s:
                 return stream, response
             stream.close()
             sys.stderr.write(f"Warning: the manager is overloaded: trying again in {delay_s} s\n")
@@ -215,6 +218,11 @@ def connect(args: argparse.Namespace) -> ApiClient:
     return ApiClient(endpoint, build_token_headers(endpoint))
 
 
+def connect_socket(path: Path) -> ApiClient:
+    """Return a client for the unix socket of a daemon on this machine."""
+    return ApiClient(Endpoint("unix", path=str(path)))
+
+
 @atexit.register
 def _close_connections() -> None:
     """Close the idle connections of all clients, so that no ssh process outlives the command."""
@@ -245,14 +253,17 @@ def read_chunks(response: HTTPResponse) -> Iterator[bytes]:
         raise IncompleteRead(b"", response.length)
 
 
-def exchange(endpoint: Endpoint, stream: DaemonStream, method: str, request: bytes) -> HTTPResponse:
+def exchange(
+    endpoint: Endpoint, stream: DaemonStream, method: str, request: Iterable[bytes]
+) -> HTTPResponse:
     """Send an encoded request, and read the head of its response."""
-    try:
-        stream.sendall(request)
-    except Unavailable as error:
-        # A server that refuses a request early, and ssh, give their reason in the response.
-        if not is_lost_connection(error):
-            raise
+    for part in request:
+        try:
+            stream.sendall(part)
+        except Unavailable as error:
+            if not is_lost_connection(error):
+                raise
+            break  # a server that refuses a request early, and ssh, give a reason in the response
     response = HTTPResponse(stream, method=method)  # type: ignore[arg-type] # needs only makefile
     try:
         response.begin()
@@ -268,18 +279,22 @@ def encode_request(
     path: str,
     options: RequestOptions,
     own_headers: Mapping[str, str],
-) -> bytes:
-    """Return a request's head and body. Errors: InvalidArgument."""
+) -> Iterable[bytes]:
+    """Return a request's head and body, in parts. Errors: InvalidArgument."""
     body = options.get("body")
-    content = (
-        body if isinstance(body, bytes) else b"" if body is None else msgspec.json.encode(body)
-    )
+    if isinstance(body, Iterator):
+        content, framing = b"", {"Transfer-Encoding": "chunked"}
+    else:
+        content = (
+            body if isinstance(body, bytes) else b"" if body is None else msgspec.json.encode(body)
+        )
+        framing = {"Content-Length": str(len(content))}
     is_tcp = endpoint.scheme == "tcp"
     headers = {
         "Host": endpoint.authority if is_tcp else "localhost",
         "User-Agent": "skep",
         "Content-Type": "application/json",
-        "Content-Length": str(len(content)),
+        **framing,
         **own_headers,
         **options.get("headers", {}),
     }
@@ -288,7 +303,11 @@ def encode_request(
     lines = [f"{method} {target} HTTP/1.1", *(f"{name}: {text}" for name, text in headers.items())]
     if not all(line.isprintable() for line in lines):
         raise InvalidArgument("a header of the request contains a control character")
-    return "\r\n".join([*lines, "", ""]).encode() + content
+    head = "\r\n".join([*lines, "", ""]).encode()
+    if isinstance(body, Iterator):
+        chunks = (b"%x\r\n%b\r\n" % (len(chunk), chunk) for chunk in body if chunk)
+        return chain([head], chunks, [b"0\r\n\r\n"])
+    return [head + content]
 
 
 def _encode_query(query: Mapping[str, object]) -> str:

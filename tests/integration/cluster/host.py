@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
-from agent.adapters.unix_http import send_request
+from skep.client.connection.api_client import connect_socket
 from tests.integration.cluster.lan import Lan, descendants, kill_all, read_cmdline, run
 from tests.integration.node.node import Node
 
@@ -76,7 +76,7 @@ class Host(Node):
 
     def get(self, target: str) -> Any:
         """Send a GET request to the API; return the decoded JSON."""
-        with send_request(self.socket, "GET", target) as response:
+        with connect_socket(self.socket).open("GET", target) as response:
             return json.loads(response.read())
 
     def manager_pid(self) -> int | None:

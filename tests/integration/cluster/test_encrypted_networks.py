@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.adapters.unix_http import send_request
+from skep.client.connection.api_client import connect_socket
 from tests.integration.cluster.doctor import wait_until_doctor_passes
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
@@ -33,8 +33,8 @@ def set_key_rotation(manager: Host, interval: str) -> None:
     """Set the interval between key rotations."""
     swarm = manager.get("/swarm")
     spec = {**swarm["Spec"], "Labels": {"skep.overlay.key-rotation": interval}}
-    with send_request(
-        manager.socket, "POST", f"/swarm/update?version={swarm['Version']['Index']}", spec
+    with connect_socket(manager.socket).open(
+        "POST", f"/swarm/update?version={swarm['Version']['Index']}", body=spec
     ):
         pass
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from agent.adapters.unix_http import send_request
+from skep.client.connection.api_client import connect_socket
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 
@@ -13,7 +13,7 @@ HOSTS = 1
 
 
 def list_in_pages(host: Host, path: str, cursor: str = "") -> list[list[Any]]:
-    with send_request(host.socket, "GET", f"{path}?limit=2&continue={cursor}") as response:
+    with connect_socket(host.socket).open("GET", f"{path}?limit=2&continue={cursor}") as response:
         page, cursor = json.loads(response.read()), response.getheader("Skep-Continue", "")
     return [page, *(list_in_pages(host, path, cursor) if cursor else ())]
 

@@ -14,9 +14,9 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from agent.adapters.unix_http import send_request
 from skep.api.errors import SkepError
 from skep.api.types.access import AccessPolicy, AccessRole, AccessScope, Grant, RoleRule
+from skep.client.connection.api_client import connect_socket
 from tests.integration.cluster.access import add_tls_ports, apply_policy, log_in
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
@@ -85,7 +85,7 @@ def find_socket(container: dict[str, Any]) -> Path:
 def call(socket: Path, method: str, target: str, body: dict[str, Any] | None = None) -> Any:
     """Return a response's JSON, or the message of its error."""
     try:
-        with send_request(socket, method, target, body) as response:
+        with connect_socket(socket).open(method, target, body=body) as response:
             return json.loads(response.read() or "null")
     except SkepError as error:
         return error.message
@@ -151,7 +151,7 @@ def test_root_in_a_container_has_only_the_role_of_its_socket(swarm: Cluster) -> 
     inheriting = ("run", "--rm", "--volumes-from", container["ContainerID"], "busybox")
     follower.docker(*inheriting, "test", "!", "-e", "/var/run/docker.sock")
 
-    with send_request(in_shop, "GET", "/events") as events:
+    with connect_socket(in_shop).open("GET", "/events") as events:
         leader.docker("service", "rm", "own", "watcher")
         with pytest.raises(IncompleteRead):
             events.read()
@@ -216,7 +216,7 @@ def test_deployer_cannot_grant_more_than_they_have(swarm: Cluster) -> None:
     alice.docker("exec", own["ContainerID"], "true")
     assert list_services(find_socket(own)) == {"shop_wide", "shop_own"}
 
-    with send_request(find_socket(own), "GET", "/events") as events:
+    with connect_socket(find_socket(own)).open("GET", "/events") as events:
         apply_policy(leader, replace(policy, Roles=[]))
         with pytest.raises(IncompleteRead):
             events.read()

@@ -13,11 +13,11 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.unix_http import send_request
 from skep.api.access.operation import Transfer
 from skep.api.access.table import OPERATIONS
 from skep.api.errors import SkepError
 from skep.api.plugins.discovery import PluginDirectories
+from skep.client.connection.api_client import connect_socket
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.lan import run
 from tests.integration.cluster.lan_registry import run_lan_registry
@@ -114,7 +114,7 @@ class Investigation:
         for host in self.hosts:
             for path in _list_paths(host, self.hosts[0]):
                 try:
-                    with send_request(host.socket, "GET", path) as response:
+                    with connect_socket(host.socket).open("GET", path) as response:
                         self.answers.append(response.read().decode(errors="replace"))
                 except SkepError as error:
                     self.answers.append(error.message)

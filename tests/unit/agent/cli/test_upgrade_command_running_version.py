@@ -2,10 +2,6 @@
 
 from __future__ import annotations
 
-import io
-import json
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -20,11 +16,8 @@ from agent.cli import upgrade_command
 def test_running_version_is_skeps_own(
     monkeypatch: pytest.MonkeyPatch, components: dict[str, str], running: str
 ) -> None:
-    @contextmanager
-    def send_request(_socket: Path, _method: str, _target: str) -> Iterator[io.StringIO]:
-        listed = [{"Name": name, "Version": version} for name, version in components.items()]
-        yield io.StringIO(json.dumps({"Version": components["Engine"], "Components": listed}))
-
-    monkeypatch.setattr(upgrade_command, "send_request", send_request)
+    listed = [{"Name": name, "Version": version} for name, version in components.items()]
+    response = {"Version": components["Engine"], "Components": listed}
+    monkeypatch.setattr(upgrade_command, "_fetch_json", lambda _socket, _path: response)
 
     assert upgrade_command._fetch_running_version(Path("skep.sock")) == running

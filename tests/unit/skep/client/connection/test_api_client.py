@@ -38,6 +38,29 @@ def test_path_and_query_are_encoded(api: ApiClient, scripted_daemon: ScriptedDae
     ]
 
 
+def test_iterator_is_sent_in_chunks(api: ApiClient, scripted_daemon: ScriptedDaemon) -> None:
+    expected = b"2\r\nab\r\na\r\n0123456789\r\n0\r\n\r\n"
+
+    def echo(handler: BaseHTTPRequestHandler) -> None:
+        framing = handler.headers["Transfer-Encoding"].encode()
+        handler.wfile.write(
+            b"HTTP/1.1 200 OK\r\n\r\n" + framing + handler.rfile.read(len(expected))
+        )
+
+    scripted_daemon.responses["/a"] = echo
+
+    assert api.call("POST", "/a", body=iter([b"ab", b"", b"0123456789"])) == b"chunked" + expected
+
+
+def test_error_of_a_streamed_body_is_not_taken_for_a_refusal(api: ApiClient) -> None:
+    def fail() -> Iterator[bytes]:
+        yield from ()
+        raise Unavailable("the source is gone")
+
+    with pytest.raises(Unavailable, match="the source is gone"):
+        api.call("POST", "/a", body=fail())
+
+
 def _refuse(status: int, retry_after: str) -> bytes:
     return (
         f"HTTP/1.1 {status} No\r\nRetry-After: {retry_after}\r\nContent-Length: 0\r\n\r\n".encode()
