@@ -72,6 +72,7 @@ from skep.api.types.networks import NetworkDisconnectRequest
 from skep.api.types.nodes import NodeDescription
 from skep.pki.channels import Credentials, open_session_channel, open_upload_channel
 from skep.pki.manager_channel import open_local_session_channel
+from skep.process.backoff import RandomSource
 from skep.process.clock import Clock
 from skep.transport.any_stub import AnyChannel
 
@@ -121,7 +122,6 @@ def new_node(
     health.add_problem_source("the overlay networks", overlays.list_problems)
     engine.overlay.state.attachments = ManagerAttachments(overlays)
     settings = engine.containers.settings
-    get_plugin_tasks = cache(lambda: plugin_controller.PluginTasks(engine.plugins.load_env))
     volumes = create_volumes(engine, clock)
     executor = EngineExecutor(engine.containers, engine.overlay.state)
     health.add_problem_source("the networks' start", overlays.list_startup_problems)
@@ -133,23 +133,8 @@ def new_node(
         clock,
     )
     health.add_problem_source("the disks", disks.list_problems)
-    worker = TaskWorker(
-        WorkerEnv(
-            executor=executor,
-            files=create_task_files(engine.containers),
-            credential_files=_create_credential_files(engine.containers),
-            sockets=LimitedSockets(settings.current.exec_root / "sockets", app),
-            records=TaskDatabase(file.directory / "tasks.db"),
-            logs=EngineLogs(engine.containers),
-            clock=clock,
-            random=random,
-            node=lambda: _get_node_info(certificates.node_id),
-            networks=overlays,
-            get_compatibility_level=lambda: settings.compatibility_level,
-            volumes=volumes,
-            add_plugin_task=lambda task: get_plugin_tasks().add(task),
-            get_allowed_privileges=lambda: settings.current.allow_service_privileges,
-        )
+    worker = _create_worker(
+        engine, app, file, certificates, overlays, executor, volumes, clock, random
     )
     health.add_check(
         "the tasks' networks",
@@ -208,9 +193,40 @@ def new_node(
     return node
 
 
-def _create_health_monitor(
-    engine: Engine, clock: Clock, random: Callable[[], float]
-) -> HealthMonitor:
+def _create_worker(
+    engine: Engine,
+    app: ASGIApp,
+    file: NodeFile,
+    certificates: NodeCertificates,
+    overlays: OverlaySync,
+    executor: EngineExecutor,
+    volumes: LazyNodeVolumes,
+    clock: Clock,
+    random: RandomSource,
+) -> TaskWorker:
+    settings = engine.containers.settings
+    get_plugin_tasks = cache(lambda: plugin_controller.PluginTasks(engine.plugins.load_env))
+    return TaskWorker(
+        WorkerEnv(
+            executor=executor,
+            files=create_task_files(engine.containers),
+            credential_files=_create_credential_files(engine.containers),
+            sockets=LimitedSockets(settings.current.exec_root / "sockets", app),
+            records=TaskDatabase(file.directory / "tasks.db"),
+            logs=EngineLogs(engine.containers),
+            clock=clock,
+            random=random,
+            node=lambda: _get_node_info(certificates.node_id),
+            networks=overlays,
+            get_compatibility_level=lambda: settings.compatibility_level,
+            volumes=volumes,
+            add_plugin_task=lambda task: get_plugin_tasks().add(task),
+            get_allowed_privileges=lambda: settings.current.allow_service_privileges,
+        )
+    )
+
+
+def _create_health_monitor(engine: Engine, clock: Clock, random: RandomSource) -> HealthMonitor:
     def list_pids() -> dict[str, int]:
         return {p.task_id: p.pid for p in list_task_processes(engine.containers.store.all())}
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import platform
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -164,16 +164,7 @@ def build_config(
     `get_origin` returns the legacy defaults that apply to a data root; see `agent.startup.origin`.
     Errors:  InvalidConfiguration.
     """
-    nonempty_values = {key: value for key, value in values.items() if not _is_empty(key, value)}
-    try:
-        nonempty_values, ignored_key_warnings = filter_unsupported(nonempty_values, KEYS)
-        options = msgspec.convert(nonempty_values, DaemonOptions)
-    except msgspec.ValidationError as error:
-        raise InvalidConfiguration(
-            f"{file}: {describe_type_error(error, nonempty_values)}"
-        ) from error
-    except InvalidArgument as error:
-        raise InvalidConfiguration(f"{file}: {error.message}") from error
+    options, ignored_key_warnings = _convert_options(values, file)
     try:
         settings = build_settings(options)
         addresses = tuple(map(parse_address, or_default(options.hosts, [DEFAULT_HOST])))
@@ -220,6 +211,21 @@ def build_config(
         raise
     except (InvalidArgument, ValueError) as error:
         raise InvalidConfiguration(f"invalid configuration: {error}") from error
+
+
+def _convert_options(values: Mapping[str, Any], file: Path) -> tuple[DaemonOptions, Sequence[str]]:
+    """Return the typed options, and warnings about ignored keys. Errors: InvalidConfiguration."""
+    nonempty_values = {key: value for key, value in values.items() if not _is_empty(key, value)}
+    try:
+        nonempty_values, ignored_key_warnings = filter_unsupported(nonempty_values, KEYS)
+        options = msgspec.convert(nonempty_values, DaemonOptions)
+    except msgspec.ValidationError as error:
+        raise InvalidConfiguration(
+            f"{file}: {describe_type_error(error, nonempty_values)}"
+        ) from error
+    except InvalidArgument as error:
+        raise InvalidConfiguration(f"{file}: {error.message}") from error
+    return options, ignored_key_warnings
 
 
 def apply_reload(current: Settings, new: Settings) -> Settings:

@@ -18,7 +18,6 @@ from engine.containers.confinement import confine
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.core.owners import STACK_LABELS
-from engine.core.runtime.mount_parser import clean_path
 from engine.core.runtime.mount_record import MountRecord
 from engine.core.volume import is_plugin
 from engine.images.access.views import restrict_to_task
@@ -29,6 +28,7 @@ from skep.api.access.scopes import ScopeIndex, build_implied_scope
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.data_root import has_counterpart
 from skep.api.errors import NoSuchImage, PermissionDenied
+from skep.api.mount_targets import clean_target
 from skep.api.references import parse_normalized
 from skep.api.types.assignments import Confinement
 
@@ -69,12 +69,12 @@ class TaskAdmission:
 
     def check(self, record: ContainerRecord) -> None:
         """Check the task's mounts and images. Errors: PermissionDenied."""
-        requested = {clean_path(mount.Target): mount for mount in record.host_config.Mounts or ()}
+        requested = {clean_target(mount.Target): mount for mount in record.host_config.Mounts or ()}
         for mount in record.mounts:
             if mount.anonymous and mount.destination not in requested:
                 _check_image_volume(mount)
             if mount.kind == "bind" and (request := requested.get(mount.destination)):
-                self._check_redirect(record.stack, clean_path(request.Source or ""), mount)
+                self._check_redirect(record.stack, clean_target(request.Source or ""), mount)
             self._check_volume(record, mount)
         if privilege := self._find_privilege(record):
             images = {mount.source: mount.image_id for mount in record.mounts if mount.image_id}

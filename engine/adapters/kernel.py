@@ -98,7 +98,6 @@ def read_features() -> KernelFeatures:
         has_seccomp="Seccomp" in _read_process_status(),
         has_x32=linux.has_x32_abi(),
         has_apparmor=_read("/sys/module/apparmor/parameters/enabled").startswith("Y"),
-        has_cgroup_namespace=Path("/proc/self/ns/cgroup").exists(),
         has_systemd_cgroups=_can_reach_systemd(),
         has_ipv6=Path("/proc/sys/net/ipv6").is_dir(),
         may_raise_limits="CAP_SYS_RESOURCE" in capabilities,

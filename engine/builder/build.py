@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterable
 
 from engine.builder.attestations.capture import capture_provenance, warn_unsupported_options
 from engine.builder.cache.prune import collect_garbage
@@ -86,11 +87,11 @@ async def _build(
         return await sources.fetch_source(source)
 
     try:
-        linter = await asyncio.to_thread(
-            create_linter, dockerfile, request.options.build_args.get(CHECK_ARG)
-        )
-        plan = await resolve_plan(definition, request.options, base_images, linter)
         options = request.options
+        linter = await asyncio.to_thread(
+            create_linter, dockerfile, options.build_args.get(CHECK_ARG)
+        )
+        plan = await resolve_plan(definition, options, base_images, linter)
         if env.access is not UNRESTRICTED:
             options = env.access.admit(options, plan)
         report_lint_warnings(linter, definition, journal)
@@ -117,10 +118,7 @@ async def _build(
                 )
                 for target in (*plan.targets, *plan.stages)
             )
-            for image in built_images:
-                env.cache.acquire((*image.layers, *image.sbom_layers))
-                for base in image.bases:
-                    env.cache.acquire_base(base)
+            _protect_from_pruning(env, built_images)
             return built_images
     except DockerfileError as error:
         error.filename = error.filename or dockerfile.filename
@@ -129,6 +127,13 @@ async def _build(
     finally:
         base_images.release()
         await run_to_completion(local_contexts.close())
+
+
+def _protect_from_pruning(env: BuildEnv, images: Iterable[BuiltImage]) -> None:
+    for image in images:
+        env.cache.acquire((*image.layers, *image.sbom_layers))
+        for base in image.bases:
+            env.cache.acquire_base(base)
 
 
 def _wants_inline_cache(request: BuildRequest) -> bool:

@@ -91,14 +91,7 @@ async def create(
     async with AsyncExitStack() as rollback:
         reserved_name = _reserve_name(env, name, container_id)
         rollback.callback(env.store.release_name, reserved_name, container_id)
-        host_platform = env.images.platform
-        platforms = [parse_platform(platform, host_platform)] if platform else []
-        image = choose_image(env.images, request.Image, *platforms)
-        platform_warnings = (
-            []
-            if platforms or matches_platform(image.platform, host_platform)
-            else [_format_platform_warning(image, host_platform)]
-        )
+        image, platform_warnings = _choose_image(env, request.Image, platform)
         rollback.enter_context(env.images.store.holding([image.id, *image.chain_ids]))
         trust_warnings = await env.trust.check(env.images, request.Image, image)
         record, warnings = await build_record(
@@ -131,6 +124,17 @@ async def create(
         rollback.pop_all()
     publish_event(env, record, "create")
     return ContainerCreateResponse(container_id, [*platform_warnings, *trust_warnings, *warnings])
+
+
+def _choose_image(env: ContainersEnv, ref: str, platform: str) -> tuple[ImageRecord, list[str]]:
+    """Return the image, and a warning if it is for another platform that was not requested."""
+    host_platform = env.images.platform
+    if platform:
+        return choose_image(env.images, ref, parse_platform(platform, host_platform)), []
+    image = choose_image(env.images, ref)
+    if matches_platform(image.platform, host_platform):
+        return image, []
+    return image, [_format_platform_warning(image, host_platform)]
 
 
 def _format_platform_warning(image: ImageRecord, host: OciPlatform) -> str:

@@ -41,6 +41,7 @@ from engine.networks.publish import may_publish
 from skep.api.errors import InvalidArgument, NoSuchContainer, NoSuchImage
 from skep.api.ids import new_id, short_id
 from skep.api.types.containers import ContainerConfig, ContainerCreateRequest, HostConfig, LogConfig
+from skep.api.types.networks import EndpointSettings
 
 # Maps containerd's shim names to runtime names.
 _RUNTIME_BY_SHIM = {"io.containerd.runc.v2": "runc"}
@@ -77,10 +78,7 @@ async def build_record(
     endpoints = resolve_endpoints(env, requested_config, host_config, request.NetworkingConfig)
     warnings += list_ignored_options(request, host_config, env.settings.current.default_shm_size)
     warnings += list_endpoint_warnings(env, endpoints)
-    has_own_network = host_config.NetworkMode != "host"
-    publishes = host_config.PortBindings or (host_config.PublishAllPorts and endpoints)
-    if publishes and has_own_network and not may_publish(env.networks, endpoints):
-        warnings.append("Published ports are discarded: no network of the container publishes any")
+    warnings += _list_port_warnings(env, host_config, endpoints)
     path, args = command_line(config)
     log_path = env.files.directory(container_id) / f"{container_id}.log"
     record = ContainerRecord(
@@ -108,6 +106,16 @@ async def build_record(
     if env.selinux is not None:
         record = await env.selinux.assign_labels(env, record)
     return record, warnings
+
+
+def _list_port_warnings(
+    env: ContainersEnv, host_config: HostConfig, endpoints: dict[str, EndpointSettings]
+) -> list[str]:
+    has_own_network = host_config.NetworkMode != "host"
+    publishes = host_config.PortBindings or (host_config.PublishAllPorts and endpoints)
+    if publishes and has_own_network and not may_publish(env.networks, endpoints):
+        return ["Published ports are discarded: no network of the container publishes any"]
+    return []
 
 
 def _with_defaults(env: ContainersEnv, requested: HostConfig) -> HostConfig:

@@ -6,16 +6,16 @@ from msgspec import UNSET
 
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from engine.core.runtime.mount_parser import clean_path
 from engine.core.runtime.mount_record import MountRecord
 from engine.volumes.env import find_source
+from skep.api.mount_targets import clean_target
 from skep.api.types.containers import MountPoint, Port
 from skep.api.types.networks import PortBinding
 
 
 def render_mount_points(env: ContainersEnv, record: ContainerRecord) -> list[MountPoint]:
     """Return the `Mounts` field. Internal mounts and, as in Docker, `--tmpfs` are omitted."""
-    tmpfs = {clean_path(path) for path in record.host_config.Tmpfs or {}}
+    tmpfs = {clean_target(path) for path in record.host_config.Tmpfs or {}}
     return [
         _render_mount_point(env, record.id, mount)
         for mount in record.mounts

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
 
+from skep.api.filters import has_labels
 from skep.api.types.events import EventMessage
 
 EventFilters = Mapping[str, Collection[str]]
@@ -83,16 +84,6 @@ def _matches_image(message: EventMessage, values: Collection[str]) -> bool:
     return any(value in candidates for value in values if value)
 
 
-def _matches_labels(message: EventMessage, values: Collection[str]) -> bool:
-    """Return whether an event has all labels of the filter, as in Docker."""
-    attributes = message.Actor.Attributes
-    for value in values:
-        key, equals, expected = value.partition("=")
-        if key not in attributes or (equals and attributes[key] != expected):
-            return False
-    return True
-
-
 def _without_tag(name: str) -> str:
     head, colon, tail = name.rpartition(":")
     return head if colon and "/" not in tail else name
@@ -103,5 +94,5 @@ _PREDICATES: Mapping[str, Callable[[EventMessage, Collection[str]], bool]] = {
     "type": _matches_type,
     "scope": _matches_scope,
     "image": _matches_image,
-    "label": _matches_labels,
+    "label": lambda message, values: has_labels(message.Actor.Attributes, values),
 }

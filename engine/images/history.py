@@ -24,7 +24,7 @@ def list_history(
     """
     image = choose_image(env, ref, *filter(None, [platform]))
     config = parse_image_config(env.blobs.read(image.id))
-    sizes = iter([_layer_size(env, chain) for chain in image.chain_ids])
+    sizes = iter([env.store.get_layer_size(chain) for chain in image.chain_ids])
     items = [
         _to_history_item(step, 0 if step.empty_layer else next(sizes, 0)) for step in config.history
     ]
@@ -56,8 +56,3 @@ def _with_id_and_tags(
         Comment=item.Comment, Created=item.Created, CreatedBy=item.CreatedBy, Size=item.Size,
         Id=image.id, Tags=tags or None,
     )  # fmt: skip
-
-
-def _layer_size(env: ImagesEnv, chain: str) -> int:
-    layer = env.store.layer(chain)
-    return layer.size if layer else 0

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 
@@ -51,20 +52,15 @@ def list_images(
     """
     check_keys(filters)
     dangling = parse_dangling_filter(filters)
-    before = min(_resolve_creation_times(env, filters, "before"), default=None)
-    since = max(_resolve_creation_times(env, filters, "since"), default=None)
-    now_ns = env.clock.now_ns()
-    until_ns = min((parse_until(text, now_ns) for text in filters.get("until", ())), default=None)
+    after_ns, before_ns = _parse_time_filters(env, filters)
     container_counts = Counter(ref.image_id for ref in env.container_image_refs())
-    shared_sizes = _compute_shared_layer_sizes(env) if shared_size else None
+    shared_sizes = _compute_shared_layer_sizes(env) if shared_size else {}
     catalog = env.store.catalog
     rows: list[tuple[int, ImageSummary]] = []
     for image in env.store.all():
         fields = ImageFilterFields(image.created, image.config.Labels or {})
         created_ns = fields.created_ns
-        if any(limit is not None and created_ns >= limit for limit in (before, until_ns)):
-            continue
-        if (since is not None and created_ns <= since) or not matches_labels(fields, filters):
+        if not after_ns < created_ns < before_ns or not matches_labels(fields, filters):
             continue
         index_names = catalog.indexes.find_index_references(image.id)
         if index_names and not catalog.has_own_name(image.id, index_names):
@@ -77,11 +73,7 @@ def list_images(
             continue
         if (dangling and any(name.tag for name in names)) or (dangling is False and not names):
             continue
-        shared_bytes = (
-            _NOT_COMPUTED
-            if shared_sizes is None
-            else sum(shared_sizes.get(chain, 0) for chain in image.chain_ids)
-        )
+        shared_bytes = sum(shared_sizes.get(chain, 0) for chain in image.chain_ids)
         index = catalog.find_image_index(image.id)
         container_count = sum(
             container_counts[image_id] for image_id in {image.id, *(index.images if index else ())}
@@ -91,7 +83,7 @@ def list_images(
             matching_names,
             created_ns,
             container_count if count_containers else _NOT_COMPUTED,
-            shared_bytes,
+            shared_bytes if shared_size else _NOT_COMPUTED,
             version,
         )
         if image.parent:
@@ -103,6 +95,14 @@ def list_images(
         rows.append((created_ns, row))
     rows.sort(key=lambda row: (-row[0], row[1].Id))
     return [row for _, row in rows]
+
+
+def _parse_time_filters(env: ImagesEnv, filters: FilterValues) -> tuple[float, float]:
+    """Return the exclusive bounds of the creation time, from `since`, `before` and `until`."""
+    before = min(_resolve_creation_times(env, filters, "before"), default=math.inf)
+    since = max(_resolve_creation_times(env, filters, "since"), default=-math.inf)
+    now_ns = env.clock.now_ns()
+    return since, min([before, *(parse_until(text, now_ns) for text in filters.get("until", ()))])
 
 
 def get_cached_image_list(env: ImagesEnv, version: tuple[int, int]) -> bytes:
@@ -163,13 +163,8 @@ def _resolve_creation_times(env: ImagesEnv, filters: FilterValues, key: str) -> 
 def _compute_shared_layer_sizes(env: ImagesEnv) -> dict[str, int]:
     """Return the sizes of the layers that several images share, by chain id."""
     counts = Counter(chain for image in env.store.all() for chain in image.chain_ids)
-    return {chain: _layer_size(env, chain) for chain in _shared_chains(counts)}
+    return {chain: env.store.get_layer_size(chain) for chain in _shared_chains(counts)}
 
 
 def _shared_chains(counts: Counter[str]) -> Iterable[str]:
     return (chain for chain, count in counts.items() if count > 1)
-
-
-def _layer_size(env: ImagesEnv, chain: str) -> int:
-    layer = env.store.layer(chain)
-    return layer.size if layer else 0

@@ -218,6 +218,11 @@ class ImageStore:
         """Return the record of an unpacked layer."""
         return self._layers.get(chain_id)
 
+    def get_layer_size(self, chain_id: str) -> int:
+        """Return the bytes of an unpacked layer; 0 if there is no such layer."""
+        layer = self.layer(chain_id)
+        return layer.size if layer else 0
+
     def record_layer(self, layer: LayerRecord) -> None:
         """Record a newly unpacked layer; it becomes durable with the first image that uses it."""
         self._layers[layer.chain_id] = layer

@@ -12,7 +12,7 @@ from engine.networks.events import publish_event
 from engine.networks.open_sandbox import to_sandbox, without_operational_data
 from engine.networks.publish import release_ports
 from engine.networks.reconfigure import apply_routes_and_ports, update_endpoints
-from engine.networks.record import NetworkRecord, SandboxRecord
+from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.networks.resolver import needs_resolver, open_resolver
 from engine.networks.sandbox import Sandbox
 from engine.networks.subnets import check_no_overlap
@@ -63,21 +63,7 @@ async def connect(
         network = env.store.get(ref)
         old_sandbox = require_sandbox(env, container_id)
         _check_not_connected(old_sandbox, network)
-        check_no_overlap(
-            [*(env.store.get(endpoint.network_id) for endpoint in old_sandbox.endpoints), network]
-        )
-        owner = EndpointOwner(
-            container_id,
-            old_sandbox.container_name,
-            old_sandbox.hostname,
-            old_sandbox.port_requests,
-            old_sandbox.exposed,
-        )
-        used_names = [endpoint.name for endpoint in old_sandbox.endpoints]
-        (name,) = choose_interface_names([(network.prefix, requested.DriverOpts or {})], used_names)
-        endpoint = await create_endpoint(
-            env, network, owner, name, without_operational_data(requested), used_names
-        )
+        endpoint = await _create_endpoint(env, old_sandbox, network, requested)
         undo.callback(release_endpoint, env, endpoint)
         require_sandbox(env, container_id)  # it may have closed while a plugin was answering
         new_sandbox = update_endpoints(env, old_sandbox, [*old_sandbox.endpoints, endpoint])
@@ -107,6 +93,26 @@ async def connect(
         undo.pop_all()
     publish_event(env, "connect", endpoint, container_id)
     return to_sandbox(env, new_sandbox)
+
+
+async def _create_endpoint(
+    env: NetworksEnv, sandbox: SandboxRecord, network: NetworkRecord, requested: EndpointSettings
+) -> EndpointRecord:
+    check_no_overlap(
+        [*(env.store.get(endpoint.network_id) for endpoint in sandbox.endpoints), network]
+    )
+    owner = EndpointOwner(
+        sandbox.container_id,
+        sandbox.container_name,
+        sandbox.hostname,
+        sandbox.port_requests,
+        sandbox.exposed,
+    )
+    used_names = [endpoint.name for endpoint in sandbox.endpoints]
+    (name,) = choose_interface_names([(network.prefix, requested.DriverOpts or {})], used_names)
+    return await create_endpoint(
+        env, network, owner, name, without_operational_data(requested), used_names
+    )
 
 
 async def ensure_network_known(env: NetworksEnv, container_id: str, name: str, ref: str) -> None:

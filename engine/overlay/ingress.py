@@ -166,30 +166,17 @@ async def _apply_tables(
             sandbox_targets,
             _get_gwbridge_ips(sandbox).values(),
         )
+        script = host_mesh.update(interim_targets)
         await _run_or_rebuild(
-            env,
-            "host",
-            HOST_NETNS,
-            host_mesh.update(interim_targets),
-            host_mesh,
-            lambda: compute_all_targets().host,
+            env, "host", HOST_NETNS, script, host_mesh, lambda: compute_all_targets().host
         )
-    path = env.links.namespace_path(INGRESS_SANDBOX)
-    if state.sandbox_mesh is None:
-        if sandbox is not None:
-            state.sandbox_mesh = MeshTable(SANDBOX_TABLE, is_host=False)
-            script = state.sandbox_mesh.rebuild(compute_all_targets().sandbox)
-            await env.nft.run(INGRESS_SANDBOX, path, script)
-    else:
-        script = state.sandbox_mesh.update(sandbox_targets, removed_ports)
-        await _run_or_rebuild(
-            env,
-            INGRESS_SANDBOX,
-            path,
-            script,
-            state.sandbox_mesh,
-            lambda: compute_all_targets().sandbox,
-        )
+    await _apply_sandbox_table(
+        env,
+        sandbox_targets,
+        removed_ports,
+        lambda: compute_all_targets().sandbox,
+        has_sandbox=sandbox is not None,
+    )
     if not env.settings.current.iptables:
         return  # Without rules on the host, this node publishes no services.
     subnets = {
@@ -212,6 +199,23 @@ async def _apply_tables(
         )
         for port, targets in old_targets.items():
             await retire_published_targets(env, port, targets, state.host_mesh.targets(port))
+
+
+async def _apply_sandbox_table(
+    env: OverlayEnv,
+    targets: TargetsByPort,
+    removed_ports: Collection[Port],
+    get_all_targets: Callable[[], TargetsByPort],
+    *,
+    has_sandbox: bool,
+) -> None:
+    mesh, path = env.state.sandbox_mesh, env.links.namespace_path(INGRESS_SANDBOX)
+    if mesh is not None:
+        script = mesh.update(targets, removed_ports)
+        await _run_or_rebuild(env, INGRESS_SANDBOX, path, script, mesh, get_all_targets)
+    elif has_sandbox:
+        mesh = env.state.sandbox_mesh = MeshTable(SANDBOX_TABLE, is_host=False)
+        await env.nft.run(INGRESS_SANDBOX, path, mesh.rebuild(get_all_targets()))
 
 
 async def _run_or_rebuild(

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from engine.images.register import single_chunk
 from engine.plugins.content import open_blobs, stage_content, unpack_rootfs
-from engine.plugins.core.config import CONFIG_MEDIA_TYPE, MAX_CONFIG_BYTES, clean_path
+from engine.plugins.core.config import CONFIG_MEDIA_TYPE, MAX_CONFIG_BYTES
 from engine.plugins.core.record import PluginContent, PluginRecord, normalize_name
 from engine.plugins.disk import run_on_disk
 from engine.plugins.env import PluginsEnv, publish_event
@@ -20,6 +20,7 @@ from engine.plugins.pull import parse_config
 from engine.ports.storage import BlobStore
 from skep.api.errors import InvalidArgument
 from skep.api.ids import new_id
+from skep.api.mount_targets import clean_target
 from skep.api.references import parse_normalized
 from skep.api.types.plugins import PluginConfig, PluginRootfs
 from skep.process.tasks import run_to_completion
@@ -80,7 +81,7 @@ def _split_archive(path: Path, layer_fd: int) -> bytes:
         tarfile.open(fileobj=file, mode="w") as layer,
     ):
         for member in archive:
-            name = clean_path(member.name)
+            name = clean_target(member.name)
             content = archive.extractfile(member) if member.isfile() else None
             if name == "/config.json" and content and member.size <= MAX_CONFIG_BYTES:
                 document = content.read()
@@ -93,9 +94,9 @@ def _split_archive(path: Path, layer_fd: int) -> bytes:
 
 
 def _move_to_root(member: tarfile.TarInfo) -> tarfile.TarInfo:
-    member.name = clean_path(member.name).removeprefix(_ROOTFS)
+    member.name = clean_target(member.name).removeprefix(_ROOTFS)
     if member.islnk():
-        member.linkname = clean_path(member.linkname).removeprefix(_ROOTFS)
+        member.linkname = clean_target(member.linkname).removeprefix(_ROOTFS)
     if member.isfile():  # a sparse file is written in full
         member.type = tarfile.REGTYPE
     headers = member.pax_headers.items()

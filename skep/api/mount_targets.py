@@ -10,7 +10,8 @@ _RUNTIME_DIRECTORIES: Final = frozenset({"/dev", "/dev/pts", "/proc", "/sys"})
 
 
 def clean_target(target: str) -> str:
-    """Return the one spelling of a path in a container."""
+    """Normalize a path in a container: absolute, without `.`, `..` or redundant slashes."""
+    # normpath keeps a leading "//", which POSIX allows and the kernel reads as "/".
     return "/" + posixpath.normpath(f"/{target}").lstrip("/")
 
 

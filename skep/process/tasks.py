@@ -104,3 +104,9 @@ def _retrieve_exception(task: asyncio.Future[Any]) -> None:
     """Keep asyncio from logging "exception was never retrieved"."""
     if not task.cancelled():
         task.exception()
+
+
+def resolve_future(future: asyncio.Future[None]) -> None:
+    """Complete the future, unless it was cancelled."""
+    if not future.done():
+        future.set_result(None)

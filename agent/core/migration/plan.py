@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 
 from agent.core.migration.groups import ContainerGroup, group_containers
@@ -86,6 +86,32 @@ def plan_migration(
         if "containers" in kinds
         else ()
     )
+    volumes = _plan_volumes(
+        docker_inventory, skep_inventory, kinds, journal, groups, blocked_volumes, notes
+    )
+    return MigrationPlan(
+        images=_plan_images(docker_inventory, skep_inventory, journal, notes)
+        if "images" in kinds
+        else (),
+        networks=_plan_networks(docker_inventory, skep_inventory, notes)
+        if "networks" in kinds
+        else (),
+        volumes=volumes,
+        groups=groups,
+        notes=tuple(notes),
+    )
+
+
+def _plan_volumes(
+    docker_inventory: Inventory,
+    skep_inventory: Inventory,
+    kinds: Collection[str],
+    journal: MigrationJournal,
+    groups: Iterable[Iterable[Json]],
+    blocked_volumes: Mapping[str, str],
+    notes: list[str],
+) -> tuple[Json, ...]:
+    """Return the volumes to copy, and add a note for each volume that stays or is replaced."""
     mounted_volumes = {
         name for group in groups for container in group for name in get_volume_names(container)
     }
@@ -108,17 +134,7 @@ def plan_migration(
             volumes.append(volume)
             if _has_volume(skep_inventory, name):
                 notes.append(f"volume {name}: the copy of an unfinished run is replaced")
-    return MigrationPlan(
-        images=_plan_images(docker_inventory, skep_inventory, journal, notes)
-        if "images" in kinds
-        else (),
-        networks=_plan_networks(docker_inventory, skep_inventory, notes)
-        if "networks" in kinds
-        else (),
-        volumes=tuple(volumes),
-        groups=groups,
-        notes=tuple(notes),
-    )
+    return tuple(volumes)
 
 
 def _describe_missing_plugins(docker_inventory: Inventory, skep_inventory: Inventory) -> list[str]:

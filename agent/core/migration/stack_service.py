@@ -17,7 +17,6 @@ def build_service_entry(spec: Json, networks: Json) -> dict[str, Any]:
     task = spec["TaskTemplate"]
     container = task.get("ContainerSpec") or {}
     dns = container.get("DNSConfig") or {}
-    health = container.get("Healthcheck") or {}
     return omit_unset(
         {
             "image": container.get("Image"),
@@ -46,15 +45,7 @@ def build_service_entry(spec: Json, networks: Json) -> dict[str, Any]:
             "cap_add": container.get("CapabilityAdd"),
             "cap_drop": container.get("CapabilityDrop"),
             "sysctls": container.get("Sysctls"),
-            "healthcheck": omit_unset(
-                {
-                    "test": health.get("Test"),
-                    "interval": _format_duration(health.get("Interval")),
-                    "timeout": _format_duration(health.get("Timeout")),
-                    "start_period": _format_duration(health.get("StartPeriod")),
-                    "retries": health.get("Retries"),
-                }
-            ),
+            "healthcheck": _build_healthcheck_entry(container.get("Healthcheck") or {}),
             "logging": omit_unset(
                 {
                     "driver": (task.get("LogDriver") or {}).get("Name"),
@@ -72,17 +63,33 @@ def build_service_entry(spec: Json, networks: Json) -> dict[str, Any]:
             ],
             "networks": networks,
             "ports": [
-                omit_unset(
-                    {
-                        "target": port["TargetPort"],
-                        "published": port.get("PublishedPort"),
-                        "protocol": port.get("Protocol"),
-                        "mode": port.get("PublishMode"),
-                    }
-                )
+                _build_port_entry(port)
                 for port in (spec.get("EndpointSpec") or {}).get("Ports") or []
             ],
             "deploy": _build_deploy_entry(spec),
+        }
+    )
+
+
+def _build_healthcheck_entry(health: Json) -> dict[str, Any]:
+    return omit_unset(
+        {
+            "test": health.get("Test"),
+            "interval": _format_duration(health.get("Interval")),
+            "timeout": _format_duration(health.get("Timeout")),
+            "start_period": _format_duration(health.get("StartPeriod")),
+            "retries": health.get("Retries"),
+        }
+    )
+
+
+def _build_port_entry(port: Json) -> dict[str, Any]:
+    return omit_unset(
+        {
+            "target": port["TargetPort"],
+            "published": port.get("PublishedPort"),
+            "protocol": port.get("Protocol"),
+            "mode": port.get("PublishMode"),
         }
     )
 

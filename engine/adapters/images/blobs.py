@@ -14,6 +14,7 @@ import hashlib
 import os
 import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from io import FileIO
 from pathlib import Path
 
 from engine.adapters.images import gzip_stream
@@ -84,27 +85,25 @@ class FileBlobStore:
 
     async def chunks(self, digest: str) -> AsyncIterator[bytes]:
         """Yield a blob's content in chunks of 1 MiB."""
-        try:
-            file = await asyncio.to_thread(self.path(digest).open, "rb", 0)
-        except FileNotFoundError as error:
-            raise NotFound(f"blob {digest} not found") from error
-        with file:
+        with await self._open(digest) as file:
             while data := await asyncio.to_thread(file.read, _CHUNK_BYTES):
                 yield data
 
     async def uncompressed_chunks(self, digest: str) -> AsyncIterator[bytes]:
         """Yield a blob's uncompressed content in chunks of at most 1 MiB."""
-        try:
-            file = await asyncio.to_thread(self.path(digest).open, "rb", 0)
-        except FileNotFoundError as error:
-            raise NotFound(f"blob {digest} not found") from error
-        with file:
+        with await self._open(digest) as file:
             decompressed_chunks = filter(None, decompress_stream(file.read))
             try:
                 while data := await finish_in_thread(lambda: next(decompressed_chunks, b"")):
                     yield data
             except TarError as error:
                 raise Internal(f"blob {digest} is damaged: {error}") from error
+
+    async def _open(self, digest: str) -> FileIO:
+        try:
+            return await asyncio.to_thread(FileIO, self.path(digest))
+        except FileNotFoundError as error:
+            raise NotFound(f"blob {digest} not found") from error
 
     def compressed(self, digest: str, progress: Callable[[int], None]) -> gzip_stream.GzipStream:
         """Return a gzip stream of a blob."""

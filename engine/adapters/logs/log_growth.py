@@ -17,6 +17,7 @@ from engine.adapters.logs.inotify import (
     IN_Q_OVERFLOW,
     Inotify,
 )
+from skep.process.tasks import resolve_future
 
 _FALLBACK_POLL_S = 0.5
 
@@ -37,7 +38,7 @@ class LogWriteWatcher:
         try:
             watch = self._inotify.add_watch(path, self._mask)
         except OSError:
-            timer = loop.call_later(_FALLBACK_POLL_S, _resolve, future)
+            timer = loop.call_later(_FALLBACK_POLL_S, resolve_future, future)
             future.add_done_callback(lambda _: timer.cancel())
             return future
         self._waiters[watch] = future
@@ -60,9 +61,4 @@ class LogWriteWatcher:
         for watch, mask in events:
             for changed in list(self._waiters) if mask & IN_Q_OVERFLOW else [watch]:
                 if changed in self._waiters:
-                    _resolve(self._waiters[changed])
-
-
-def _resolve(future: asyncio.Future[None]) -> None:
-    if not future.done():
-        future.set_result(None)
+                    resolve_future(self._waiters[changed])

@@ -18,6 +18,7 @@ from engine.core.networks.dns_message import (
     with_id,
 )
 from skep.process.streams import send
+from skep.process.tasks import resolve_future
 
 log = structlog.get_logger(__name__)
 
@@ -76,17 +77,12 @@ async def _query_udp(server: str, query: bytes) -> bytes:
 
 async def _receive(loop: asyncio.AbstractEventLoop, client: socket.socket) -> bytes:
     ready: asyncio.Future[None] = loop.create_future()
-    loop.add_reader(client, _wake, ready)
+    loop.add_reader(client, resolve_future, ready)
     try:
         await ready
     finally:
         loop.remove_reader(client)
     return client.recv(_MAX_MESSAGE_BYTES)
-
-
-def _wake(ready: asyncio.Future[None]) -> None:
-    if not ready.done():
-        ready.set_result(None)
 
 
 async def _query_tcp(server: str, query: bytes) -> bytes:

@@ -244,7 +244,7 @@ def delete_address(index: int, address: str) -> NetlinkMessage:
 
 def add_default_route(index: int, gateway: str, table: int = _TABLE_MAIN) -> NetlinkMessage:
     """Add a default route to the gateway, over this interface."""
-    family, packed = _get_family(gateway), ip_address(gateway).packed
+    family, packed = get_family(gateway), ip_address(gateway).packed
     header = struct.pack("=BBBBBBBBI", family, 0, 0, 0, table, _PROTOCOL_BOOT, 0, _TYPE_UNICAST, 0)
     body = header + pack_attribute(_RTA_GATEWAY, packed) + pack_attribute(_RTA_OIF, pack_u32(index))
     return NetlinkMessage(NEW_ROUTE, _CREATE_FLAGS, body)
@@ -254,7 +254,7 @@ def add_source_rule(source: str, table: int) -> NetlinkMessage:
     """Add a policy routing rule (`ip rule add from SOURCE table TABLE`)."""
     packed = ip_address(source).packed
     header = struct.pack(
-        "=BBBBBBBBI", _get_family(source), 0, 8 * len(packed), 0, table, 0, 0, _RULE_TO_TABLE, 0
+        "=BBBBBBBBI", get_family(source), 0, 8 * len(packed), 0, table, 0, 0, _RULE_TO_TABLE, 0
     )
     body = (
         header + pack_attribute(_FRA_SRC, packed) + pack_attribute(_FRA_PRIORITY, pack_u32(table))
@@ -267,7 +267,7 @@ def add_onlink_route(index: int, subnet: str) -> NetlinkMessage:
     network = ip_network(subnet)
     address = network.network_address
     header = struct.pack(
-        "=BBBBBBBBI", _get_family(str(address)), network.prefixlen, 0, 0, _TABLE_MAIN,
+        "=BBBBBBBBI", get_family(str(address)), network.prefixlen, 0, 0, _TABLE_MAIN,
         _PROTOCOL_BOOT, _SCOPE_LINK if network.version == 4 else 0, _TYPE_UNICAST, 0,
     )  # fmt: skip
     body = (
@@ -282,7 +282,7 @@ def add_route(index: int, subnet: str, next_hop: str) -> NetlinkMessage:
     """Add a route to a subnet, in CIDR form, through a router on this interface."""
     network = ip_network(subnet)
     header = struct.pack(
-        "=BBBBBBBBI", _get_family(next_hop), network.prefixlen, 0, 0, _TABLE_MAIN, _PROTOCOL_BOOT,
+        "=BBBBBBBBI", get_family(next_hop), network.prefixlen, 0, 0, _TABLE_MAIN, _PROTOCOL_BOOT,
         0, _TYPE_UNICAST, 0,
     )  # fmt: skip
     body = (
@@ -299,7 +299,7 @@ def delete_route(index: int, subnet: str) -> NetlinkMessage:
     network = ip_network(subnet)
     address = network.network_address
     header = struct.pack(
-        "=BBBBBBBBI", _get_family(str(address)), network.prefixlen, 0, 0, _TABLE_MAIN, 0,
+        "=BBBBBBBBI", get_family(str(address)), network.prefixlen, 0, 0, _TABLE_MAIN, 0,
         _ANY_SCOPE, 0, 0,
     )  # fmt: skip
     body = (
@@ -375,10 +375,11 @@ def _pack_address_body(index: int, address: str) -> bytes:
     packed = interface.ip.packed
     flags = _IFA_FLAG_PERMANENT if interface.version == 4 else _IFA_FLAG_NODAD
     header = struct.pack(
-        "=BBBBI", _get_family(str(interface.ip)), interface.network.prefixlen, flags, 0, index
+        "=BBBBI", get_family(str(interface.ip)), interface.network.prefixlen, flags, 0, index
     )
     return header + pack_attribute(_IFA_LOCAL, packed) + pack_attribute(_IFA_ADDRESS, packed)
 
 
-def _get_family(address: str) -> int:
+def get_family(address: str) -> int:
+    """Return the socket family of an IP address."""
     return socket.AF_INET if ip_address(address).version == 4 else socket.AF_INET6

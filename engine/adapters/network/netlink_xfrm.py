@@ -10,6 +10,7 @@ import struct
 from collections.abc import Iterator
 from ipaddress import ip_address
 
+from engine.adapters.network.netlink import get_family
 from engine.adapters.network.netlink_attributes import pack_attribute, parse_attributes
 from engine.adapters.network.netlink_socket import NetlinkMessage, NetlinkSocket
 from engine.core.overlay.esp import MARK, REQUEST_ID, StateKey, TunnelPath
@@ -71,7 +72,7 @@ def replace_state(state_key: StateKey, secret: bytes) -> NetlinkMessage:
 def delete_state(state_key: StateKey) -> NetlinkMessage:
     """Delete a state."""
     _, target, spi = state_key
-    tail = struct.pack("=HBx", _get_family(target), socket.IPPROTO_ESP)
+    tail = struct.pack("=HBx", get_family(target), socket.IPPROTO_ESP)
     body = _pack_address(target) + struct.pack(">I", spi) + tail
     return NetlinkMessage(_DELETE_STATE, _REQUEST | _ACK, body)
 
@@ -166,7 +167,7 @@ def list_policies(connection: NetlinkSocket) -> Iterator[tuple[TunnelPath, int]]
 
 def _pack_state(state_key: StateKey, secret: bytes) -> bytes:
     source, target, spi = state_key
-    family = _get_family(target)
+    family = get_family(target)
     cipher = _CIPHER.ljust(64, b"\0") + struct.pack("=II", len(secret) * 8, _ICV_BITS) + secret
     return (
         _pack_wildcard_selector(family)
@@ -204,7 +205,7 @@ def _pack_selector(path: TunnelPath) -> bytes:
         + _pack_address(source)
         + _SELECTOR.pack(port, 0xFFFF, 0, 0)
         + _SELECTOR_TAIL.pack(
-            _get_family(target), prefix_length, prefix_length, socket.IPPROTO_UDP, 0, 0
+            get_family(target), prefix_length, prefix_length, socket.IPPROTO_UDP, 0, 0
         )
     )
 
@@ -212,7 +213,7 @@ def _pack_selector(path: TunnelPath) -> bytes:
 def _pack_template(source: str, target: str, spi: int) -> bytes:
     return (
         _pack_xfrm_id(target, spi)
-        + struct.pack("=Hxx", _get_family(target))
+        + struct.pack("=Hxx", get_family(target))
         + _pack_address(source)
         + struct.pack("=IBBBx", REQUEST_ID, _TRANSPORT, 0, 0)
         + struct.pack("=III", *[_ANY_ALGORITHM] * 3)
@@ -225,10 +226,6 @@ def _pack_xfrm_id(target: str, spi: int) -> bytes:
 
 def _pack_mark() -> bytes:
     return pack_attribute(_XFRMA_MARK, _MARK_AND_MASK)
-
-
-def _get_family(address: str) -> int:
-    return socket.AF_INET if ip_address(address).version == 4 else socket.AF_INET6
 
 
 def _pack_address(address: str) -> bytes:

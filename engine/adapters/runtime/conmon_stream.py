@@ -17,9 +17,10 @@ from collections import deque
 from pathlib import Path
 
 from engine.adapters.runtime.late_output import PostExitOutput
-from engine.adapters.runtime.pidfd import has_exited, resolve_future
+from engine.adapters.runtime.pidfd import has_exited
 from skep.api.errors import Internal
 from skep.process import linux
+from skep.process.tasks import resolve_future
 
 _RECV_BYTES = 65536
 _STDIN_PACKET_BYTES = 32768

@@ -41,15 +41,11 @@ class DiskContainerFiles:
         self,
         data_root: Path,
         *,
-        resolv_conf: Path = Path("/etc/resolv.conf"),
-        hosts: Path = Path("/etc/hosts"),
         owner: tuple[int, int] = (0, 0),
     ) -> None:
         """`owner` is the host uid and gid of the containers' root user, who owns the files."""
         self._owner = owner
         self._root = data_root / "containers"
-        self._resolv_conf = resolv_conf
-        self._hosts = hosts
 
     def directory(self, container_id: str) -> Path:
         """Return the path of a container's files, whether it exists or not."""
@@ -124,11 +120,11 @@ class DiskContainerFiles:
 
     def host_resolv_conf(self) -> str:
         """Return the host's resolver configuration, "" if it has none."""
-        return _read_text(self._resolv_conf)
+        return _read_text(Path("/etc/resolv.conf"))
 
     def host_hosts(self) -> str:
         """Return the host's /etc/hosts, "" if it has none."""
-        return _read_text(self._hosts)
+        return _read_text(Path("/etc/hosts"))
 
     def read_text(self, path: Path) -> str:
         """Return a small file of the host, "" if it cannot be read."""

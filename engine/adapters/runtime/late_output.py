@@ -13,7 +13,7 @@ import stat
 from collections.abc import Collection
 from contextlib import suppress
 
-from engine.adapters.runtime.pidfd import resolve_future
+from skep.process.tasks import resolve_future
 
 TIMEOUT_S = 2.0
 # The default maximum capacity of a pipe, so that a single read drains it.

@@ -8,6 +8,7 @@ import os
 import select
 
 from skep.process import linux
+from skep.process.tasks import resolve_future
 
 
 def start_time(pid: int) -> int | None:
@@ -71,12 +72,6 @@ async def wait_for_exit(pidfd: int) -> None:
         await future
     finally:
         loop.remove_reader(pidfd)
-
-
-def resolve_future(future: asyncio.Future[None]) -> None:
-    """Complete the future, unless it was cancelled."""
-    if not future.done():
-        future.set_result(None)
 
 
 def exit_code(pidfd: int) -> int:

@@ -33,7 +33,7 @@ from engine.settings import LiveSettings, RuntimeBinary
 from skep.api.errors import Internal
 from skep.process import linux
 from skep.process.commands import run_command
-from skep.process.tasks import finish_in_thread
+from skep.process.tasks import finish_in_thread, resolve_future
 
 _TIMEOUT_S = 60.0
 _START_TIMEOUT_S = 10.0
@@ -173,7 +173,7 @@ async def _read_exec_fifo(fifo: Path) -> bool:
         return False
     loop = asyncio.get_running_loop()
     ready: asyncio.Future[None] = loop.create_future()
-    loop.add_reader(descriptor, pidfd.resolve_future, ready)
+    loop.add_reader(descriptor, resolve_future, ready)
     try:
         async with asyncio.timeout(_START_TIMEOUT_S):
             await ready

@@ -2,8 +2,6 @@
 
 The scan uses directory descriptors and never resolves a path, because the layers come from images
 and may contain symlinks to anywhere.
-Whiteouts are character devices 0/0; opaque directories have trusted.overlay.opaque=y
-(overlayfs.rst).
 """
 
 from __future__ import annotations
@@ -14,11 +12,10 @@ import stat
 
 from engine.adapters.trees.pack import DIRECTORY_FLAGS, Packer, list_entries, open_if_present
 from engine.adapters.trees.tarwriter import SizeLimitExceeded
+from engine.adapters.whiteouts import is_opaque, is_whiteout
 
 MODIFIED, ADDED, DELETED = 0, 1, 2
 _MAX_DEPTH = 900
-_IS_ROOTLESS = "_SKEP_ROOTLESS" in os.environ  # as in process.linux, which is slow to import
-_OPAQUE_XATTR = "user.overlay.opaque" if _IS_ROOTLESS else "trusted.overlay.opaque"
 
 
 class ChangeScanner:
@@ -148,19 +145,6 @@ def pack_changes(packer: Packer, upper: int, scanner: ChangeScanner, path: bytes
                 os.close(directory_fd)
         else:
             packer.add_leaf(upper, filename, name, info)
-
-
-def is_whiteout(info: os.stat_result) -> bool:
-    """Return whether an entry is an overlayfs whiteout, which marks a deletion."""
-    return stat.S_ISCHR(info.st_mode) and info.st_rdev == 0
-
-
-def is_opaque(directory: int) -> bool:
-    """Return whether an open directory is opaque: it hides the lower layers' content."""
-    try:
-        return os.getxattr(directory, _OPAQUE_XATTR) == b"y"
-    except OSError:
-        return False
 
 
 def _find_in_lowers(lowers: list[int], filename: str) -> os.stat_result | None:

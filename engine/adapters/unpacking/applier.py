@@ -13,7 +13,8 @@ import os
 import stat
 
 from engine.adapters.unpacking import tar
-from engine.adapters.unpacking.tar import TarEntry, TarError, TarSource
+from engine.adapters.unpacking.tar import TarEntry, TarError, TarSource, format_name
+from engine.adapters.whiteouts import IS_ROOTLESS, OPAQUE_XATTR, is_whiteout
 from engine.core.runtime.file_capabilities import capability_to_host
 from engine.core.runtime.id_maps import IdMaps, UnmappedId
 
@@ -29,8 +30,6 @@ _WHITEOUT_OPAQUE_DIR = b".wh..wh..opq"
 _WHITEOUT_META_PREFIX = b".wh..wh."
 _OVERLAY_XATTR_PREFIXES = (b"trusted.overlay.", b"user.overlay.")
 _CAPABILITY_XATTR = b"security.capability"
-_IS_ROOTLESS = "_SKEP_ROOTLESS" in os.environ  # as in process.linux, which is slow to import
-_OPAQUE_XATTR = "user.overlay.opaque" if _IS_ROOTLESS else "trusted.overlay.opaque"
 _PARENT_MODE = 0o755
 _CREATE_FLAGS = os.O_CREAT | os.O_EXCL | os.O_WRONLY | os.O_NOFOLLOW | os.O_CLOEXEC
 
@@ -72,7 +71,7 @@ class LayerApplier:
             if entry.kind == tar.DIRECTORY:
                 self._map_owner(entry)
                 self._create_directory(path, entry)
-        elif _IS_ROOTLESS and entry.kind in {tar.CHAR, tar.BLOCK_DEVICE} and any(entry.device):
+        elif IS_ROOTLESS and entry.kind in {tar.CHAR, tar.BLOCK_DEVICE} and any(entry.device):
             # A user namespace cannot create devices. Images have them in /dev, which is hidden.
             self._create_parents(path)
         else:
@@ -108,10 +107,10 @@ class LayerApplier:
                 self._create_parents(path)
                 self._create(path, entry)
         except OSError as error:
-            if _IS_ROOTLESS and error.errno == errno.EINVAL and max(entry.uid, entry.gid) > 0xFFFF:
+            if IS_ROOTLESS and error.errno == errno.EINVAL and max(entry.uid, entry.gid) > 0xFFFF:
                 raise TarError(
-                    f"{_printable(path)} belongs to {entry.uid}:{entry.gid}: the rootless daemon's "
-                    "user needs that many ids in /etc/subuid and /etc/subgid"
+                    f"{format_name(path)} belongs to {entry.uid}:{entry.gid}: the rootless "
+                    "daemon's user needs that many ids in /etc/subuid and /etc/subgid"
                 ) from error
             raise
 
@@ -122,7 +121,7 @@ class LayerApplier:
         try:
             entry.uid, entry.gid = self._ids.to_host(entry.uid, entry.gid)
         except UnmappedId as error:
-            raise TarError(f"{_printable(entry.name)}: {error}") from None
+            raise TarError(f"{format_name(entry.name)}: {error}") from None
         if _CAPABILITY_XATTR in entry.xattrs:
             capability = capability_to_host(entry.xattrs[_CAPABILITY_XATTR], self._ids.root[0])
             entry.xattrs = {**entry.xattrs, _CAPABILITY_XATTR: capability}
@@ -143,7 +142,7 @@ class LayerApplier:
             os.chmod(path, entry.mode)
             self._set_attributes(path, entry)
         else:
-            raise TarError(f"unknown kind of tar entry {kind!r}: {_printable(path)}")
+            raise TarError(f"unknown kind of tar entry {kind!r}: {format_name(path)}")
 
     def _create_file(self, path: bytes, entry: TarEntry) -> None:
         try:
@@ -204,7 +203,7 @@ class LayerApplier:
             return
         name = base[len(_WHITEOUT_PREFIX) :]
         if name in {b"", b".", b".."}:
-            raise TarError(f"invalid whiteout name: {_printable(path)}")
+            raise TarError(f"invalid whiteout name: {format_name(path)}")
         if self._has_lower_layers:
             self._create_parents(path)
             self._create_whiteout(parent + b"/" + name if parent != b"." else name)
@@ -222,7 +221,7 @@ class LayerApplier:
             self._set_opaque(path)
 
     def _set_opaque(self, directory: bytes) -> None:
-        os.setxattr(directory, _OPAQUE_XATTR, b"y")
+        os.setxattr(directory, OPAQUE_XATTR, b"y")
         self._opaque.add(directory)
 
     def _create_parents(self, path: bytes) -> None:
@@ -232,7 +231,7 @@ class LayerApplier:
                 os.mkdir(ancestor, _PARENT_MODE)
                 self._implicit_parents.add(ancestor)
             except FileExistsError:
-                if ancestor not in self._whiteouts or not _is_whiteout(os.lstat(ancestor)):
+                if ancestor not in self._whiteouts or not is_whiteout(os.lstat(ancestor)):
                     continue
                 os.unlink(ancestor)
                 os.mkdir(ancestor, _PARENT_MODE)
@@ -251,7 +250,7 @@ def clean_path(name: bytes) -> bytes:
     for part in name.split(b"/"):
         if part == b"..":
             if not parts:
-                raise TarError(f"path outside of the layer: {_printable(name)}")
+                raise TarError(f"path outside of the layer: {format_name(name)}")
             parts.pop()
         elif part not in {b"", b"."}:
             parts.append(part)
@@ -317,13 +316,9 @@ def _try_rename(directory: bytes, moved_path: bytes) -> bytes:
     return moved_path
 
 
-def _is_whiteout(info: os.stat_result) -> bool:
-    return stat.S_ISCHR(info.st_mode) and info.st_rdev == 0
-
-
 def _remove_whiteout(path: bytes) -> None:
     try:
-        if _is_whiteout(os.lstat(path)):
+        if is_whiteout(os.lstat(path)):
             os.unlink(path)
     except (FileNotFoundError, NotADirectoryError):
         return
@@ -337,11 +332,11 @@ def _create_hard_link(path: bytes, target: bytes) -> None:
     except FileNotFoundError:
         if not os.path.lexists(target):
             raise TarError(
-                f"hard link to {_printable(target)}, which is not in the layer"
+                f"hard link to {format_name(target)}, which is not in the layer"
             ) from None
         raise
     except PermissionError:
-        raise TarError(f"hard link to {_printable(target)}, which is a directory") from None
+        raise TarError(f"hard link to {format_name(target)}, which is a directory") from None
 
 
 def _create_or_replace(path: bytes, create: object) -> None:
@@ -359,7 +354,7 @@ def _create_node(path: bytes, entry: TarEntry) -> None:
     major, minor = entry.device
     # Linux has 12 bits for the major number and 20 for the minor.
     if not (0 <= major < 1 << 12 and 0 <= minor < 1 << 20):
-        raise TarError(f"device number out of range: {_printable(path)}")
+        raise TarError(f"device number out of range: {format_name(path)}")
     os.mknod(path, kinds[entry.kind] | 0o600, os.makedev(major, minor))
 
 
@@ -378,12 +373,8 @@ def _set_xattrs(file: int | bytes, entry: TarEntry) -> None:
             )
             if error.errno in {errno.ENOSPC, errno.E2BIG, errno.ERANGE, errno.EINVAL}:
                 message = (
-                    f"extended attribute {_printable(name)} of {_printable(entry.name)}: {error}"
+                    f"extended attribute {format_name(name)} of {format_name(entry.name)}: {error}"
                 )
                 raise TarError(message) from error
             if not ignored:
                 raise
-
-
-def _printable(name: bytes) -> str:
-    return name[:200].decode(errors="replace")

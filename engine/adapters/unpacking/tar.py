@@ -224,9 +224,9 @@ def _complete_entry(
     if entry.kind == REGULAR and entry.name.endswith(b"/"):
         entry.kind = DIRECTORY  # the oldest tars mark directories by a slash at the end of the name
     if entry.size < 0 or entry.real_size < 0:
-        raise TarError(f"negative size of {_printable(entry.name)}")
+        raise TarError(f"negative size of {format_name(entry.name)}")
     if not (0 <= entry.uid <= _MAX_ID and 0 <= entry.gid <= _MAX_ID):
-        raise TarError(f"owner of {_printable(entry.name)} is out of range")
+        raise TarError(f"owner of {format_name(entry.name)} is out of range")
     limit_ns = _MAX_SECONDS * 1_000_000_000
     entry.mtime_ns = max(-limit_ns, min(entry.mtime_ns, limit_ns))
     if b"\0" in entry.name or b"\0" in entry.link:
@@ -352,5 +352,6 @@ def _check_regions(entry: TarEntry) -> None:
         raise TarError("regions of a sparse file do not fit its size")
 
 
-def _printable(name: bytes) -> str:
+def format_name(name: bytes) -> str:
+    """Return the name of an entry for an error message."""
     return name[:200].decode(errors="replace")

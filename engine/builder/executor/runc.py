@@ -30,7 +30,7 @@ from engine.core.runtime.runtime_errors import exit_code_for_error, parse_last_e
 from engine.settings import LiveSettings, RuntimeBinary
 from skep.api.errors import Internal
 from skep.process import linux
-from skep.process.tasks import run_to_completion
+from skep.process.tasks import resolve_future, run_to_completion
 
 log = structlog.get_logger(__name__)
 
@@ -176,7 +176,7 @@ class _PipeReader:
             self._output(self._stream, content)
         else:
             self._loop.remove_reader(self._fd)
-            pidfd.resolve_future(self._eof)
+            resolve_future(self._eof)
 
     async def drain(self) -> None:
         """Wait until all writers have closed the pipe and all output was forwarded."""

@@ -27,6 +27,7 @@ from engine.builder.sources.blob_stores import (
     open_client_store,
     open_registry_store,
 )
+from engine.core.images.index_document import create_descriptor
 from engine.core.images.push_plan import encode_manifest
 from engine.images.progress import NO_PROGRESS
 from engine.images.register import LayerBlob
@@ -172,13 +173,13 @@ async def _upload_manifest(
     registry, reference = store.images.registry, store.reference
     status_lines.start(f"writing config {digest_of(cache_config)}")
     await registry.upload(reference, BytesBlobSource(cache_config), store.auth)
-    config = _to_descriptor(CACHE_CONFIG, cache_config)
+    config = create_descriptor(cache_config, CACHE_CONFIG)
     manifest = encode_manifest(
         Manifest(schemaVersion=2, mediaType=OCI_MANIFEST, config=config, layers=layers)
     )
     status_lines.start(f"writing cache image manifest {digest_of(manifest)}")
     await registry.put_manifest(reference, OCI_MANIFEST, manifest, store.auth)
-    return _to_descriptor(OCI_MANIFEST, manifest)
+    return create_descriptor(manifest, OCI_MANIFEST)
 
 
 async def _upload_layer(
@@ -232,7 +233,3 @@ def _to_cache_config(
             )  # fmt: skip
             steps.append((step, index))
     return create_cache_config(steps, list(digests) or [blob.diff_id for _, blob in layers])
-
-
-def _to_descriptor(media_type: str, document: bytes) -> Descriptor:
-    return Descriptor(mediaType=media_type, digest=digest_of(document), size=len(document))

@@ -11,14 +11,14 @@ import errno
 import os
 import stat
 
+from engine.adapters.whiteouts import OPAQUE_XATTR, is_opaque, is_whiteout
+from engine.builder.fileops.copy_attributes import get_times
 from engine.builder.fileops.select_sources import DIRECTORY_FLAGS, MAX_DEPTH
 from engine.builder.fileops.xattrs import read_xattrs, set_xattr
-from skep.process.linux import IS_ROOTLESS
 
 _NO_FD = -1
 _MAX_SYMLINKS = 40
 _NEW_DIRECTORY_MODE = 0o755
-_OPAQUE_XATTR = "user.overlay.opaque" if IS_ROOTLESS else "trusted.overlay.opaque"
 
 
 class CopyConflict(Exception):
@@ -62,7 +62,7 @@ class LayerDirectory:
             "",
             os.dup(upper),
             os.dup(lower) if lower != _NO_FD else _NO_FD,
-            _get_times(stats),
+            get_times(stats),
         )
 
     @property
@@ -80,7 +80,7 @@ class LayerDirectory:
                     stats = os.stat(name, dir_fd=directory, follow_symlinks=False)
                 except FileNotFoundError:
                     continue
-                return None if _is_whiteout(stats) else stats
+                return None if is_whiteout(stats) else stats
         return None
 
     def read_link(self, name: str) -> str:
@@ -98,10 +98,10 @@ class LayerDirectory:
         """Open an existing subdirectory. The caller must close it."""
         upper = _open_directory(name, self.upper)
         lower = (
-            _NO_FD if upper != _NO_FD and _is_opaque(upper) else _open_directory(name, self.lower)
+            _NO_FD if upper != _NO_FD and is_opaque(upper) else _open_directory(name, self.lower)
         )
         stats = os.fstat(upper if upper != _NO_FD else lower)
-        return LayerDirectory(self, name, upper, lower, _get_times(stats))
+        return LayerDirectory(self, name, upper, lower, get_times(stats))
 
     def new_child(self, name: str) -> LayerDirectory:
         """Return a missing subdirectory, which is created when it gets its first entry."""
@@ -113,11 +113,11 @@ class LayerDirectory:
             assert self.parent is not None
             parent_fd = self.parent.ensure_upper()
             # A directory that replaces a whiteout must be opaque, to keep lower entries hidden.
-            is_opaque = self._is_new and self.parent.unlink(self.name)
+            hides_lower = self._is_new and self.parent.unlink(self.name)
             os.mkdir(self.name, 0o700, dir_fd=parent_fd)
             self.upper = os.open(self.name, DIRECTORY_FLAGS, dir_fd=parent_fd)
-            if is_opaque:
-                os.setxattr(self.upper, _OPAQUE_XATTR, b"y")
+            if hides_lower:
+                os.setxattr(self.upper, OPAQUE_XATTR, b"y")
             if self.lower != _NO_FD:
                 copy_up_attributes(self.lower, self.upper)
         return self.upper
@@ -244,11 +244,7 @@ def copy_up_attributes(source: int, target: int) -> None:
     for name, value in read_xattrs(source).items():
         set_xattr(target, name, value)
     os.fchmod(target, stat.S_IMODE(stats.st_mode))
-    os.utime(target, ns=_get_times(stats))
-
-
-def _get_times(stats: os.stat_result) -> tuple[int, int]:
-    return stats.st_atime_ns, stats.st_mtime_ns
+    os.utime(target, ns=get_times(stats))
 
 
 def _open_directory(name: str, parent: int) -> int:
@@ -263,14 +259,3 @@ def _open_directory(name: str, parent: int) -> int:
         if error.errno == errno.ELOOP:  # a symlink
             return _NO_FD
         raise
-
-
-def _is_whiteout(stats: os.stat_result) -> bool:
-    return stat.S_ISCHR(stats.st_mode) and stats.st_rdev == 0
-
-
-def _is_opaque(directory: int) -> bool:
-    try:
-        return os.getxattr(directory, _OPAQUE_XATTR) == b"y"
-    except OSError:
-        return False

@@ -15,6 +15,7 @@ from engine.builder.dockerfile.suggest import suggest
 from engine.builder.plan.steps import Mount
 from skep.api.errors import InvalidArgument
 from skep.api.go_text import parse_bool, parse_size
+from skep.api.mount_targets import clean_target
 
 _MOUNT_TYPES = ("bind", "cache", "tmpfs", "secret", "ssh")
 _SHARING_MODES = ("shared", "private", "locked")
@@ -113,13 +114,13 @@ def _build_mount(values: Mapping[str, str], directory: str) -> MountFlag:
         mount_id = mount_id or "default"
     elif kind == "cache":
         mount_id = mount_id or posixpath.normpath(target)
-    path = "" if variable and not target else _clean_path(posixpath.join(directory, target))
+    path = "" if variable and not target else clean_target(posixpath.join(directory, target))
     if path == "/":
         raise InvalidArgument('invalid mount target "/"')
     mount = Mount(
         kind=kind,
         target=path,
-        source_path=_clean_path(source) if kind in {"bind", "cache"} else "/",
+        source_path=clean_target(source) if kind in {"bind", "cache"} else "/",
         read_only=_is_read_only(kind, values),
         id=mount_id,
         sharing=_parse_sharing(values),
@@ -131,10 +132,6 @@ def _build_mount(values: Mapping[str, str], directory: str) -> MountFlag:
         variable=variable,
     )
     return MountFlag(mount, "" if kind == "tmpfs" else values.get("from", ""))
-
-
-def _clean_path(path: str) -> str:
-    return posixpath.normpath("/" + path.lstrip("/"))
 
 
 def _check_keys(kind: str, values: Mapping[str, str]) -> None:

@@ -53,7 +53,6 @@ class KernelFeatures:
     has_seccomp: bool = True
     has_x32: bool = True
     has_apparmor: bool = False
-    has_cgroup_namespace: bool = True
     has_systemd_cgroups: bool = False
     has_ipv6: bool = True
     is_rootless: bool = False

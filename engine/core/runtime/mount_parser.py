@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from engine.core.runtime.mount_record import MountRecord
 from engine.core.volume import check_name, is_plugin
 from skep.api.errors import InvalidArgument
+from skep.api.mount_targets import clean_target
 from skep.api.types.containers import Mount, TmpfsOptions
 
 _PROPAGATION = frozenset({"private", "rprivate", "shared", "rshared", "slave", "rslave"})
@@ -60,7 +61,7 @@ def parse_mount(mount: Mount) -> MountRecord:
         raise _mount_error(
             mount, f"invalid mount path: '{mount.Target}' mount path must be absolute"
         )
-    target = clean_path(mount.Target)
+    target = clean_target(mount.Target)
     if target == "/":
         raise _mount_error(mount, "invalid specification: destination can't be '/'")
     _check_options(mount)
@@ -109,7 +110,7 @@ def _parse_bind_mount(mount: Mount, target: str) -> MountRecord:
     return MountRecord(
         kind="bind",
         destination=target,
-        source=clean_path(source),
+        source=clean_target(source),
         read_only=bool(mount.ReadOnly),
         shallow_read_only=shallow,
         deep_read_only=deep,
@@ -202,7 +203,7 @@ def _parse_bind_with_mode(
         return MountRecord(
             kind="bind",
             destination=destination,
-            source=clean_path(source),
+            source=clean_target(source),
             read_only="ro" in options,
             propagation=propagation or "rprivate",
             default_propagation=not propagation,
@@ -262,19 +263,13 @@ def check_destination(path: str, text: str, error_prefix: str = "") -> str:
         )
     if "\0" in path:
         raise InvalidArgument("invalid mount path: a path cannot contain a NUL character")
-    clean = clean_path(path)
+    clean = clean_target(path)
     if clean == "/":
         raise InvalidArgument(
             f"invalid volume specification: '{text}': {error_prefix}invalid specification: "
             "destination can't be '/'"
         )
     return clean
-
-
-def clean_path(path: str) -> str:
-    """Return the normalized absolute path, without `.`, `..` or redundant slashes."""
-    # normpath keeps a leading "//", which POSIX allows and the kernel reads as "/".
-    return "/" + posixpath.normpath(f"/{path}").lstrip("/")
 
 
 def _check_options(mount: Mount) -> None:

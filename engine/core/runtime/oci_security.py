@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 
 from engine.core.runtime.kernel_features import KernelFeatures
 from skep.api.errors import InvalidArgument
+from skep.api.go_text import parse_bool
 from skep.api.types.containers import HostConfig
 
 MASKED_PATHS = (
@@ -94,11 +95,10 @@ def _apply_option(parsed: SecurityOptions, key: str, value: str, option: str) ->
 
 
 def _parse_bool(value: str, option: str) -> bool:
-    if value in {"1", "t", "T", "true", "TRUE", "True"}:
-        return True
-    if value in {"0", "f", "F", "false", "FALSE", "False"}:
-        return False
-    raise InvalidArgument(f'invalid --security-opt 2: "{option}"')
+    parsed = parse_bool(value)
+    if parsed is None:
+        raise InvalidArgument(f'invalid --security-opt 2: "{option}"')
+    return parsed
 
 
 def masked_paths(

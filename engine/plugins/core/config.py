@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import posixpath
 import re
 from collections.abc import Iterator, Sequence
 from typing import Final
 
 from engine.core.runtime import capabilities
 from skep.api.errors import InvalidArgument
+from skep.api.mount_targets import clean_target
 from skep.api.types.plugins import PluginConfig, PluginPrivilege
 
 CONFIG_MEDIA_TYPE: Final = "application/vnd.docker.plugin.v1+json"
@@ -33,15 +33,10 @@ def _iter_problems(config: PluginConfig) -> Iterator[str]:
             yield f"the type {kind!r} is not of the form docker.volumedriver/1.0"
     if not (config.Entrypoint or config.Args.Value or config.Args.Settable):
         yield "entrypoint is empty"
-    if config.PropagatedMount and clean_path(config.PropagatedMount) == "/":
+    if config.PropagatedMount and clean_target(config.PropagatedMount) == "/":
         yield "propagatedMount cannot be /"
-    if any(clean_path(mount.Destination) == "/" for mount in config.Mounts):
+    if any(clean_target(mount.Destination) == "/" for mount in config.Mounts):
         yield "each mount needs a destination other than /"
-
-
-def clean_path(path: str) -> str:
-    """Return a path in the plugin as an absolute path without `..`."""
-    return posixpath.normpath("/" + path.lstrip("/"))
 
 
 def list_privileges(config: PluginConfig) -> list[PluginPrivilege]:

@@ -9,11 +9,11 @@ from typing import Any, Final
 from engine.core.runtime.kernel_features import Device, KernelFeatures
 from engine.core.runtime.oci_spec import HOST, Namespaces, SpecInput, build_spec
 from engine.core.runtime.users import ProcessUser
-from engine.plugins.core.config import clean_path
 from engine.plugins.core.options import resolve_settings
 from engine.plugins.core.paths import PluginPaths
 from engine.plugins.core.record import PluginRecord
 from skep.api.errors import InvalidArgument
+from skep.api.mount_targets import clean_target
 from skep.api.types.containers import ContainerConfig, DeviceMapping, HostConfig
 from skep.api.types.plugins import PluginMount
 
@@ -39,7 +39,7 @@ def build_plugin_spec(
         raise InvalidArgument("it has neither an entrypoint nor arguments")
     inputs = SpecInput(
         container_id=record.id,
-        config=ContainerConfig(Env=settings.Env, WorkingDir=clean_path(config.WorkDir)),
+        config=ContainerConfig(Env=settings.Env, WorkingDir=clean_target(config.WorkDir)),
         host_config=HostConfig(
             CapAdd=config.Linux.Capabilities,
             DeviceCgroupRules=["a *:* rwm"] if config.Linux.AllowAllDevices else None,
@@ -100,7 +100,7 @@ def _to_oci_mount(mount: PluginMount) -> dict[str, Any]:
         raise InvalidArgument(
             f"the mount at {mount.Destination} has no source: set {mount.Name}.source"
         )
-    destination, options = clean_path(mount.Destination), list(mount.Options)
+    destination, options = clean_target(mount.Destination), list(mount.Options)
     has_bind_option = not {"bind", "rbind"}.isdisjoint(options)
     if not mount.Source and (has_bind_option or mount.Type == "bind"):
         return {"destination": destination, "type": "tmpfs", "source": "tmpfs", "options": []}

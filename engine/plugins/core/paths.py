@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 from typing import Final
 
-from engine.plugins.core.config import clean_path
+from skep.api.mount_targets import clean_target
 
 _MAX_SYMLINKS: Final = 40
 
@@ -32,7 +32,7 @@ def resolve_host_path(
 
     `read_link` returns None for anything but a symlink. Errors: OSError for a loop.
     """
-    mount_point = clean_path(propagated_mount)
+    mount_point = clean_target(propagated_mount)
 
     def translate(inner: PurePosixPath) -> Path:
         if propagated_mount and inner.is_relative_to(mount_point):

@@ -61,6 +61,42 @@ while [ -e "$0" ]; do
 done &
 """
 
+_DEFAULTS_AND_TABLES: Final = """\
+defaults
+mode http
+balance roundrobin
+http-reuse safe
+retries 3
+option redispatch 1
+# Otherwise requests to a hanging task would pile up after their clients have left.
+option abortonclose
+option dontlognull
+option http-ignore-probes
+option idle-close-on-response
+# Streams may be silent for days. TCP's keep-alive finds the peers that have vanished.
+option clitcpka
+option srvtcpka
+clitcpka-idle 60s
+clitcpka-intvl 10s
+srvtcpka-idle 60s
+srvtcpka-intvl 10s
+timeout client 24d
+timeout server 24d
+timeout connect 2s
+timeout check 2s
+timeout http-request 1m
+timeout http-keep-alive 15m
+
+backend sequences
+stick-table type integer size 100k expire 24h store gpc0
+backend requests
+stick-table type string len 200 size 100k store conn_cnt,conn_cur,gpc0,gpc1
+backend answers
+stick-table type string len 200 size 1m store conn_cnt,gpc0,gpc1
+backend streams
+stick-table type string len 200 size 100k expire 1m store conn_cur
+"""
+
 
 class HostCapabilities(Struct, frozen=True, kw_only=True):
     """The properties of the host that the configuration depends on."""
@@ -175,40 +211,7 @@ ring discarded
 format raw
 maxlen 64
 
-defaults
-mode http
-balance roundrobin
-http-reuse safe
-retries 3
-option redispatch 1
-# Otherwise requests to a hanging task would pile up after their clients have left.
-option abortonclose
-option dontlognull
-option http-ignore-probes
-option idle-close-on-response
-# Streams may be silent for days. TCP's keep-alive finds the peers that have vanished.
-option clitcpka
-option srvtcpka
-clitcpka-idle 60s
-clitcpka-intvl 10s
-srvtcpka-idle 60s
-srvtcpka-intvl 10s
-timeout client 24d
-timeout server 24d
-timeout connect 2s
-timeout check 2s
-timeout http-request 1m
-timeout http-keep-alive 15m
-
-backend sequences
-stick-table type integer size 100k expire 24h store gpc0
-backend requests
-stick-table type string len 200 size 100k store conn_cnt,conn_cur,gpc0,gpc1
-backend answers
-stick-table type string len 200 size 1m store conn_cnt,gpc0,gpc1
-backend streams
-stick-table type string len 200 size 100k expire 1m store conn_cur
-
+{_DEFAULTS_AND_TABLES}
 backend none
 
 backend successor
