@@ -19,7 +19,7 @@ from bench.store import Report
 from tests.integration.cluster.gateway import Connection, get
 from tests.integration.cluster.services import running_tasks
 from tests.integration.cluster.steady_client import steady_load
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 from tests.unit.manager.autoscale.simulation import (
     ROUTE,
     Simulation,

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from tests.integration.cluster.hosts import Cluster
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 _CGROUP_ROOT = Path("/sys/fs/cgroup")
 

@@ -15,9 +15,10 @@ from bench.scale.fleet import Fleet
 from bench.scale.managers import build_spec, get_pid, read_cpu_s, run_cluster
 from skep.api.types.stacks import NAMESPACE_LABEL
 from tests.integration.managers.conftest import is_settled
-from tests.integration.managers.process import ManagerProcess, wait_until
+from tests.integration.managers.process import ManagerProcess
 from tests.support.certificates import make_certificates
 from tests.support.ports import free_port
+from tests.support.waiting import wait_until
 
 _TIMEOUT_S = 180.0
 _UPDATE_DELAY_NS = 250_000_000

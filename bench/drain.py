@@ -21,7 +21,7 @@ from bench.swarms import Swarm, swarms
 from tests.integration.cluster.gateway import get, host_netns, load_web
 from tests.integration.cluster.services import remove_services, running_tasks
 from tests.integration.cluster.steady_client import steady_load
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 _RATE = 200
 _LIMIT_S = 60.0

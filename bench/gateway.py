@@ -34,7 +34,7 @@ from tests.integration.cluster.gateway import (
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.proxies import TRAEFIK
 from tests.integration.cluster.swarm import create_swarm
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 CASES = ("share", "judge", "force", "steady", "power", "away")
 _PORT = 8080

@@ -17,7 +17,7 @@ from bench.store import Report
 from tests.integration.cluster.gateway import Connection, container_netns, wait_until_routed
 from tests.integration.cluster.host import Host
 from tests.integration.node.dns_client import resolve_addresses
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 _WARM_UP_S = 1.0
 _POWER_CUT_S = 6.0

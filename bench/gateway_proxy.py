@@ -34,7 +34,7 @@ from skep.api.types.gateway import LATENCY_BOUNDS_MS, HostRule, HttpRoute, Split
 from skep.process.clock import SystemClock
 from tests.integration.cluster.proxies import TRAEFIK
 from tests.integration.node.gateway.harness import enter_new_namespace
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 CASES = ("throughput", "memory", "changes")
 _TASKS = {"old": "127.0.1.1", "new": "127.0.1.2"}

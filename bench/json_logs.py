@@ -11,7 +11,7 @@ from pathlib import Path
 
 from bench.servers import Reference, Server, Skep
 from tests.integration.node.images import busybox_archive
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 _TEXT = "x" * 89
 _JSON = '{"level":"info","path":"/a?b=1&c=2","user":"Zoë","message":"a \\"quoted\\" word"}'

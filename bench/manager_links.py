@@ -19,7 +19,7 @@ from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
 from tests.integration.cluster.shaping import LinkShape
 from tests.integration.cluster.swarm import create_swarm
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 _MANAGERS = 3
 _CONFIG_BYTES = 1_000_000

@@ -24,7 +24,7 @@ from tests.integration.node.images import (
     docker_archive,
     make_layer,
 )
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 WEB = "bench-web:latest"
 # nginx runs at a high priority, so that it is not the bottleneck.

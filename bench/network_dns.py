@@ -19,8 +19,8 @@ from bench.api import Connection
 from bench.network_cluster import CLIENT, WEB, BenchCluster
 from bench.store import Report
 from tests.integration.node.dns_client import RESOLVER, build_query, resolve_addresses
-from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import in_namespace
+from tests.support.waiting import wait_until
 
 _SERVICES = 500
 _RATE = 400.0

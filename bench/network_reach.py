@@ -14,8 +14,8 @@ from typing import Any
 from bench.network_cluster import HEALTH, WEB, BenchCluster
 from bench.store import Report
 from tests.integration.node.dns_client import resolve_addresses
-from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import in_namespace
+from tests.support.waiting import wait_until
 
 _ROUNDS = 10
 _LIMIT_MS = 200.0

@@ -17,7 +17,7 @@ from bench.network_cluster import CLIENT, SERVER, BenchCluster
 from bench.store import Report
 from tests.integration.cluster.lan import run
 from tests.integration.node.dns_client import resolve_addresses
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 _ROUNDS = 7
 _SECONDS = 1

@@ -10,7 +10,7 @@ from bench.network_cluster import CLIENT, HEALTH, SERVER, BenchCluster
 from bench.store import Report
 from tests.integration.cluster.steady_client import RequestStats, steady_load
 from tests.integration.node.dns_client import resolve_addresses
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 _RATE = 500.0
 _PORT = 8080

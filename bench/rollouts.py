@@ -22,8 +22,8 @@ from bench.store import Report
 from skep.client.connection.api_client import connect_socket
 from tests.integration.cluster.steady_client import RequestStats, steady_load
 from tests.integration.node.dns_client import resolve_addresses
-from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import in_namespace
+from tests.support.waiting import wait_until
 
 CASES = ("share", "force", "steady")
 _SHARES = (1, 5, 50)

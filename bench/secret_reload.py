@@ -20,7 +20,7 @@ from bench.swarm_measure import HEADER, Case, Metric, measure
 from bench.swarms import Swarm, swarms
 from skep.client.connection.api_client import connect_socket
 from tests.integration.cluster.services import create_service, remove_services, running_tasks
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 _TASKS = 100
 _ROUNDS = 5

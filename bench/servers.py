@@ -15,7 +15,8 @@ from pathlib import Path
 
 from tests.integration.cluster.docker_host import REFERENCE_DIRECTORY, find_dockerd, path_with
 from tests.integration.node.conftest import new_node
-from tests.integration.node.node import Node, answers_ping, wait_until
+from tests.integration.node.node import Node, answers_ping
+from tests.support.waiting import wait_until
 
 
 def add_runtime_option(parser: argparse.ArgumentParser) -> None:

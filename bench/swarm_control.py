@@ -28,7 +28,8 @@ from bench.swarm_clients import (
     update_service,
 )
 from bench.swarms import Swarm, swarms
-from tests.integration.managers.process import ManagerProcess, wait_until
+from tests.integration.managers.process import ManagerProcess
+from tests.support.waiting import wait_until
 
 _SECONDS = 3.0
 _ROUNDS = 3

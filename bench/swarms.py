@@ -15,7 +15,7 @@ from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan, start_all
 from tests.integration.cluster.swarm import init_swarm, join
 from tests.integration.node.images import busybox_archive
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 _LIMIT_S = 60.0
 

@@ -19,10 +19,10 @@ from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.services import create_service, load_busybox, tasks
 from tests.integration.cluster.swarm import create_swarm
-from tests.integration.node.node import wait_until
 from tests.support.postgres_server import run_postgres
 from tests.support.vault_server import run_vault
 from tests.support.vault_setup import trust_cluster
+from tests.support.waiting import wait_until
 
 _REPLICAS = 20
 _RESTARTS = 4

@@ -11,7 +11,8 @@ from pathlib import Path
 
 from tests.integration.managers.conftest import is_settled
 from tests.integration.managers.joining import join
-from tests.integration.managers.process import ManagerProcess, wait_until
+from tests.integration.managers.process import ManagerProcess
+from tests.support.waiting import wait_until
 
 
 @contextmanager

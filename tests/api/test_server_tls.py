@@ -38,9 +38,9 @@ from skep.api.http.server_tls import ServerTls, TlsFiles
 from skep.api.types.access import AccessPolicy, Credential, CredentialKind, Grant, User
 from skep.pki.certificates import to_der, to_pem
 from skep.pki.keys import key_from_pem, key_to_pem, new_key
-from tests.fakes.small_cluster import until
 from tests.fakes.web_certificates import make_certificate
 from tests.support.certificates import make_certificates
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.skipif(shutil.which("openssl") is None, reason="needs openssl")
 AUTHORITY, AUTHORITY_KEY = create_authority(int(time.time()))

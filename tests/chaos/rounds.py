@@ -12,7 +12,7 @@ from tests.chaos.faults import FAULTS, Harm
 from tests.chaos.traffic import Route
 from tests.integration.cluster.services import running_tasks
 from tests.integration.cluster.swarm import leader_of, wait_until_settled
-from tests.integration.node.node import TIMEOUT_SCALE
+from tests.support.waiting import TIMEOUT_SCALE
 
 # After this time, `skep status` must name the cause of an outage.
 _NAMED_AFTER_S = 15

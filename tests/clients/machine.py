@@ -16,8 +16,8 @@ from tests.integration.cluster.docker_host import DOCKER_26, DockerHost
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.node.images import busybox_archive
-from tests.integration.node.node import wait_until
 from tests.support.docker_plugins import CONFIGS
+from tests.support.waiting import wait_until
 
 PROGRAMS = Path(__file__).parents[2] / "build/clients"  # from packaging/client_programs.sh
 JOBS = Path(__file__).parent / "jobs"

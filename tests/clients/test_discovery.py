@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.clients.machine import IMAGE, PROGRAMS, WEB_SERVER, Machine
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 # Answers with its host name on /, and with a metric on /metrics.
 NAMED_SERVER = (IMAGE, "sh", "-c", f"hostname >/tmp/name; echo 'ok 1' >/tmp/metrics; {WEB_SERVER}")

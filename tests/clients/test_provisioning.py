@@ -7,7 +7,7 @@ import shutil
 from functools import partial
 
 from tests.clients.machine import IMAGE, JOBS, PROGRAMS, WEB_SERVER, Machine
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 DOCKERFILE = f"FROM {IMAGE}\nRUN echo built >/tmp/built\n"
 

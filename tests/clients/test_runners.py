@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 from tests.clients.machine import IMAGE, WEB_SERVER, Machine
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 
 def test_act_runs_a_job_with_a_service_and_container_steps(machine: Machine) -> None:

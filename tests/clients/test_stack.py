@@ -17,9 +17,9 @@ from tests.integration.node.images import (
     docker_archive,
     make_layer,
 )
-from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
+from tests.support.waiting import wait_until
 
 # The shop counts its visits in Redis, and is unhealthy with the key "bad".
 PAGE = rb"""#!/bin/sh

@@ -11,7 +11,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
@@ -22,6 +22,7 @@ from tests.consensus.member import CLUSTER
 from tests.integration.cluster.lan import Lan
 from tests.support.authority import Authority
 from tests.support.ports import free_port
+from tests.support.waiting import until
 
 _TIMEOUT_S = 30.0
 
@@ -175,7 +176,7 @@ class ProcessCluster:
         """Start a cluster of `count` voters."""
         first = self.add()
         first.start("--bootstrap")
-        await wait_until(lambda: is_leader(first), "the first member to lead")
+        await until(lambda: is_leader(first), "the first member to lead")
         for _ in range(1, count):
             node = self.add()
             node.start("--join", first.address)
@@ -183,7 +184,7 @@ class ProcessCluster:
 
     async def wait_until_formed(self) -> None:
         """Wait until every member is a voter, and knows the leader and all other voters."""
-        await wait_until(self._is_formed, "all to be voters")
+        await until(self._is_formed, "all to be voters")
 
     async def leader(self, *among: MemberProcess) -> MemberProcess:
         """Wait for a leader, and return it."""
@@ -196,7 +197,7 @@ class ProcessCluster:
                     return True
             return False
 
-        await wait_until(has_leader, "a leader")
+        await until(has_leader, "a leader")
         return leaders[-1]
 
     async def followers(self) -> list[MemberProcess]:
@@ -241,16 +242,6 @@ async def is_leader(node: MemberProcess) -> bool:
     """Return whether a member is the leader."""
     status = await node.status()
     return status is not None and bool(status["is_leader"])
-
-
-async def wait_until(
-    condition: Callable[[], Awaitable[bool]], description: str, timeout_s: float = _TIMEOUT_S
-) -> None:
-    """Poll until the condition holds; fail after the timeout."""
-    deadline = time.monotonic() + timeout_s
-    while not await condition():
-        assert time.monotonic() < deadline, f"waited {timeout_s} s for {description}"
-        await asyncio.sleep(0.02)
 
 
 async def write(

@@ -30,11 +30,11 @@ from tests.consensus.cluster import (
     ProcessCluster,
     RequestFailed,
     running_cluster,
-    wait_until,
     write,
 )
 from tests.consensus.member import CLUSTER
 from tests.support.authority import Authority
+from tests.support.waiting import until
 
 STRANGER = Identity("stranger", CertificateRole.MANAGER, CLUSTER)
 EXPIRED = timedelta(minutes=-1)
@@ -215,7 +215,7 @@ async def test_removed_member_is_notified_and_rejected(tmp_path: Path) -> None:
             current = await removed.status()
             return current is not None and current["removed"]
 
-        await wait_until(is_notified, "the removed member to be notified")
+        await until(is_notified, "the removed member to be notified")
         with pytest.raises(MemberRemoved):
             await send_steps(leader, cluster.credentials(STRANGER), [StepRequest(greeting=hello)])
         await write([leader], "a", 1)

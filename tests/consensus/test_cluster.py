@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.consensus.cluster import RequestFailed, is_leader, running_cluster, wait_until, write
+from tests.consensus.cluster import RequestFailed, is_leader, running_cluster, write
+from tests.support.waiting import until
 
 
 async def test_single_member_keeps_its_data_after_a_kill(tmp_path: Path) -> None:
@@ -15,7 +16,7 @@ async def test_single_member_keeps_its_data_after_a_kill(tmp_path: Path) -> None
         await write([node], "a", 7)
         node.kill()
         node.start()
-        await wait_until(lambda: is_leader(node), "it to lead again")
+        await until(lambda: is_leader(node), "it to lead again")
 
         assert 7 == (await node.request("read", key="a"))["value"]
 

@@ -21,10 +21,10 @@ from tests.consensus.cluster import (
     RequestFailed,
     is_leader,
     running_cluster,
-    wait_until,
     write,
 )
 from tests.consensus.test_faults import under_load
+from tests.support.waiting import until
 
 CONSTANT_SNAPSHOTS: dict[str, Any] = {"snapshot_entries": 8, "trailing_entries": 3}
 FATAL_EXIT_CODE = 3
@@ -170,7 +170,7 @@ async def test_member_whose_fsync_fails_exits_and_the_cluster_continues(tmp_path
                 assert leader.process is not None
                 return leader.process.poll() is not None
 
-            await wait_until(has_exited, "the member to stop")
+            await until(has_exited, "the member to stop")
             await write(others, "a", 2)
         finally:
             tracer.terminate()
@@ -206,7 +206,7 @@ async def test_damaged_log_keeps_the_member_from_starting(tmp_path: Path) -> Non
 async def test_missing_log_keeps_the_member_from_starting(tmp_path: Path) -> None:
     async with running_cluster(tmp_path, 1) as cluster:
         (node,) = cluster.nodes
-        await wait_until(lambda: is_leader(node), "it to lead")
+        await until(lambda: is_leader(node), "it to lead")
         node.kill()
         delete_log(node)
 

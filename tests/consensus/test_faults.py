@@ -17,12 +17,12 @@ from tests.consensus.cluster import (
     ProcessCluster,
     RequestFailed,
     running_cluster,
-    wait_until,
     write,
 )
 from tests.consensus.workload import Workload
 from tests.integration.cluster.lan import Lan
 from tests.sim.linearizability import check
+from tests.support.waiting import until
 
 # Small, so that snapshots and compaction happen all the time.
 FREQUENT_SNAPSHOTS: dict[str, Any] = {"snapshot_entries": 300, "trailing_entries": 50}
@@ -167,7 +167,7 @@ async def test_without_quorum_requests_fail_and_do_not_hang(tmp_path: Path) -> N
             status = await leader.status()
             return status is not None and status["leader"] is None
 
-        await wait_until(has_stepped_down, "the isolated leader to step down")
+        await until(has_stepped_down, "the isolated leader to step down")
         with pytest.raises(RequestFailed, match="NoLeader"):
             await leader.request("read", key="a")
         with pytest.raises(RequestFailed, match="NotLeader"):

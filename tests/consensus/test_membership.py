@@ -13,10 +13,10 @@ from tests.consensus.cluster import (
     RequestFailed,
     is_leader,
     running_cluster,
-    wait_until,
     write,
 )
 from tests.support.ports import free_port
+from tests.support.waiting import until
 
 FREQUENT_SNAPSHOTS: dict[str, Any] = {"snapshot_entries": 100, "trailing_entries": 20}
 
@@ -46,7 +46,7 @@ async def test_new_member_gets_a_snapshot_after_compaction(tmp_path: Path) -> No
         async def is_compacted() -> bool:
             return bool((await status_of(first))["first"] > 150)
 
-        await wait_until(is_compacted, "the log to be compacted")
+        await until(is_compacted, "the log to be compacted")
         newcomer = await join(cluster, first)
 
         assert 250 == (await newcomer.request("read", key="k250"))["value"]
@@ -92,7 +92,7 @@ async def test_member_that_moved_is_found_at_its_new_address(tmp_path: Path) -> 
             return True
 
         await cluster.wait_until_formed()
-        await wait_until(is_known_everywhere, "all to know the new address")
+        await until(is_known_everywhere, "all to know the new address")
         await write(cluster.nodes, "a", 3)
         assert 3 == (await mover.request("read", key="a"))["value"]
 
@@ -108,7 +108,7 @@ async def test_removal_that_loses_the_quorum_is_refused(tmp_path: Path) -> None:
             members = (await status_of(leader))["members"]
             return any(m["raft_id"] == dead_id and not m["is_reachable"] for m in members)
 
-        await wait_until(is_unreachable, "the member to be unreachable")
+        await until(is_unreachable, "the member to be unreachable")
         with pytest.raises(RequestFailed, match="loss of quorum"):
             await leader.request("remove", raft_id=other_id)
         await leader.request("remove", raft_id=dead_id)
@@ -149,7 +149,7 @@ async def test_force_new_cluster_recovers_from_a_lost_quorum(tmp_path: Path) -> 
             node.kill()
 
         survivor.start("--force")
-        await wait_until(lambda: is_leader(survivor), "the survivor to lead")
+        await until(lambda: is_leader(survivor), "the survivor to lead")
         assert 249 == (await survivor.request("read", key="a"))["value"]
         assert 1 == len((await status_of(survivor))["members"])
         lost.start()
@@ -158,7 +158,7 @@ async def test_force_new_cluster_recovers_from_a_lost_quorum(tmp_path: Path) -> 
             status = await lost.status()
             return status is not None and status["removed"]
 
-        await wait_until(is_notified, "the other to be notified")
+        await until(is_notified, "the other to be notified")
         await write([survivor], "a", 1000)
 
 
@@ -169,7 +169,7 @@ async def test_forced_new_cluster_is_joined_by_new_members(tmp_path: Path) -> No
         for node in cluster.nodes:
             node.kill()
         survivor.start("--force")
-        await wait_until(lambda: is_leader(survivor), "the survivor to lead")
+        await until(lambda: is_leader(survivor), "the survivor to lead")
 
         for file in lost.directory.glob("raft.db*"):
             file.unlink()

@@ -30,8 +30,8 @@ from tests.integration.node.builder.servers import (
     serve_file,
     serve_git_http,
 )
-from tests.integration.node.node import wait_until
 from tests.integration.node.test_images_unpack import entry, make_tar
+from tests.support.waiting import wait_until
 
 DIGEST = f"sha256:{hashlib.sha256(CONTENT).hexdigest()}"
 

@@ -22,8 +22,8 @@ from engine.core.logs.line_reader import LogLine
 from engine.core.logs.log_server import LogServer, TlsOptions
 from engine.core.logs.log_source import LogSource
 from skep.api.errors import Unavailable
-from tests.integration.node.node import wait_until
 from tests.support.certificates import create_context, make_certificates
+from tests.support.waiting import wait_until
 
 JOURNALD = Path("/lib/systemd/systemd-journald")
 STAMP = b"2026-01-02T15:04:05.123456789+00:00"

@@ -17,7 +17,7 @@ import pytest_asyncio
 from engine.adapters.network.host_ports import BoundPorts
 from engine.core.networks.bindings import PortInUse
 from engine.core.networks.firewall import PortMapping
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 _TIMEOUT_S = 20.0
 _LARGE_BYTES = 30 << 20

@@ -15,7 +15,7 @@ from engine.adapters.runtime import processes
 from engine.adapters.runtime.processes import HostProcesses
 from engine.core.containers.process_table import DEFAULT_TITLES, select_processes
 from skep.api.errors import InvalidArgument
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture

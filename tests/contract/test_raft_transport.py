@@ -31,6 +31,7 @@ from tests.rpc.servers import (
     new_manager_credentials,
     serve_grpcio,
 )
+from tests.support.waiting import until
 
 CREDENTIALS = new_manager_credentials()
 STREAMS_PER_PEER = 2
@@ -143,21 +144,14 @@ async def sender() -> AsyncIterator[Sender]:
     await asyncio.wait([task])
 
 
-async def wait_for(condition: Any, description: str) -> None:
-    deadline = time.monotonic() + 20
-    while not condition():
-        assert time.monotonic() < deadline, f"timed out waiting for {description}"
-        await asyncio.sleep(0.005)
-
-
 async def test_messages_arrive_in_order_after_handshake(sender: Sender) -> None:
     receiver = FakeReceiver()
     async with serve(receiver) as port:
         sender.peers.set_addresses({1: "here:1", 2: f"127.0.0.1:{port}"})
         for index in range(3000):
             sender.send(index)
-        await wait_for(lambda: len(receiver.received) == 3000, "all messages")
-        await wait_for(lambda: len(receiver.handshakes) >= STREAMS_PER_PEER, "both streams")
+        await until(lambda: len(receiver.received) == 3000, "all messages")
+        await until(lambda: len(receiver.handshakes) >= STREAMS_PER_PEER, "both streams")
 
     assert list(range(3000)) == [message.index for message in receiver.received]
     assert receiver.handshakes == [(1, 2, "here:1")] * STREAMS_PER_PEER
@@ -169,10 +163,10 @@ async def test_idle_member_announces_its_address(sender: Sender) -> None:
     async with serve(receiver) as port:
         pass
     sender.peers.set_address(2, f"127.0.0.1:{port}")
-    await wait_for(lambda: bool(sender.events.unreachable), "a first try")
+    await until(lambda: bool(sender.events.unreachable), "a first try")
 
     async with serve(receiver, port):
-        await wait_for(lambda: bool(receiver.handshakes), "the handshake")
+        await until(lambda: bool(receiver.handshakes), "the handshake")
 
     assert receiver.handshakes[0] == (1, 2, "here:1")
 
@@ -183,18 +177,18 @@ async def test_large_messages_pass(sender: Sender) -> None:
         sender.peers.set_address(2, f"127.0.0.1:{port}")
         for index in range(6):
             sender.send(index, size=1_500_000)
-        await wait_for(lambda: len(receiver.received) == 6, "all messages")
+        await until(lambda: len(receiver.received) == 6, "all messages")
 
 
 async def test_heartbeat_overtakes_large_entries(sender: Sender) -> None:
     receiver = FakeReceiver()
     async with serve(receiver) as port:
         sender.peers.set_address(2, f"127.0.0.1:{port}")
-        await wait_for(lambda: len(receiver.handshakes) == STREAMS_PER_PEER, "both streams")
+        await until(lambda: len(receiver.handshakes) == STREAMS_PER_PEER, "both streams")
         for index in range(8):
             sender.send(index, size=1_500_000)
         sender.peers.send(Message(kind=MessageKind.HEARTBEAT, to=2, sender=1))
-        await wait_for(lambda: len(receiver.received) == 9, "all messages")
+        await until(lambda: len(receiver.received) == 9, "all messages")
 
     assert receiver.received[-1].kind is MessageKind.APPEND
 
@@ -206,7 +200,7 @@ async def test_dropped_appends_are_not_sent(sender: Sender) -> None:
         sender.send(1, size=1_500_000)
         sender.peers.drop_appends()
         sender.send(2)
-        await wait_for(lambda: bool(receiver.received), "a message")
+        await until(lambda: bool(receiver.received), "a message")
 
         assert sender.peers.sample_links()[2].round_trip_s > 0
     assert [message.index for message in receiver.received] == [2]
@@ -218,7 +212,7 @@ async def test_unreachable_peer_is_reported_and_reconnected(sender: Sender) -> N
         pass
     sender.peers.set_address(2, f"127.0.0.1:{port}")
     sender.send(1)
-    await wait_for(lambda: 2 in sender.events.unreachable, "the unreachable report")
+    await until(lambda: 2 in sender.events.unreachable, "the unreachable report")
 
     async with serve(receiver, port):
 
@@ -226,7 +220,7 @@ async def test_unreachable_peer_is_reported_and_reconnected(sender: Sender) -> N
             sender.send(2)
             return bool(receiver.received)
 
-        await wait_for(arrives, "a message")
+        await until(arrives, "a message")
     assert 2 == receiver.received[0].index, "lost messages are not resent"
 
 
@@ -240,7 +234,7 @@ async def test_silent_peer_is_logged_once(sender: Sender, monkeypatch: pytest.Mo
 
     with socket.create_server(("127.0.0.1", 0)) as silent, capture_logs() as logs:
         sender.peers.set_address(2, f"127.0.0.1:{silent.getsockname()[1]}")
-        await wait_for(has_failed_thrice, "three attempts")
+        await until(has_failed_thrice, "three attempts")
 
     assert [log["reason"] for log in logs if log["event"] == "raft.peer_lost"] == ["no answer"]
 
@@ -261,7 +255,7 @@ async def test_full_queue_reports_unreachable_without_blocking(sender: Sender) -
 
     assert sender.events.unreachable
     sender.events.unreachable.clear()
-    await wait_for(lambda: bool(sender.events.unreachable), "the stalled stream to be given up")
+    await until(lambda: bool(sender.events.unreachable), "the stalled stream to be given up")
     silent.close()
 
 
@@ -270,14 +264,14 @@ async def test_messages_go_to_peers_new_address(sender: Sender) -> None:
     async with serve(old) as old_port, serve(new) as new_port:
         sender.peers.set_address(2, f"127.0.0.1:{old_port}")
         sender.send(1)
-        await wait_for(lambda: bool(old.received), "the first message")
+        await until(lambda: bool(old.received), "the first message")
         sender.peers.set_address(2, f"127.0.0.1:{new_port}")
 
         def arrives() -> bool:
             sender.send(2)
             return bool(new.received)
 
-        await wait_for(arrives, "a message at the new address")
+        await until(arrives, "a message at the new address")
     assert [1] == [message.index for message in old.received]
 
 
@@ -286,7 +280,7 @@ async def test_removed_peer_gets_no_messages(sender: Sender) -> None:
     async with serve(receiver) as port:
         sender.peers.set_addresses({2: f"127.0.0.1:{port}"})
         sender.send(1)
-        await wait_for(lambda: bool(receiver.received), "a message")
+        await until(lambda: bool(receiver.received), "a message")
         sender.peers.set_addresses({})
         sender.send(2)
 
@@ -300,7 +294,7 @@ async def test_sender_learns_of_its_removal(sender: Sender) -> None:
     async with serve(receiver) as port:
         sender.peers.set_address(2, f"127.0.0.1:{port}")
         sender.send(1)
-        await wait_for(lambda: sender.events.is_removed, "the removal report")
+        await until(lambda: sender.events.is_removed, "the removal report")
 
 
 async def test_reconnects_to_refusing_peer_back_off(sender: Sender) -> None:

@@ -24,10 +24,10 @@ from skep.vault.errors import (
 )
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import SmallCluster, small_cluster
-from tests.integration.node.node import wait_until
 from tests.support.postgres_server import run_postgres
 from tests.support.vault_server import VaultServer, run_vault
 from tests.support.vault_setup import STACK, trust_cluster
+from tests.support.waiting import wait_until
 
 POLICY = "\n".join(
     f'path "{path}" {{ capabilities = ["read"] }}'

@@ -659,9 +659,3 @@ class Daemon:
 class _NoLogs:
     async def open(self, path: Path, *, follow: bool) -> NoReturn:
         raise FileNotFoundError(path)
-
-
-async def settled() -> None:
-    """Let all ready tasks on the event loop run."""
-    for _ in range(50):
-        await asyncio.sleep(0)

@@ -131,10 +131,3 @@ async def small_cluster(managers: int = 1, workers: int = 0) -> AsyncIterator[Sm
         running.cancel()
         with suppress(asyncio.CancelledError):
             await running
-
-
-async def until(condition: Callable[[], bool]) -> None:
-    """Wait until a condition holds, while other tasks run."""
-    async with asyncio.timeout(5):
-        while not condition():  # noqa: ASYNC110 - there is no event to wait for
-            await asyncio.sleep(0.001)

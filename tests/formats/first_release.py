@@ -19,7 +19,7 @@ from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
 from tests.integration.cluster.releases import FIRST_RELEASE, UpgradableHost, unpack_release
 from tests.integration.cluster.services import load_busybox, wait_for_tasks
 from tests.integration.cluster.swarm import create_swarm
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 ARCHIVE = Path(__file__).parents[1] / "data" / "formats" / "0.1.0.tar.xz"
 HOSTS = 3

@@ -20,8 +20,8 @@ from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.releases import SECOND_RELEASE, UpgradableHost, unpack_release
 from tests.integration.cluster.services import wait_for_tasks
-from tests.integration.node.node import wait_until
 from tests.support.docker_plugins import CONFIGS
+from tests.support.waiting import wait_until
 
 ARCHIVE = Path(__file__).parents[1] / "data" / "formats" / "0.2.0.tar.xz"
 NAME = "f020"

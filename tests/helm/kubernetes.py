@@ -17,7 +17,7 @@ from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.node.conftest import new_node, with_busybox
 from tests.integration.node.debian import REPOSITORY, build, build_image
 from tests.integration.node.images import ImageSpec, busybox_layer, docker_archive
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 TOOLS = REPOSITORY / "build/kubernetes"
 CHART = str(REPOSITORY / "helm/skep")

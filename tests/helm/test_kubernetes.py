@@ -7,7 +7,7 @@ import os
 import pytest
 
 from tests.helm.kubernetes import CHART, MACHINES, kubernetes
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 pytestmark = [
     pytest.mark.skipif("SKEP_KUBERNETES_TESTS" not in os.environ, reason="run by make helm-test"),

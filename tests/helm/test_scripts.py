@@ -15,10 +15,11 @@ from pathlib import Path
 import pytest
 
 from tests.integration.managers.conftest import is_settled
-from tests.integration.managers.process import ManagerProcess, wait_until
+from tests.integration.managers.process import ManagerProcess
 from tests.manual.pages import example
 from tests.support.certificates import make_certificates
 from tests.support.ports import free_port
+from tests.support.waiting import wait_until
 
 _SCRIPTS = Path(__file__).parents[2] / "helm" / "skep" / "files"
 _ACCOUNT_TOKEN = "of-the-pod"

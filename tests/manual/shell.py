@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 from tests.integration.cluster.host import Host
-from tests.integration.node.node import TIMEOUT_SCALE
+from tests.support.waiting import TIMEOUT_SCALE
 
 # The manual names the default socket. A private /run makes that the socket of this host.
 _ENTER = """

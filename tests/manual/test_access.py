@@ -13,11 +13,11 @@ from tests.fakes.id_tokens import build_github_claims
 from tests.integration.cluster.access import get_ca_file
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.services import running_tasks
-from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.conftest import needs_hosts
 from tests.manual.pages import example
 from tests.oidc.servers import JobIssuer, PersonProvider, format_exports, run_issuer
+from tests.support.waiting import wait_until
 
 pytestmark = [needs_hosts, pytest.mark.timeout(300)]
 HAS_TLS = True

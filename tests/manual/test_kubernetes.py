@@ -7,11 +7,11 @@ import shutil
 from typing import Any
 
 from tests.integration.cluster.hosts import hosts_on_a_lan
-from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.conftest import needs_hosts
 from tests.manual.pages import example
 from tests.support.certificates import make_certificates
+from tests.support.waiting import wait_until
 
 pytestmark = needs_hosts
 

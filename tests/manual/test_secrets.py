@@ -19,10 +19,10 @@ from tests.integration.cluster.services import (
     running_tasks,
     wait_for_tasks,
 )
-from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.conftest import needs_hosts
 from tests.manual.pages import example
+from tests.support.waiting import wait_until
 
 NEEDS_NEW_SWARM = True  # the tests read the history of events
 pytestmark = needs_hosts

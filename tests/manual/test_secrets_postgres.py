@@ -15,13 +15,13 @@ from tests.integration.node.images import (
     docker_archive,
     make_layer,
 )
-from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.conftest import needs_hosts
 from tests.manual.pages import example
 from tests.support.postgres_server import run_postgres
 from tests.support.programs import require_program
 from tests.support.vault_server import run_vault
+from tests.support.waiting import wait_until
 
 pytestmark = needs_hosts
 

@@ -16,10 +16,10 @@ from tests.integration.cluster.services import (
     tasks,
     wait_for_tasks,
 )
-from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.conftest import needs_hosts
 from tests.manual.pages import example
+from tests.support.waiting import wait_until
 
 pytestmark = needs_hosts
 

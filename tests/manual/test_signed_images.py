@@ -14,7 +14,6 @@ from tests.integration.cluster.lan import is_alive
 from tests.integration.cluster.lan_registry import reload_daemon, run_lan_registry
 from tests.integration.cluster.services import running_tasks, tasks, wait_for_tasks
 from tests.integration.node.images import ImageFile, busybox_layer, make_layer
-from tests.integration.node.node import wait_until
 from tests.integration.node.registry import BINARY
 from tests.manual import shell
 from tests.manual.conftest import needs_hosts
@@ -23,6 +22,7 @@ from tests.support.private_sigstore import PrivateSigstore, find_sigstore_pids, 
 from tests.support.programs import require_program
 from tests.support.signing import OFFLINE, SUBJECT, Notation
 from tests.support.trust_policies import policy
+from tests.support.waiting import wait_until
 
 NEEDS_NEW_SWARM = True  # the tests read the history of events
 pytestmark = [

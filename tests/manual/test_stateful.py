@@ -11,10 +11,10 @@ from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.services import running_tasks
 from tests.integration.cluster.swarm import join, wait_for_node_state
-from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.conftest import needs_hosts
 from tests.manual.pages import example
+from tests.support.waiting import wait_until
 
 pytestmark = needs_hosts
 

@@ -19,10 +19,10 @@ from tests.integration.cluster.swarm import (
     wait_for_managers,
     wait_for_node_state,
 )
-from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.conftest import needs_hosts
 from tests.manual.pages import example
+from tests.support.waiting import wait_until
 
 pytestmark = needs_hosts
 

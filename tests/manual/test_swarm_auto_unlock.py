@@ -13,11 +13,11 @@ from skep.pki.keyring import kek_digest
 from skep.pki.tokens import parse_unlock_key
 from tests.integration.cluster.hosts import hosts_on_a_lan, start_all
 from tests.integration.cluster.swarm import create_swarm, wait_for_managers
-from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.conftest import needs_hosts
 from tests.manual.pages import example
 from tests.support.vault_server import run_vault
+from tests.support.waiting import wait_until
 
 pytestmark = needs_hosts
 

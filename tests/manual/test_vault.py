@@ -15,11 +15,11 @@ from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.services import load_busybox, running_tasks, wait_for_tasks
 from tests.integration.cluster.swarm import create_swarm, leader_of, output_or_error
-from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.conftest import needs_hosts
 from tests.manual.pages import example
 from tests.support.vault_server import VaultServer, run_vault
+from tests.support.waiting import wait_until
 
 pytestmark = needs_hosts
 

@@ -13,13 +13,13 @@ import pytest
 from tests.integration.cluster.lan import read_cmdline, run
 from tests.integration.cluster.lan_registry import run_lan_registry
 from tests.integration.cluster.services import running_tasks
-from tests.integration.node.node import wait_until
 from tests.integration.node.registry import BINARY
 from tests.manual import shell
 from tests.manual.conftest import needs_hosts
 from tests.manual.pages import example
 from tests.support.go_plugins import create_plugin
 from tests.support.rclone import needs_rclone, pack_rclone
+from tests.support.waiting import wait_until
 
 pytestmark = [needs_hosts, needs_rclone, pytest.mark.skipif(not BINARY, reason="needs a registry")]
 

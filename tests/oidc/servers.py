@@ -18,11 +18,11 @@ from joserfc.jwk import import_key
 
 from tests.fakes.id_tokens import generate_key, sign_id_token
 from tests.integration.cluster.lan import Lan
-from tests.integration.node.node import wait_until
 from tests.oidc.job_issuer import REQUEST_TOKEN
 from tests.support.certificates import make_certificates
 from tests.support.ports import free_port
 from tests.support.programs import require_program
+from tests.support.waiting import wait_until
 
 _HERE = Path(__file__).parent
 

@@ -13,7 +13,6 @@ from skep.api.formats import CLUSTER_SCHEMA
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.releases import RELEASES, unpack_release
 from tests.integration.cluster.swarm import nodes, wait_for_node_state
-from tests.integration.node.node import wait_until
 from tests.integration.node.registry import BINARY as REGISTRY
 from tests.manual import shell
 from tests.manual.conftest import needs_hosts
@@ -22,6 +21,7 @@ from tests.releases.examples import CHAPTERS, LEFT_OUT, Chapter
 from tests.releases.record import TRANSCRIPTS, start_cluster, write_command
 from tests.releases.transcript import read_blocks, run_steps
 from tests.support.docker_plugins import CONFIGS
+from tests.support.waiting import wait_until
 
 
 def upgrade(hosts: Cluster, version: str) -> None:

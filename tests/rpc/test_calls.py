@@ -32,13 +32,13 @@ from skep.transport.core.messages import MESSAGE_LIMIT_BYTES
 from skep.transport.methods import RpcMethod
 from skep.transport.server import FeedResponse, RpcServer, ServerCall
 from tests.fakes.feeds import ListFeed
-from tests.fakes.small_cluster import until
 from tests.rpc.servers import (
     build_open_server,
     new_manager_credentials,
     serve_grpcio,
     serve_on_loopback,
 )
+from tests.support.waiting import until
 
 CREDENTIALS = new_manager_credentials()
 MEGABYTE = bytes(range(256)) * 4096

@@ -23,8 +23,8 @@ from skep.transport import listener
 from skep.transport.core.metadata import encode_request_headers
 from skep.transport.methods import RpcMethod
 from skep.transport.server import RpcServer
-from tests.fakes.small_cluster import until
 from tests.rpc.servers import build_open_server, new_manager_credentials
+from tests.support.waiting import until
 
 CREDENTIALS = new_manager_credentials()
 HOST = "127.0.0.1"

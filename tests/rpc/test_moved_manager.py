@@ -10,8 +10,8 @@ import pytest
 
 from manager.server.manager_client import ManagerClient
 from skep.pki.manager_channel import open_manager_channel
-from tests.fakes.small_cluster import until
 from tests.rpc.servers import build_open_server, new_manager_credentials
+from tests.support.waiting import until
 
 
 async def test_name_is_resolved_again_after_a_lost_connection(

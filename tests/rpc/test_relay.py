@@ -22,9 +22,9 @@ from skep.pki.channels import RELAYED_SCHEME, Credentials, open_channel
 from skep.transport.methods import RpcMethod
 from skep.transport.server import RpcServer, ServerCall
 from tests.fakes.leadership import FakeLeadership
-from tests.fakes.small_cluster import until
 from tests.rpc.servers import build_open_server, build_server, serve_on_loopback
 from tests.support.authority import Authority
+from tests.support.waiting import until
 
 
 class Nodes:

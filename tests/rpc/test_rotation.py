@@ -16,8 +16,8 @@ from manager.nodes.remove import remove_node
 from skep.api.swarm_errors import FingerprintMismatch
 from skep.api.types.swarm import CAConfig
 from skep.pki.handshake_errors import CertificateRejected, UntrustedManager, diagnose_handshake
-from tests.fakes.small_cluster import until
 from tests.rpc.ca_harness import CaCluster, JoiningNode, ca_cluster, joining_nodes
+from tests.support.waiting import until
 
 
 @pytest_asyncio.fixture

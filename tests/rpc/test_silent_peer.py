@@ -22,8 +22,8 @@ from skep.pki import channels
 from skep.pki.channels import open_channel, open_upload_channel
 from skep.pki.manager_channel import open_manager_channel
 from skep.transport.methods import RpcMethod
-from tests.fakes.small_cluster import until
 from tests.rpc.servers import build_open_server, new_manager_credentials, serve_on_loopback
+from tests.support.waiting import until
 
 # The ping interval (1 or 2 s), the ping timeout (2 s), and a margin for a busy machine.
 _LIMIT_S = 6.5

@@ -44,13 +44,14 @@ from skep.process.tasks import cancel
 from tests.api.served import Client, serve, shut_write
 from tests.fakes.clock import FakeClock
 from tests.fakes.members import FakeNodeLookup
-from tests.fakes.small_cluster import SmallCluster, small_cluster, until
+from tests.fakes.small_cluster import SmallCluster, small_cluster
 from tests.rpc.auth_server import auth_server
 from tests.rpc.servers import (
     build_server,
     serve_on_loopback,
 )
 from tests.support.authority import Authority
+from tests.support.waiting import until
 from tests.unit.manager.dispatcher.test_agent_sessions import ARRIVAL
 
 CLUSTER = "cluster1"

@@ -13,8 +13,8 @@ import sys
 import time
 
 from tests.integration.node.conftest import new_node, with_busybox
-from tests.integration.node.node import wait_until
 from tests.streams.soak import Soak
+from tests.support.waiting import wait_until
 from tests.support.xdist_worker import PORT
 
 

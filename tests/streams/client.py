@@ -7,7 +7,8 @@ import os
 from contextlib import suppress
 from dataclasses import dataclass
 
-from tests.integration.node.node import TIMEOUT_SCALE, Node
+from tests.integration.node.node import Node
+from tests.support.waiting import TIMEOUT_SCALE
 
 _TIMEOUT_S = 90.0
 

@@ -10,11 +10,12 @@ from contextlib import suppress
 from itertools import islice
 from pathlib import Path
 
-from tests.integration.node.node import Node, wait_until
+from tests.integration.node.node import Node
 from tests.streams import verdict
 from tests.streams.client import ClientResult, docker
 from tests.streams.command import Command, random_command
 from tests.streams.faults import Faults, processes_of
+from tests.support.waiting import wait_until
 
 _BATCH_SIZE = 100
 

@@ -9,8 +9,8 @@ import tempfile
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.integration.node.node import wait_until
 from tests.support.programs import require_program
+from tests.support.waiting import wait_until
 
 
 def get_plugin_directory(node):

@@ -12,9 +12,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from tests.integration.cluster.lan import Lan, run
-from tests.integration.node.node import wait_until
 from tests.support.programs import require_program
 from tests.support.vault_server import VaultServer, choose_server_address
+from tests.support.waiting import wait_until
 
 ADMIN_PASSWORD = "admin-password"
 # PostgreSQL refuses to run as root. A user namespace keeps the access to the checkout.

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.node.node import wait_until
 from tests.support.go_plugins import get_plugin_directory, is_listening, pack_plugin
+from tests.support.waiting import wait_until
 
 needs_rclone = pytest.mark.skipif(
     not (shutil.which("rclone") and shutil.which("fusermount") and Path("/dev/fuse").exists()),

@@ -18,9 +18,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from tests.integration.cluster.lan import Lan
-from tests.integration.node.node import wait_until
 from tests.support.certificates import make_certificates
 from tests.support.programs import require_program
+from tests.support.waiting import wait_until
 
 
 @dataclass

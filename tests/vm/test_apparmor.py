@@ -6,8 +6,9 @@ from pathlib import Path
 import pytest
 
 from tests.integration.node.conftest import new_node, with_busybox
-from tests.integration.node.node import Node, wait_until
+from tests.integration.node.node import Node
 from tests.manual.pages import example
+from tests.support.waiting import wait_until
 from tests.vm.guest import inspect, read_proc, run, shell, start
 
 ENFORCED = "skep-default (enforce)"

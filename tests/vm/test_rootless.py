@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 from tests.integration.node.images import busybox_archive
-from tests.integration.node.node import TIMEOUT_SCALE, answers_ping, wait_until
+from tests.integration.node.node import answers_ping
+from tests.support.waiting import TIMEOUT_SCALE, wait_until
 
 pytestmark = pytest.mark.skipif(not os.environ.get("SKEP_TEST_VM"), reason="needs make test-vm")
 

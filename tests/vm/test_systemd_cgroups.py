@@ -8,8 +8,9 @@ import pytest
 from agent.stats.kernel_counters import KernelCounters, TaskProcess
 from skep.process.clock import SystemClock
 from tests.integration.node.conftest import new_node, with_busybox
-from tests.integration.node.node import Node, wait_until
+from tests.integration.node.node import Node
 from tests.manual.pages import example
+from tests.support.waiting import wait_until
 from tests.vm.guest import await_tasks, init_swarm, inspect, read_proc, run, shell, start
 
 LIMIT_FILES = ("memory.max", "memory.swap.max", "cpu.max", "pids.max")

@@ -12,8 +12,8 @@ from tests.integration.application.images import push_databases, push_shop
 from tests.integration.application.machines import Machine, run_machines
 from tests.integration.cluster.lan_registry import run_lan_registry
 from tests.integration.cluster.services import running_tasks
-from tests.integration.node.node import TIMEOUT_SCALE, wait_until
 from tests.manual.pages import example
+from tests.support.waiting import TIMEOUT_SCALE, wait_until
 
 SERVICES = ("web", "worker", "db", "redis")
 

@@ -10,7 +10,7 @@ from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.lan import read_cmdline
 from tests.integration.cluster.swarm import create_swarm
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 # Covers each folder with one of the host's own, which lasts across its reboots.
 _HIDE = """

@@ -24,7 +24,7 @@ import yaml
 from tests.integration.application.compose_model import ComposeModel
 from tests.integration.application.stand_ins import PORT
 from tests.integration.cluster.services import running_tasks, tasks
-from tests.integration.node.node import TIMEOUT_SCALE, wait_until
+from tests.support.waiting import TIMEOUT_SCALE, wait_until
 
 FOLDER = Path(__file__).parents[2] / "data/projects"
 TAGS = ("1", "2")

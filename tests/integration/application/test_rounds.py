@@ -10,9 +10,9 @@ import pytest
 from skep.client.exit_codes import ExitCode
 from tests.integration.application.deployment import SERVICES, prepare_deployment
 from tests.integration.cluster.swarm import leader_of, wait_for_node_state, wait_until_settled
-from tests.integration.node.node import wait_until
 from tests.manual.conftest import needs_hosts
 from tests.manual.pages import example
+from tests.support.waiting import wait_until
 
 pytestmark = needs_hosts
 

@@ -24,7 +24,7 @@ from skep.api.types.access import AccessPolicy
 from skep.client.docker_config import get_context_dirs
 from tests.fakes.web_certificates import make_certificate
 from tests.integration.cluster.host import Host
-from tests.integration.node.node import TIMEOUT_SCALE, wait_until
+from tests.support.waiting import TIMEOUT_SCALE, wait_until
 
 TLS_PORT = 2376
 CONTEXT = "cluster"

@@ -16,7 +16,7 @@ from urllib.parse import unquote
 import h2.connection
 import h2.events
 
-from tests.integration.node.node import TIMEOUT_SCALE
+from tests.support.waiting import TIMEOUT_SCALE
 
 ROLES = ("public", "user", "viewer", "operator", "deployer", "admin", "administrator")
 TIMEOUT_S = 60 * TIMEOUT_SCALE

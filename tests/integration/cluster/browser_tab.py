@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 from playwright.sync_api import Browser, Locator, Page, expect
 
-from tests.integration.node.node import TIMEOUT_SCALE
+from tests.support.waiting import TIMEOUT_SCALE
 
 AXE = Path(__file__).parents[3] / "skep/dashboard/web/node_modules/axe-core/axe.min.js"
 

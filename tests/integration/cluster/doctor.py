@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from tests.integration.cluster.host import Host
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 _NO_PROBLEMS = "The networks match the managers' state.\n"
 

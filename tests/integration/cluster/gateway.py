@@ -42,7 +42,7 @@ from tests.integration.node.images import (
     docker_archive,
     make_layer,
 )
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 HAPROXY = shutil.which("haproxy") or shutil.which("haproxy", path="/usr/sbin")
 needs_haproxy = pytest.mark.skipif(HAPROXY is None, reason="needs haproxy")

@@ -14,7 +14,7 @@ from pathlib import Path
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.lan import Lan
 from tests.integration.cluster.leftovers import find_leftovers
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 Cluster = list[Host]
 

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from tests.integration.cluster.shaping import LinkShape, shaped_link
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 _PREFIX = "10.231.0."
 _PREFIX6 = "fd23:1::"

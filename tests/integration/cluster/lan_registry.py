@@ -5,8 +5,8 @@ import signal
 import subprocess
 from contextlib import contextmanager
 
-from tests.integration.node.node import wait_until
 from tests.integration.node.registry import BINARY, run_registry
+from tests.support.waiting import wait_until
 
 
 class LanRegistry:

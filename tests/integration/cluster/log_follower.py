@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.integration.cluster.host import Host
-from tests.integration.node.node import TIMEOUT_SCALE
+from tests.support.waiting import TIMEOUT_SCALE
 
 # Prints ten numbered lines per second, and exits on SIGTERM.
 PRINT_COUNTER = (

@@ -6,7 +6,7 @@ import time
 from skep.api.access.operation import Reach, Server
 from skep.api.access.roles import BUILT_IN_ROLES, expand_role
 from skep.api.access.table import OPERATIONS
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 MARKER = "m4rker"
 SECRET_NAME = "shop_unused_key"

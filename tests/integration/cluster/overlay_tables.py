@@ -9,7 +9,7 @@ from typing import Any
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.lan import run
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 
 def wait_for_correct_tables(hosts: Cluster, network_id: str, timeout_s: float = 30) -> None:

@@ -22,7 +22,7 @@ import pytest
 from tests.fakes.web_certificates import make_certificate
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.lan import run
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 needs_pebble = pytest.mark.skipif(
     not (shutil.which("pebble") and shutil.which("curl")), reason="needs pebble and curl"

@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import in_namespace
+from tests.support.waiting import wait_until
 
 _PAUSE_S = 0.02
 

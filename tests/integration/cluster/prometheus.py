@@ -14,9 +14,9 @@ from urllib.parse import urlencode
 
 from tests.integration.cluster.gateway import Connection, host_netns
 from tests.integration.cluster.hosts import Cluster
-from tests.integration.node.node import wait_until
 from tests.manual.pages import example
 from tests.support.monitoring_files import RULES_FILE
+from tests.support.waiting import wait_until
 
 
 @dataclass

@@ -24,9 +24,9 @@ from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
 from tests.integration.cluster.services import load_busybox, running_tasks, tasks
 from tests.integration.cluster.swarm import create_swarm
-from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import ROOT, example
+from tests.support.waiting import wait_until
 
 TRAEFIK = ROOT / "build/clients/traefik/env/bin/traefik"
 needs_traefik = pytest.mark.skipif(not TRAEFIK.exists(), reason="needs traefik")

@@ -11,7 +11,7 @@ from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.swarm import wait_for_node_state
 from tests.integration.node.images import busybox_archive
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 
 def load_busybox(hosts: Cluster) -> None:

@@ -14,7 +14,7 @@ from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
 from tests.integration.cluster.services import load_busybox, remove_services
 from tests.integration.cluster.swarm import create_swarm
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 _CLUSTER_LISTS = ("/services", "/tasks", "/secrets", "/configs", "/stacks", "/cluster/claims")
 _LAZY_NETWORK = "docker_gwbridge"  # a node creates it for its first task, and keeps it

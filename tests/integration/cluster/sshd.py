@@ -10,7 +10,7 @@ from pathlib import Path
 
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.lan import run
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 SSHD = shutil.which("sshd") or shutil.which("sshd", path="/usr/sbin")
 # sshd needs /run/sshd, which a private /run provides.

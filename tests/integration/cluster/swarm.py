@@ -11,7 +11,7 @@ from typing import Any
 from skep.api.errors import SkepError
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, start_all
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 # Long enough for an election among managers that share two CPUs.
 ELECTION_TIMEOUT_S = 60.0

@@ -30,7 +30,7 @@ from tests.integration.cluster.test_overlay import (
     host_netns,
     try_http_get,
 )
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 HOSTS = 3
 MANAGERS = 3

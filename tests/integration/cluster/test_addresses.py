@@ -22,7 +22,7 @@ from tests.integration.cluster.test_overlay import (
     run_container,
     try_http_get,
 )
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 StartHosts = Callable[[int], Cluster]
 

@@ -10,8 +10,8 @@ from skep.api.types.access import AccessPolicy, AccessScope, Grant, Quota
 from tests.integration.cluster.access import UserClient, apply_policy, log_in
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.services import wait_for_tasks
-from tests.integration.node.node import wait_until
 from tests.manual.pages import example
+from tests.support.waiting import wait_until
 
 HAS_TLS = True
 POLICY = AccessPolicy(

@@ -24,9 +24,9 @@ from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.lan import descendants, kill_all
 from tests.integration.cluster.services import create_service, wait_for_tasks
 from tests.integration.cluster.swarm import leader_of, wait_for_managers
-from tests.integration.node.node import TIMEOUT_SCALE, wait_until
 from tests.manual import shell
 from tests.manual.pages import example
+from tests.support.waiting import TIMEOUT_SCALE, wait_until
 
 MANAGERS = 2
 HEARTBEAT = "1m"  # a restart of the worker's daemon must not move its task

@@ -16,7 +16,7 @@ from tests.integration.cluster.releases import (
 )
 from tests.integration.cluster.services import create_service, load_busybox, wait_for_tasks
 from tests.integration.cluster.swarm import create_swarm, leader_of
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(600)]
 

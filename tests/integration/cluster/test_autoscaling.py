@@ -20,9 +20,9 @@ from tests.integration.cluster.gateway import (
     steady_requests,
 )
 from tests.integration.cluster.services import running_tasks, wait_for_tasks
-from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
+from tests.support.waiting import wait_until
 
 pytestmark = [needs_haproxy, pytest.mark.timeout(600)]
 

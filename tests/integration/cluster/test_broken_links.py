@@ -15,7 +15,7 @@ from tests.integration.cluster.services import (
     wait_for_tasks,
 )
 from tests.integration.cluster.swarm import leader_of, output_or_error, wait_for_managers
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 HOSTS = 4
 MANAGERS = 3

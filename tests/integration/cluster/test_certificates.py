@@ -14,7 +14,7 @@ import pytest
 
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 StartHosts = Callable[[int], Cluster]
 

@@ -22,7 +22,7 @@ from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.services import remove_services
 from tests.integration.node.images import ImageFile, ImageSpec, image_config, make_layer
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 HOSTS = 1
 REQUESTS = json.loads((Path(__file__).parents[2] / "data/client_requests.json").read_text())

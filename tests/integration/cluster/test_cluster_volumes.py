@@ -8,10 +8,10 @@ import pytest
 
 from tests.integration.cluster.services import create_service, wait_for_tasks
 from tests.integration.cluster.swarm import leader_of, output_or_error, wait_for_managers
-from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
 from tests.support.go_plugins import install_csi_plugin
+from tests.support.waiting import wait_until
 
 MANAGERS = 3
 HEARTBEAT = "2s"

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.services import remove_services
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 HOSTS = 2
 

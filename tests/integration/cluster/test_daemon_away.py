@@ -32,8 +32,8 @@ from tests.integration.cluster.lan import run
 from tests.integration.cluster.leftovers import find_swarm_leftovers
 from tests.integration.cluster.services import wait_for_tasks
 from tests.integration.cluster.test_overlay import get_health, resolve
-from tests.integration.node.node import wait_until
 from tests.integration.node.standby import find_standby
+from tests.support.waiting import wait_until
 
 pytestmark = [needs_haproxy, pytest.mark.timeout(300)]
 

@@ -16,7 +16,7 @@ from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.lan import read_cmdline
 from tests.integration.cluster.services import create_service, running_tasks, wait_for_tasks
 from tests.integration.cluster.test_overlay import HOSTNAME_SERVER, host_netns, try_http_get
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 NEEDS_NEW_SWARM = True
 

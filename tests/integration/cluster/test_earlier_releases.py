@@ -13,8 +13,8 @@ from tests.integration.cluster.lan import run
 from tests.integration.cluster.releases import UpgradableHost
 from tests.integration.cluster.services import wait_for_tasks
 from tests.integration.cluster.swarm import wait_for_managers, wait_for_node_state
-from tests.integration.node.node import wait_until
 from tests.support.docker_plugins import needs_plugins
+from tests.support.waiting import wait_until
 
 
 def without_empty(value: Any) -> Any:

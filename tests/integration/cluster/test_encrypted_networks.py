@@ -17,8 +17,8 @@ from tests.integration.cluster.test_overlay import (
     task_netns,
     try_http_get,
 )
-from tests.integration.node.node import wait_until
 from tests.integration.node.packet_capture import capture_packets, needs_esp
+from tests.support.waiting import wait_until
 
 HOSTS = 2
 

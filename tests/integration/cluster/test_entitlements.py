@@ -26,9 +26,9 @@ from tests.integration.cluster.access import (
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.services import tasks, wait_for_tasks
-from tests.integration.node.node import wait_until
 from tests.manual.pages import example
 from tests.support.docker_plugins import CONFIGS, needs_plugins
+from tests.support.waiting import wait_until
 
 HAS_TLS = True
 SLEEP = ("--stop-signal", "KILL", "busybox", "sleep", "600")

@@ -16,9 +16,9 @@ from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
 from tests.integration.cluster.releases import SECOND_RELEASE, UpgradableHost, unpack_release
 from tests.integration.cluster.swarm import create_swarm, leader_of, wait_for_managers
-from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
+from tests.support.waiting import wait_until
 
 MANAGERS = 2
 TIMEOUT_S = 60

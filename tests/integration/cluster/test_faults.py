@@ -35,8 +35,8 @@ from tests.integration.cluster.swarm import (
     wait_for_managers,
     wait_for_node_state,
 )
-from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import in_namespace
+from tests.support.waiting import wait_until
 
 HOSTS = 5
 MANAGERS = 3

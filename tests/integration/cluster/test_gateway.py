@@ -36,9 +36,9 @@ from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, start_all
 from tests.integration.cluster.leftovers import find_swarm_leftovers
 from tests.integration.cluster.services import running_tasks, tasks, wait_for_tasks
-from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
+from tests.support.waiting import wait_until
 
 pytestmark = [needs_haproxy, pytest.mark.timeout(300)]
 

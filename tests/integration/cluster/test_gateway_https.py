@@ -25,9 +25,9 @@ from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.pebble import Pebble, needs_pebble, pebble_on, use_pebble
 from tests.integration.cluster.services import remove_services, running_tasks
 from tests.integration.cluster.swarm import leader_of, wait_for_managers, wait_for_node_state
-from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
+from tests.support.waiting import wait_until
 
 MANAGERS = 3
 pytestmark = [needs_haproxy, needs_pebble, pytest.mark.timeout(300)]

@@ -15,9 +15,9 @@ from tests.integration.cluster.gateway import (
 )
 from tests.integration.cluster.services import remove_services
 from tests.integration.cluster.swarm import leader_of, wait_for_managers
-from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
+from tests.support.waiting import wait_until
 
 pytestmark = [needs_haproxy, pytest.mark.timeout(600)]
 

@@ -18,8 +18,8 @@ from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.releases import SECOND_RELEASE, UpgradableHost, unpack_release
 from tests.integration.cluster.services import wait_for_tasks
 from tests.integration.cluster.swarm import create_swarm, wait_for_node_state
-from tests.integration.node.node import wait_until
 from tests.manual import shell
+from tests.support.waiting import wait_until
 
 pytestmark = [needs_haproxy, pytest.mark.soak, pytest.mark.timeout(900)]
 

@@ -36,8 +36,8 @@ from tests.integration.cluster.test_daemon_away import (
 )
 from tests.integration.cluster.test_overlay import resolve
 from tests.integration.cluster.test_upgrade import container_ids
-from tests.integration.node.node import wait_until
 from tests.manual import shell
+from tests.support.waiting import wait_until
 
 pytestmark = [needs_haproxy, pytest.mark.timeout(600)]
 

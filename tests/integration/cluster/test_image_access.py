@@ -19,11 +19,11 @@ from tests.integration.cluster.markers import (
     read_everything,
 )
 from tests.integration.node.images import ImageFile, busybox_layer, make_layer
-from tests.integration.node.node import wait_until
 from tests.integration.node.registry import BINARY, htpasswd_auth
 from tests.manual.pages import example
 from tests.support.docker_plugins import CONFIGS, needs_plugins
 from tests.support.trust_policies import policy
+from tests.support.waiting import wait_until
 
 pytestmark = [needs_plugins, pytest.mark.skipif(BINARY is None, reason="needs docker-registry")]
 HOSTS = 2

@@ -16,9 +16,9 @@ from tests.integration.cluster.test_overlay import (
     short_ids,
     try_http_get,
 )
-from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
+from tests.support.waiting import wait_until
 
 
 def get_message(manager: Host, host: Host) -> str:

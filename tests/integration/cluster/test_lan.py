@@ -12,7 +12,7 @@ from tests.integration.cluster.hosts import hosts_on_a_lan, start_all
 from tests.integration.cluster.leftovers import find_leftovers
 from tests.integration.cluster.shaping import LinkShape
 from tests.integration.node.images import busybox_archive
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 
 def can_ping(a: Host, b: Host) -> bool:

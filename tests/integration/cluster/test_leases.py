@@ -26,12 +26,12 @@ from tests.integration.cluster.services import (
     tasks,
     wait_for_tasks,
 )
-from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
 from tests.support.postgres_server import PostgresServer, run_postgres
 from tests.support.vault_server import VaultServer, run_vault
 from tests.support.vault_setup import trust_cluster
+from tests.support.waiting import wait_until
 
 HEARTBEAT = "20s"
 POLICY = """

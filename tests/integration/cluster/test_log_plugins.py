@@ -7,10 +7,10 @@ import time
 
 import pytest
 
-from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
 from tests.support.go_plugins import run_legacy_plugin, run_managed_plugin
+from tests.support.waiting import wait_until
 
 HOSTS = 1
 

@@ -38,11 +38,11 @@ from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
 from tests.integration.cluster.services import create_service, load_busybox, wait_for_tasks
 from tests.integration.cluster.sshd import SSHD, serve_ssh
 from tests.integration.cluster.swarm import create_swarm
-from tests.integration.node.node import TIMEOUT_SCALE, wait_until
 from tests.manual import shell
 from tests.manual.pages import example
 from tests.support.docker_plugins import CONFIGS, needs_plugins
 from tests.support.hosted_dashboard import PageClient
+from tests.support.waiting import TIMEOUT_SCALE, wait_until
 
 POLICY = AccessPolicy(
     Scopes=[AccessScope(Name="shop")], Grants=[Grant(Group="shop", Role="deployer", Scope="shop")]

@@ -26,9 +26,9 @@ from tests.integration.cluster.services import (
 )
 from tests.integration.cluster.steady_client import steady_load
 from tests.integration.cluster.swarm import create_swarm, leader_of, wait_for_node_state
-from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
+from tests.support.waiting import wait_until
 
 pytestmark = [needs_haproxy, pytest.mark.timeout(600)]
 

@@ -16,11 +16,11 @@ from tests.integration.cluster.docker_host import DOCKER_26, DockerHost
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.lan_registry import reload_daemon, run_lan_registry
 from tests.integration.node.images import BUSYBOX, busybox_archive
-from tests.integration.node.node import wait_until
 from tests.manual.pages import example
 from tests.manual.shell import home, run
 from tests.support.go_plugins import create_plugin, is_listening, pack_plugin, run_managed_plugin
 from tests.support.signing import Cosign
+from tests.support.waiting import wait_until
 
 GRANT = "--grant-all-permissions"
 

@@ -17,9 +17,9 @@ from tests.integration.cluster.swarm import (
     wait_for_managers,
     write_with_retry,
 )
-from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
+from tests.support.waiting import wait_until
 
 HOSTS = MANAGERS = 3
 HEARTBEAT = "5s"

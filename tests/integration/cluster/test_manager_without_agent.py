@@ -12,8 +12,9 @@ import pytest
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.services import load_busybox
-from tests.integration.managers.process import ManagerProcess, ManagerResponse, wait_until
+from tests.integration.managers.process import ManagerProcess, ManagerResponse
 from tests.manual import shell
+from tests.support.waiting import wait_until
 
 _SCRIPT = Path(__file__).parents[3] / "helm" / "skep" / "files" / "join_swarm.py"
 _API = "tcp://127.0.0.1:2375"  # in the network namespace of the manager's host
@@ -67,7 +68,7 @@ def test_tasks_run_only_on_joined_nodes_and_are_reached_through_the_manager(
     try:
         # As on Kubernetes, the token appears after the script has started to poll for it.
         token.write_text(manager.get("/swarm")["JoinTokens"]["Worker"])
-        wait_until(lambda: node.info()["LocalNodeState"] == "active", 60)
+        wait_until(lambda: node.info()["LocalNodeState"] == "active", timeout_s=60)
     finally:
         join_script.kill()
         join_script.wait()
@@ -84,7 +85,7 @@ def test_tasks_run_only_on_joined_nodes_and_are_reached_through_the_manager(
     def states() -> list[tuple[str, str]]:
         return [(task["NodeID"], task["Status"]["State"]) for task in manager.get("/tasks")]
 
-    wait_until(lambda: states() == [(node.info()["NodeID"], "running")], 60)
+    wait_until(lambda: states() == [(node.info()["NodeID"], "running")], timeout_s=60)
 
     name = f"web.{node.info()['NodeID']}"
     output = shell.run(manager_host, f"echo hello | docker -H {_API} exec -i {name} cat")

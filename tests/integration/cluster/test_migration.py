@@ -15,10 +15,10 @@ import pytest
 from agent.core.migration.swarm import find_lost_settings
 from tests.integration.cluster.docker_host import DOCKER_26, docker_beside_skep
 from tests.integration.node.images import busybox_archive
-from tests.integration.node.node import wait_until
 from tests.manual import shell as manual
 from tests.manual.pages import example
 from tests.support.docker_plugins import CONFIGS, needs_plugins
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.skipif(
     not DOCKER_26.exists(), reason="needs dockerd: packaging/other_builders.sh"

@@ -5,10 +5,10 @@ import pytest
 from tests.integration.cluster.hosts import hosts_on_a_lan, start_all
 from tests.integration.cluster.services import load_busybox
 from tests.integration.node.images import BUSYBOX
-from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
 from tests.support.go_plugins import run_legacy_plugin, run_managed_plugin
+from tests.support.waiting import wait_until
 
 BOTH = "--driver=fabric", "--ipam-driver=leases"
 POOL = {"10.88.0.0_24", "10.88.0.100"}

@@ -28,9 +28,9 @@ from tests.integration.cluster.steady_client import steady_load
 from tests.integration.cluster.swarm import join_token
 from tests.integration.cluster.test_tasks import container_of, host_of
 from tests.integration.node.dns_client import resolve_addresses
-from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import in_namespace
 from tests.integration.node.packet_capture import needs_no_esp
+from tests.support.waiting import wait_until
 
 # Responds on port 80 with its hostname, which is the container's short ID.
 HOSTNAME_SERVER = (

@@ -27,7 +27,7 @@ from tests.integration.cluster.test_overlay import (
     http_get,
     run_container,
 )
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 SUBNET = "10.87.5.0/24"
 STATIC_IP = "10.87.5.77"

@@ -34,8 +34,8 @@ from tests.integration.cluster.test_overlay import (
     try_http_get,
 )
 from tests.integration.cluster.test_tasks import container_of, host_of
-from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import in_namespace
+from tests.support.waiting import wait_until
 
 HOSTS = 5
 MANAGERS = 3

@@ -14,7 +14,7 @@ from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.swarm import init_swarm, output_or_error
 from tests.integration.managers.cpu_limit import limit_cpu
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 REQUEST_HEAD = b"POST /configs/create HTTP/1.1\r\nHost: skep\r\nContent-Length: 2\r\n\r\n"
 

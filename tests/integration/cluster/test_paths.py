@@ -17,8 +17,8 @@ from tests.integration.cluster.test_overlay import (
     try_http_get,
 )
 from tests.integration.cluster.test_tasks import host_of
-from tests.integration.node.node import wait_until
 from tests.integration.node.test_overlay_paths import CLOSED_PORT
+from tests.support.waiting import wait_until
 
 HEARTBEAT = "5s"
 

@@ -14,8 +14,8 @@ from tests.integration.cluster.swarm import (
     wait_for_managers,
 )
 from tests.integration.node.images import busybox_archive
-from tests.integration.node.node import wait_until
 from tests.support.go_plugins import install_csi_plugin
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(900)]
 

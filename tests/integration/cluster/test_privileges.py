@@ -23,10 +23,10 @@ from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
 from tests.integration.cluster.proxies import SYSTEM_MOUNTS
 from tests.integration.cluster.services import create_service, load_busybox, tasks, wait_for_tasks
 from tests.integration.cluster.swarm import create_swarm
-from tests.integration.node.node import wait_until
 from tests.integration.node.subordinate_ids import assign_subordinate_ids
 from tests.manual import shell
 from tests.manual.pages import example
+from tests.support.waiting import wait_until
 
 SLEEP = ("busybox", "sleep", "1d")
 IN_SHOP = "--label=com.docker.stack.namespace=shop"

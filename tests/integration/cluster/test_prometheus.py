@@ -24,8 +24,8 @@ from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
 from tests.integration.cluster.prometheus import Prometheus, run_prometheus
 from tests.integration.cluster.services import create_service, wait_for_tasks
 from tests.integration.cluster.swarm import create_swarm, leader_of
-from tests.integration.node.node import wait_until
 from tests.support.monitoring_files import DASHBOARD, RULES
+from tests.support.waiting import wait_until
 
 pytestmark = [
     needs_haproxy,

@@ -24,7 +24,7 @@ from tests.integration.cluster.swarm import (
     wait_for_node_state,
     write_with_retry,
 )
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 SLEEP = ("busybox", "sleep", "1000")
 

@@ -21,9 +21,9 @@ from tests.integration.cluster.services import (
     running_tasks,
     wait_for_tasks,
 )
-from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
+from tests.support.waiting import wait_until
 
 HEARTBEAT = "30s"
 NGINX = shutil.which("nginx") or shutil.which("nginx", path="/usr/sbin")

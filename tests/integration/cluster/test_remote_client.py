@@ -24,11 +24,11 @@ from tests.integration.cluster.services import (
 )
 from tests.integration.cluster.sshd import SSHD, serve_ssh
 from tests.integration.cluster.swarm import create_swarm, leader_of
-from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
 from tests.support.certificates import make_certificates
 from tests.support.loopback_dashboard import PageClient
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.skipif(SSHD is None, reason="needs sshd")
 TLS_ADDRESS = "tcp://127.0.0.1:2376"

@@ -27,7 +27,7 @@ from tests.integration.cluster.test_overlay import (
     try_http_get,
 )
 from tests.integration.cluster.test_rollouts import HEALTH_CHECK
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 PORT = 8091
 SERVER = (

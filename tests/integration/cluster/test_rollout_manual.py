@@ -25,9 +25,9 @@ from tests.integration.node.images import (
     docker_archive,
     make_layer,
 )
-from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
+from tests.support.waiting import wait_until
 
 pytestmark = [
     pytest.mark.skipif(not shutil.which("prometheus"), reason="needs prometheus"),

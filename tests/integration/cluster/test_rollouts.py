@@ -21,9 +21,9 @@ from tests.integration.cluster.test_overlay import (
     try_http_get,
 )
 from tests.integration.cluster.webhook_receiver import run_receiver
-from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
+from tests.support.waiting import wait_until
 
 PORT = 8090
 SERVER = (

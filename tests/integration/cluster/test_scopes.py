@@ -12,7 +12,7 @@ from skep.api.types.access import AccessPolicy, AccessScope, Grant
 from tests.integration.cluster.access import SKEP, UserClient, apply_policy, log_in
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.services import running_tasks, wait_for_tasks
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 MANAGERS = 2
 HAS_TLS = True

@@ -25,10 +25,10 @@ from tests.integration.cluster.services import (
     wait_for_tasks,
 )
 from tests.integration.cluster.swarm import change_role, create_swarm, wait_for_managers
-from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
 from tests.support.secret_plugin import VALUE_PREFIX, SecretPlugin, run_plugin
+from tests.support.waiting import wait_until
 
 ENV = "--label=skep.secrets.env."
 SLEEP = ("busybox", "sleep", "1000")

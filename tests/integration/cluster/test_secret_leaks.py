@@ -24,7 +24,6 @@ from tests.integration.cluster.lan_registry import run_lan_registry
 from tests.integration.cluster.services import running_tasks, wait_for_tasks, wait_until_empty
 from tests.integration.cluster.swarm import create_swarm, output_or_error, wait_for_managers
 from tests.integration.node.images import busybox_layer
-from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.support.postgres_server import run_postgres
 from tests.support.programs import require_program
@@ -32,6 +31,7 @@ from tests.support.secret_plugin import VALUE_PREFIX, run_plugin
 from tests.support.signing import OFFLINE
 from tests.support.vault_server import run_vault
 from tests.support.vault_setup import trust_cluster
+from tests.support.waiting import wait_until
 
 # A valid identifier, so that the error of a template would quote all of it.
 PLANTED = f"planted{secrets.token_hex(12)}"

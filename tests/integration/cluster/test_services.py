@@ -18,7 +18,7 @@ from tests.integration.cluster.services import (
     wait_for_tasks,
 )
 from tests.integration.cluster.swarm import leader_of, nodes, wait_for_managers, wait_for_node_state
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 MANAGERS = 3
 

@@ -17,11 +17,11 @@ from tests.integration.cluster.swarm import (
 )
 from tests.integration.cluster.test_manager_without_agent import ManagerOnHost
 from tests.integration.node.images import ImageFile, busybox_layer, make_layer
-from tests.integration.node.node import wait_until
 from tests.integration.node.registry import run_registry
 from tests.manual import shell
 from tests.support.signing import Cosign
 from tests.support.trust_policies import policy
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(600)]
 

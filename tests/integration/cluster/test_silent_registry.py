@@ -7,8 +7,8 @@ from pathlib import Path
 
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.services import create_service, running_tasks, tasks, wait_for_tasks
-from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import in_namespace
+from tests.support.waiting import wait_until
 
 NEEDS_NEW_SWARM = True
 

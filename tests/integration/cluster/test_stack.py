@@ -16,7 +16,7 @@ from tests.integration.cluster.lan import kill_all
 from tests.integration.cluster.log_follower import follow_logs, task_name
 from tests.integration.cluster.services import wait_for_tasks, wait_until_empty
 from tests.integration.cluster.swarm import leader_of, wait_for_managers, wait_for_node_state
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 MANAGERS = 3
 HEARTBEAT = "1s"

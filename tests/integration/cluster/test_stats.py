@@ -23,9 +23,9 @@ from tests.integration.cluster.swarm import (
     leader_of,
     wait_for_managers,
 )
-from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
+from tests.support.waiting import wait_until
 
 MANAGERS = 2
 HEARTBEAT = "3s"

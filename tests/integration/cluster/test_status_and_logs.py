@@ -11,9 +11,9 @@ from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.services import create_service, wait_for_tasks
 from tests.integration.cluster.swarm import leader_of
-from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
+from tests.support.waiting import wait_until
 
 MANAGERS = 2
 IN_SHOP = ("--label", "com.docker.stack.namespace=shop")

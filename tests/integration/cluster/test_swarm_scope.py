@@ -4,9 +4,9 @@ import pytest
 
 from tests.integration.cluster.services import create_service, tasks, wait_for_tasks
 from tests.integration.cluster.test_network_plugins import run_managed_driver
-from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
+from tests.support.waiting import wait_until
 
 SERVER = "busybox", "httpd", "-f", "-h", "/etc"
 ON_THE_LAN = {"192.168.1.": "10.231.0."}

@@ -19,7 +19,7 @@ from tests.integration.cluster.services import (
     wait_for_tasks,
 )
 from tests.integration.cluster.swarm import join, wait_for_node_state
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 SLEEP = ("busybox", "sleep", "1000")
 SECRET = "correct horse battery staple"

@@ -35,9 +35,9 @@ from tests.integration.cluster.swarm import (
     wait_for_managers,
     wait_for_node_state,
 )
-from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
+from tests.support.waiting import wait_until
 
 SERVER = ("busybox", "sh", "-c", "mkdir /w; echo hello > /w/index.html; exec httpd -f -p 80 -h /w")
 PORT = 8080

@@ -18,8 +18,9 @@ from tests.integration.compose.corpus import (
     needs_docker,
     run_docker,
 )
-from tests.integration.managers.process import ManagerProcess, wait_until
+from tests.integration.managers.process import ManagerProcess
 from tests.support.ports import free_port
+from tests.support.waiting import wait_until
 
 pytestmark = needs_docker
 

@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from tests.integration.managers.joining import join
-from tests.integration.managers.process import ManagerProcess, wait_until
+from tests.integration.managers.process import ManagerProcess
+from tests.support.waiting import wait_until
 
 MakeManager = Callable[[], ManagerProcess]
 

@@ -10,8 +10,7 @@ import signal
 import socket
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -193,11 +192,3 @@ class ManagerProcess:
                 with suppress(BrokenPipeError):
                     stream.close()
         return code
-
-
-def wait_until(condition: Callable[[], object], timeout_s: float = 20.0) -> None:
-    """Poll until a condition holds. Errors: AssertionError on timeout."""
-    deadline_s = time.monotonic() + timeout_s
-    while not condition():
-        assert time.monotonic() < deadline_s, "timed out waiting for the condition"
-        time.sleep(0.02)

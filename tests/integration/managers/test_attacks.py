@@ -41,8 +41,9 @@ from skep.pki.ssl_context import load_credentials
 from skep.pki.tokens import parse_join_token
 from skep.transport.core.messages import MESSAGE_LIMIT_BYTES
 from tests.integration.managers.joining import get_certificate
-from tests.integration.managers.process import ManagerProcess, ManagerResponse, wait_until
+from tests.integration.managers.process import ManagerProcess, ManagerResponse
 from tests.support.authority import DAY, Authority
+from tests.support.waiting import wait_until
 
 
 def all_rpc_methods() -> Iterator[str]:

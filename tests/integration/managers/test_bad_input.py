@@ -18,7 +18,8 @@ from skep.api.types.tasks import TaskState, TaskStatus
 from skep.pki.certificate_files import CertificateFiles
 from skep.pki.channels import Credentials
 from tests.integration.managers.joining import get_certificate
-from tests.integration.managers.process import ManagerProcess, wait_until
+from tests.integration.managers.process import ManagerProcess
+from tests.support.waiting import wait_until
 
 S = TaskState
 INVALID = "rpc error: code = InvalidArgument desc = "

@@ -11,13 +11,13 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 import pytest
 
 from skep.api.access.failures import BURST
-from tests.integration.managers.process import wait_until
 from tests.integration.managers.test_logins import POLICY, Site, create_site
 from tests.oidc import browser
 from tests.oidc.servers import PersonProvider, ThinTokenProvider, run_issuer
 from tests.support.browser import CHROMIUM, launch_chromium
 from tests.support.certificates import create_context
 from tests.support.hosted_dashboard import PageClient
+from tests.support.waiting import wait_until
 
 WHOAMI = "api/access/whoami"
 EVENTS = "api/cluster/event-stream"

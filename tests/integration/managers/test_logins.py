@@ -16,8 +16,9 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.web_certificates import make_certificate
-from tests.integration.managers.process import ManagerProcess, wait_until
+from tests.integration.managers.process import ManagerProcess
 from tests.support.ports import free_port
+from tests.support.waiting import wait_until
 
 POLICY = {"Grants": [{"User": "alice", "Role": "viewer", "Scope": "*"}]}
 SKEP = (sys.executable, "-m", "skep")

@@ -11,7 +11,8 @@ from skep.api.formats import CLUSTER_SCHEMA
 from tests.integration.cluster.releases import FIRST_RELEASE, unpack_release
 from tests.integration.managers.conftest import MakeManager, is_settled
 from tests.integration.managers.joining import join
-from tests.integration.managers.process import ManagerProcess, wait_until
+from tests.integration.managers.process import ManagerProcess
+from tests.support.waiting import wait_until
 
 CANARY = {"skep.rollout.strategy": "canary"}
 ROTATE = {"skep.rotate": "auto"}
@@ -53,7 +54,9 @@ REFUSED = [
 
 
 def _leader(managers: list[ManagerProcess]) -> ManagerProcess:
-    wait_until(lambda: all(is_settled(manager, len(managers)) for manager in managers), 60)
+    wait_until(
+        lambda: all(is_settled(manager, len(managers)) for manager in managers), timeout_s=60
+    )
     statuses = [manager.get("/cluster/status") for manager in managers]
     leaders = (status["NodeID"] == status["LeaderID"] for status in statuses)
     return next(
@@ -90,13 +93,13 @@ def test_features_are_refused_until_the_last_manager_is_upgraded(
             _restart(old, release)
         return _leader(managers) is not old
 
-    wait_until(is_led_by_new, 120)
+    wait_until(is_led_by_new, timeout_s=120)
     assert [_refusals(manager) for manager in managers] == [REFUSED] * 3
     assert [service["Spec"]["Labels"] for service in old.get("/services")] == [{}]
 
     _restart(old, None)
     _leader(managers)
-    wait_until(lambda: new[0].get("/cluster/status")["Schema"] == CLUSTER_SCHEMA, 60)
+    wait_until(lambda: new[0].get("/cluster/status")["Schema"] == CLUSTER_SCHEMA, timeout_s=60)
     for number, manager in enumerate(managers):
         created = manager.request("POST", "/services/create", _service(f"s{number}", CANARY))
         assert created.status == 201

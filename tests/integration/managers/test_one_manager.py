@@ -14,7 +14,8 @@ from agent.own_program import build_command
 from skep.pki.keyring import KEY_FILE, kek_digest, read_key_file
 from skep.pki.tokens import parse_unlock_key
 from tests.integration.managers.conftest import MakeManager
-from tests.integration.managers.process import ManagerProcess, wait_until
+from tests.integration.managers.process import ManagerProcess
+from tests.support.waiting import wait_until
 
 
 def _secret(name: str, data: bytes = b"x") -> dict[str, Any]:

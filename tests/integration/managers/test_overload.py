@@ -13,7 +13,8 @@ import pytest
 from bench.scale.fleet import Fleet
 from bench.scale.managers import build_spec, find_leader, get_pid
 from tests.integration.managers.cpu_limit import limit_cpu
-from tests.integration.managers.process import ManagerProcess, ManagerResponse, wait_until
+from tests.integration.managers.process import ManagerProcess, ManagerResponse
+from tests.support.waiting import wait_until
 
 AGENTS = 40
 TASKS = 1000
@@ -81,16 +82,16 @@ def test_throttled_leader_slows_down_and_breaks_nothing(three: list[ManagerProce
         term = follower.get("/cluster/status")["Term"]
         with limit_cpu(get_pid(leader), 0.1):
             victim.process.kill()
-            wait_until(lambda: count_states(follower)["down"], TIMEOUT_S)
+            wait_until(lambda: count_states(follower)["down"], timeout_s=TIMEOUT_S)
             created = follower.request("POST", "/services/create", build_spec("web", TASKS))
             assert created.status == 201, created.body
             fleet.wait_until(lambda counts: counts.tasks_started, TIMEOUT_S)
 
             with flood(leader) as refusals:
-                wait_until(lambda: "overloaded" in list_reasons(follower), TIMEOUT_S)
+                wait_until(lambda: "overloaded" in list_reasons(follower), timeout_s=TIMEOUT_S)
                 assert follower.request("DELETE", "/services/unwanted").status == 200
                 assert b"skep_manager_overloaded 1" in get_metrics(leader)
-                wait_until(lambda: refusals, TIMEOUT_S)
+                wait_until(lambda: refusals, timeout_s=TIMEOUT_S)
             fleet.wait_until(lambda counts: counts.tasks_started >= TASKS, TIMEOUT_S)
 
             for refusal in refusals:
@@ -102,5 +103,8 @@ def test_throttled_leader_slows_down_and_breaks_nothing(three: list[ManagerProce
             assert follower.get("/cluster/status")["Term"] == term
 
             with flood(leader):
-                wait_until(lambda: b'length{queue="lists"} 0' not in get_metrics(leader), TIMEOUT_S)
+                wait_until(
+                    lambda: b'length{queue="lists"} 0' not in get_metrics(leader),
+                    timeout_s=TIMEOUT_S,
+                )
                 assert leader.stop() == 0

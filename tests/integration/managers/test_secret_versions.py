@@ -11,8 +11,9 @@ from skep.api.formats import CLUSTER_SCHEMA
 from tests.integration.cluster.releases import SECOND_RELEASE, unpack_release
 from tests.integration.managers.conftest import MakeManager
 from tests.integration.managers.joining import join
-from tests.integration.managers.process import ManagerProcess, wait_until
+from tests.integration.managers.process import ManagerProcess
 from tests.integration.managers.test_older_leader import _leader, _restart
+from tests.support.waiting import wait_until
 
 
 def _rotate(manager: ManagerProcess, value: bytes) -> str:
@@ -52,13 +53,13 @@ def test_versions_are_taken_over_and_a_mixed_cluster_rotates(
             _restart(old, release)
         return _leader(managers) is new
 
-    wait_until(is_led_by_new, 120)
+    wait_until(is_led_by_new, timeout_s=120)
     ids.append(_rotate(old, b"4"))
     taken_over = [(number, id_, "unknown") for number, id_ in enumerate(ids, 1)]
     assert _history(new) == taken_over
 
     _restart(old, None)
     _leader(managers)
-    wait_until(lambda: new.get("/cluster/status")["Schema"] == CLUSTER_SCHEMA, 60)
+    wait_until(lambda: new.get("/cluster/status")["Schema"] == CLUSTER_SCHEMA, timeout_s=60)
     assert old.request("POST", "/secrets/key/rollback", {"To": 2}).status == 200
     assert _history(old) == [*taken_over, (5, ids[1], "rollback")]

@@ -13,9 +13,10 @@ from typing import Any
 import pytest
 
 from tests.integration.managers.conftest import MakeManager, is_settled
-from tests.integration.managers.process import ManagerProcess, wait_until
+from tests.integration.managers.process import ManagerProcess
 from tests.support.certificates import create_context, make_certificates
 from tests.support.ports import free_port
+from tests.support.waiting import wait_until
 
 
 class StandaloneCluster:
@@ -45,8 +46,8 @@ class StandaloneCluster:
 
     def wait_until_settled(self) -> None:
         """Wait until all managers are voters and are listed as ready, drained nodes."""
-        wait_until(lambda: all(is_settled(manager, 3) for manager in self.managers), 40)
-        wait_until(lambda: _node_states(self.managers[0]) == [("drain", "ready")] * 3, 40)
+        wait_until(lambda: all(is_settled(manager, 3) for manager in self.managers), timeout_s=40)
+        wait_until(lambda: _node_states(self.managers[0]) == [("drain", "ready")] * 3, timeout_s=40)
 
 
 @pytest.fixture
@@ -64,7 +65,10 @@ def _node_states(manager: ManagerProcess) -> list[tuple[str, str]]:
 def _create_config(manager: ManagerProcess, name: str) -> None:
     """Create a config, retrying during elections; 409 means that an earlier try succeeded."""
     content = {"Name": name, "Data": "eA=="}
-    wait_until(lambda: manager.request("POST", "/configs/create", content).status in {201, 409}, 40)
+    wait_until(
+        lambda: manager.request("POST", "/configs/create", content).status in {201, 409},
+        timeout_s=40,
+    )
 
 
 def _count_reachable(manager: ManagerProcess) -> int:
@@ -87,7 +91,7 @@ def _remove(manager: ManagerProcess, other: ManagerProcess) -> None:
     target = f"/nodes/{node['ID']}"
     version = node["Version"]["Index"]
     assert 200 == manager.request("POST", f"{target}/update?version={version}", spec).status
-    wait_until(lambda: find() is None, 40)
+    wait_until(lambda: find() is None, timeout_s=40)
     assert 200 == manager.request("DELETE", f"{target}?force=1").status
 
 
@@ -235,7 +239,7 @@ def test_certificate_is_renewed_in_a_root_rotation(manager: ManagerProcess) -> N
         now = manager.get("/swarm")
         return not now["RootRotationInProgress"] and now["TLSInfo"] != swarm["TLSInfo"]
 
-    wait_until(is_rotated, 40)
+    wait_until(is_rotated, timeout_s=40)
     _create_config(manager, "after")
     manager.kill()
     assert manager.start("--peer", manager.address)["ready"]

@@ -10,7 +10,8 @@ from skep.api.swarm_errors import InvalidJoinToken
 from tests.fakes.access import user
 from tests.integration.managers.conftest import MakeManager, is_settled
 from tests.integration.managers.joining import get_certificate, join
-from tests.integration.managers.process import ManagerProcess, ManagerResponse, wait_until
+from tests.integration.managers.process import ManagerProcess, ManagerResponse
+from tests.support.waiting import wait_until
 
 Managers = list[ManagerProcess]
 

@@ -8,7 +8,8 @@ import pytest
 
 from tests.integration.managers.conftest import MakeManager, is_settled
 from tests.integration.managers.joining import get_certificate
-from tests.integration.managers.process import ManagerProcess, ManagerResponse, wait_until
+from tests.integration.managers.process import ManagerProcess, ManagerResponse
+from tests.support.waiting import wait_until
 
 OLD, NEW = "manager", "tests.integration.managers.future_release"
 

@@ -10,31 +10,14 @@ import socket
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from docker.client import DockerClient
 
 from tests.support import xdist_worker
-
-# The factor for all timeouts. It is raised on slow, emulated machines.
-TIMEOUT_SCALE = float(os.environ.get("SKEP_TEST_PATIENCE", "1"))
-# Most polls start a process, so they slow down: they must not starve the awaited work.
-_FIRST_POLL_INTERVAL_S = 0.01 * TIMEOUT_SCALE
-_MAX_POLL_INTERVAL_S = 0.1 * TIMEOUT_SCALE
-
-
-def wait_until(condition: Callable[[], bool], what: str, timeout_s: float = 20.0) -> None:
-    """Wait until the condition holds. On a timeout, fail with a message that names `what`."""
-    deadline = time.monotonic() + timeout_s * TIMEOUT_SCALE
-    interval_s = _FIRST_POLL_INTERVAL_S
-    while not condition():
-        if time.monotonic() > deadline:
-            message = f"timed out waiting for {what}"
-            raise AssertionError(message)
-        time.sleep(interval_s)
-        interval_s = min(1.5 * interval_s, _MAX_POLL_INTERVAL_S)
+from tests.support.waiting import TIMEOUT_SCALE, wait_until
 
 
 def answers_ping(path: Path) -> bool:

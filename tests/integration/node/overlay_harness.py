@@ -33,7 +33,7 @@ from tests.fakes.overlay import overlay_network
 from tests.fakes.records import FakeRecords
 from tests.integration.cluster.lan import Lan, run
 from tests.integration.node.network_harness import NetworkHarness, new_env
-from tests.integration.node.node import TIMEOUT_SCALE
+from tests.support.waiting import TIMEOUT_SCALE
 
 T = TypeVar("T")
 

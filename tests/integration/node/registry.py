@@ -22,8 +22,8 @@ from pathlib import Path
 from aiohttp import ClientSession, web
 
 from tests.integration.node.images import ImageSpec, image_config
-from tests.integration.node.node import wait_until
 from tests.support.ports import free_port
+from tests.support.waiting import wait_until
 
 BINARY = shutil.which("docker-registry")
 DOCKER_MANIFEST = "application/vnd.docker.distribution.manifest.v2+json"

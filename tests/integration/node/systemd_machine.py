@@ -13,7 +13,7 @@ import subprocess
 from contextlib import suppress
 from pathlib import Path
 
-from tests.integration.node.node import TIMEOUT_SCALE, wait_until
+from tests.support.waiting import TIMEOUT_SCALE, wait_until
 
 _ENTER = """
 echo $$ >"$2/cgroup.procs"

@@ -12,7 +12,7 @@ import termios
 import time
 from collections.abc import Sequence
 
-from tests.integration.node.node import TIMEOUT_SCALE
+from tests.support.waiting import TIMEOUT_SCALE
 
 
 class Terminal:

@@ -12,7 +12,7 @@ import pytest
 
 from engine.adapters.runtime.cgroup import MigrationWarmup
 from engine.adapters.runtime.monitor_cgroup import move_to_cgroup
-from tests.integration.node.node import TIMEOUT_SCALE
+from tests.support.waiting import TIMEOUT_SCALE
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="groups belong to root")
 

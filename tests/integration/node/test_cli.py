@@ -10,8 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.node.node import Node, wait_until
+from tests.integration.node.node import Node
 from tests.integration.node.terminal import Terminal
+from tests.support.waiting import wait_until
 
 
 def test_run_prints_output_and_returns_the_exit_code(daemon: Node) -> None:

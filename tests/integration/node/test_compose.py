@@ -11,7 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.node.node import Node, wait_until
+from tests.integration.node.node import Node
+from tests.support.waiting import wait_until
 
 BINARY = shutil.which("docker-compose")
 pytestmark = pytest.mark.skipif(BINARY is None, reason="needs docker-compose")

@@ -11,8 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.node.node import Node, wait_until
+from tests.integration.node.node import Node
 from tests.support.ports import free_port
+from tests.support.waiting import wait_until
 
 SLEEPER = ("busybox", "sleep", "1000")
 

@@ -11,7 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.node.node import TIMEOUT_SCALE, Node, wait_until
+from tests.integration.node.node import Node
+from tests.support.waiting import TIMEOUT_SCALE, wait_until
 
 
 def test_running_containers_survive_a_killed_daemon(killable_daemon: Node) -> None:

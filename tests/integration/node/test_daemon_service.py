@@ -15,7 +15,8 @@ from pathlib import Path
 import pytest
 
 from tests.integration.node.conftest import new_node
-from tests.integration.node.node import Node, wait_until
+from tests.integration.node.node import Node
+from tests.support.waiting import wait_until
 
 # systemd passes sockets from descriptor 3 on, and names the receiver (sd_listen_fds(3)).
 _ACTIVATE = """

@@ -13,11 +13,12 @@ from tests.integration.cluster.releases import FIRST_RELEASE, unpack_release
 from tests.integration.node.conftest import new_node, with_busybox
 from tests.integration.node.debian import boot_debian, build_image
 from tests.integration.node.images import busybox_archive
-from tests.integration.node.node import Node, answers_ping, wait_until
+from tests.integration.node.node import Node, answers_ping
 from tests.integration.node.systemd_machine import SystemdMachine
 from tests.manual.pages import example
 from tests.suite.namespaces import machine_network
 from tests.support.source_packages import check_installed_dashboard
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(1200)
 

@@ -19,8 +19,9 @@ import pytest
 
 from tests.integration.cluster.docker_host import REFERENCE_DIRECTORY, find_dockerd, path_with
 from tests.integration.node.conftest import new_node, with_busybox
-from tests.integration.node.node import Node, wait_until
+from tests.integration.node.node import Node
 from tests.manual.pages import example
+from tests.support.waiting import wait_until
 
 _PREPARE = """
 for directory in /var/lib /run; do mount -t tmpfs tmpfs $directory; done

@@ -18,7 +18,6 @@ from engine.overlay.doctor import diagnose
 from engine.overlay.encryption import set_keys
 from engine.overlay.networks import put_overlay
 from tests.integration.node.frame_kinds import unexpected_frames
-from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import (
     NET,
     OverlayNode,
@@ -40,6 +39,7 @@ from tests.integration.node.test_overlay_encryption import (
     serve_echo,
     start_containers,
 )
+from tests.support.waiting import wait_until
 
 _PLAIN = "net2aaaaaaaaaaaaaaaaaaaaa"
 

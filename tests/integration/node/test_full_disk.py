@@ -10,8 +10,9 @@ import pytest
 
 from tests.integration.node.conftest import new_node, with_busybox
 from tests.integration.node.images import ImageFile, ImageSpec, docker_archive, make_layer
-from tests.integration.node.node import Node, wait_until
+from tests.integration.node.node import Node
 from tests.integration.node.registry import BINARY, run_registry
+from tests.support.waiting import wait_until
 
 SIZE_MIB = 32
 NO_SPACE = "no space left on device"

@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 import time
 
-from tests.integration.node.node import Node, wait_until
+from tests.integration.node.node import Node
+from tests.support.waiting import wait_until
 
 CHECK = ("--health-cmd", "cat /ok", "--health-interval", "50ms", "--health-retries", "2")
 SLEEPER = ("busybox", "sleep", "1000")

@@ -12,7 +12,8 @@ import pytest
 
 from tests.integration.node.conftest import new_node, with_busybox
 from tests.integration.node.network_harness import run
-from tests.integration.node.node import Node, wait_until
+from tests.integration.node.node import Node
+from tests.support.waiting import wait_until
 
 HOST, OUTSIDE, BEHIND = "10.251.1.1", "10.251.1.2", "10.251.2.2"
 _SERVE = "import socket; s = socket.create_server(('', 80)); print(flush=True)\nwhile 1: s.accept()"

@@ -24,7 +24,8 @@ from tests.integration.node.images import (
     docker_archive,
     make_layer,
 )
-from tests.integration.node.node import Node, wait_until
+from tests.integration.node.node import Node
+from tests.support.waiting import wait_until
 
 
 def _tar(*entries: tuple[str, bytes | str]) -> bytes:

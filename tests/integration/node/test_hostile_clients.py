@@ -14,7 +14,8 @@ import pytest
 from tests.integration.node.daemon_health import UnixConnection, assert_stays_healthy, connect
 from tests.integration.node.hijacked import HijackedClient
 from tests.integration.node.images import busybox_archive
-from tests.integration.node.node import Node, wait_until
+from tests.integration.node.node import Node
+from tests.support.waiting import wait_until
 
 CLIENTS = 20
 

@@ -22,8 +22,8 @@ from hypothesis import strategies as st
 from engine.adapters.images.overlayfs import OverlaySnapshotter
 from engine.ports.storage import Layer
 from skep.api.errors import InvalidArgument
-from tests.integration.node.node import wait_until
 from tests.support.examples import scaled
+from tests.support.waiting import wait_until
 
 PARENT = f"sha256:{'0' * 64}"
 

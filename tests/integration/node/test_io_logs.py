@@ -5,7 +5,8 @@ from __future__ import annotations
 import subprocess
 from pathlib import Path
 
-from tests.integration.node.node import Node, wait_until
+from tests.integration.node.node import Node
+from tests.support.waiting import wait_until
 
 
 def test_logs_separate_stdout_and_stderr(daemon: Node) -> None:

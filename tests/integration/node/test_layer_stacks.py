@@ -10,10 +10,10 @@ from pathlib import Path
 from hypothesis import HealthCheck, assume, example, given, settings
 from hypothesis import strategies as st
 
-from tests.integration.node.node import wait_until
 from tests.integration.node.test_images_unpack import entry, make_tar
 from tests.integration.node.test_implicit_directories import LayerStack
 from tests.support.examples import scaled
+from tests.support.waiting import wait_until
 
 PATHS = ("a", "b", "a/c", "a/b", "a/c/d", "b/c", "b/c/d/e")
 IMPLICIT_MODE = 0o755

@@ -12,8 +12,9 @@ import pytest
 
 from tests.integration.node.daemon_health import UnixConnection
 from tests.integration.node.hijacked import HijackedClient
-from tests.integration.node.node import Node, wait_until
+from tests.integration.node.node import Node
 from tests.integration.node.test_requests import SLEEPER, send_request
+from tests.support.waiting import wait_until
 
 
 def _create(daemon: Node, version: str = "1.56", **body: object) -> str:

@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.node.node import Node, wait_until
+from tests.integration.node.node import Node
+from tests.support.waiting import wait_until
 
 
 class SyslogServer:

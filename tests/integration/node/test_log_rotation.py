@@ -13,7 +13,8 @@ import pytest
 
 from engine.adapters.logs.log_rotator import DiskLogRotator
 from skep.api.errors import Internal
-from tests.integration.node.node import Node, wait_until
+from tests.integration.node.node import Node
+from tests.support.waiting import wait_until
 
 _ENDLESS = "i=0; while true; do i=$((i+1)); echo line $i; [ $((i % 20)) = 0 ] && usleep 1000; done"
 

@@ -11,7 +11,8 @@ from pathlib import Path
 import pytest
 
 from engine.adapters.runtime.pidfd import start_time
-from tests.integration.node.node import Node, wait_until
+from tests.integration.node.node import Node
+from tests.support.waiting import wait_until
 
 _COUNT = "i=0; while :; do i=$((i+1)); echo $i; usleep 1000; done"
 

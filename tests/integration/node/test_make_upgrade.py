@@ -18,9 +18,9 @@ import pytest
 from skep.api.formats import CLUSTER_SCHEMA
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.releases import FIRST_RELEASE, UpgradableHost, unpack_release
-from tests.integration.node.node import wait_until
 from tests.manual.pages import example
 from tests.support.certificates import make_certificates
+from tests.support.waiting import wait_until
 
 REPOSITORY = Path(__file__).parents[3]
 SOURCE = (

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.node.node import Node, answers_ping, wait_until
+from tests.integration.node.node import Node, answers_ping
+from tests.support.waiting import wait_until
 
 
 def _run_with_mount(node: Node, spec: str, script: str) -> str:

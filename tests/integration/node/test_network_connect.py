@@ -11,7 +11,8 @@ from urllib.request import urlopen
 
 import pytest
 
-from tests.integration.node.node import Node, wait_until
+from tests.integration.node.node import Node
+from tests.support.waiting import wait_until
 
 SLEEP = ("busybox", "sleep", "1000")
 WEB = ("busybox", "sh", "-c", "mkdir /w; echo hello > /w/index.html; httpd -f -h /w")

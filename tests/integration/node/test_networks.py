@@ -20,8 +20,8 @@ from engine.networks.publish import PublishingFailed
 from skep.api.errors import SkepError
 from skep.api.types.networks import NetworkCreateRequest, PortBinding
 from tests.integration.node.network_harness import NetworkHarness, create_harness, request, run
-from tests.integration.node.node import TIMEOUT_SCALE, wait_until
 from tests.support import xdist_worker
+from tests.support.waiting import TIMEOUT_SCALE, wait_until
 
 _PORT = xdist_worker.PORT
 _SERVER = """

@@ -20,7 +20,6 @@ from engine.overlay.networks import put_overlay
 from engine.ports.overlay import OverlayNamespaceSpec
 from skep.api.types.networks import NetworkCreateRequest
 from tests.integration.cluster.lan import run
-from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import (
     NET,
     OverlayNode,
@@ -35,6 +34,7 @@ from tests.integration.node.overlay_harness import (
     serve_name,
     two_nodes,
 )
+from tests.support.waiting import wait_until
 
 _NETLINK_NETFILTER, _GET_FLOWS = 12, 0x101
 DUAL = (("10.0.7.0/24", 4097), ("fd07::/64", 4098))

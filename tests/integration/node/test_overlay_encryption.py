@@ -19,7 +19,6 @@ from engine.overlay.doctor import diagnose
 from engine.overlay.encryption import set_keys
 from skep.api.types.overlay import OverlayKey
 from tests.integration.node.frame_kinds import unexpected_frames
-from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import (
     NET,
     OverlayNode,
@@ -33,6 +32,7 @@ from tests.integration.node.overlay_harness import (
     serve_name,
 )
 from tests.integration.node.packet_capture import capture_packets, needs_esp, needs_no_esp
+from tests.support.waiting import wait_until
 
 _UDP = 17
 _VNI = 4097

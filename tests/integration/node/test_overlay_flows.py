@@ -21,7 +21,6 @@ from engine.overlay.networks import put_overlay
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.overlay import OverlayService
 from tests.integration.cluster.lan import run
-from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import (
     NET,
     OverlayNode,
@@ -31,6 +30,7 @@ from tests.integration.node.overlay_harness import (
     overlay_nodes,
     serve_name,
 )
+from tests.support.waiting import wait_until
 
 VIP = "10.0.7.100"
 ADDRESSES = {"c": "10.0.7.2", "t1": "10.0.7.3", "t2": "10.0.7.4", "n1": "10.0.7.12"}

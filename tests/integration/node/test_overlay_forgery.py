@@ -13,7 +13,6 @@ from engine.core.networks.link_names import mac_from_ipv4
 from engine.overlay.doctor import diagnose
 from engine.overlay.networks import remove_overlay
 from skep.api.node_networks import PREDEFINED_NETWORK_IDS
-from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import (
     NET,
     OverlayNode,
@@ -21,6 +20,7 @@ from tests.integration.node.overlay_harness import (
     overlay_nodes,
     receive_datagrams,
 )
+from tests.support.waiting import wait_until
 
 _VNI, _PORT = 4097, 4789
 _UNPROTECTED = "containers can reach tunnels: tunnel_ports 4789 is missing"

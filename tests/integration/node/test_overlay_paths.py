@@ -27,7 +27,6 @@ from skep.process.clock import SystemClock
 from skep.process.tasks import cancel
 from tests.integration.cluster.lan import run
 from tests.integration.node.dns_client import resolve_addresses
-from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import (
     NET,
     OverlayNode,
@@ -44,6 +43,7 @@ from tests.integration.node.test_overlay_flows import (
     start_connect,
     try_receive,
 )
+from tests.support.waiting import wait_until
 
 VIP = "10.0.7.100"
 ADDRESSES = {"client": "10.0.7.2", "near": "10.0.7.3", "far": "10.0.7.4", "far2": "10.0.7.5"}

@@ -21,7 +21,6 @@ from engine.core.overlay.source_filter import derive_link_local
 from engine.overlay.doctor import diagnose
 from engine.overlay.networks import put_overlay
 from tests.integration.cluster.lan import run
-from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import (
     NET,
     OverlayNode,
@@ -32,6 +31,7 @@ from tests.integration.node.overlay_harness import (
     receive_datagrams,
     serve_name,
 )
+from tests.support.waiting import wait_until
 
 SUBNETS = ("10.0.7.0/24", 4097), ("fd07::/64", 4098)
 A, ATTACKER, B = ("10.0.7.2", "fd07::2"), ("10.0.7.9", "fd07::9"), ("10.0.7.3", "fd07::3")

@@ -26,7 +26,7 @@ from engine.core.runtime.users import ProcessUser
 from engine.ports.runtime import ExecSpec, MonitoredProcess, MonitorSpec
 from engine.settings import LiveSettings, RuntimeBinary, Settings
 from skep.api.types.containers import ContainerConfig, HostConfig
-from tests.integration.node.node import TIMEOUT_SCALE
+from tests.support.waiting import TIMEOUT_SCALE
 
 pytestmark = [
     pytest.mark.skipif(os.geteuid() != 0, reason="containers need root"),

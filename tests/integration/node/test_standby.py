@@ -14,8 +14,9 @@ from tests.integration.node.dns_client import (
     run_upstream_server,
 )
 from tests.integration.node.network_harness import run
-from tests.integration.node.node import Node, wait_until
+from tests.integration.node.node import Node
 from tests.integration.node.standby import find_standby
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import stat
 import tempfile
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
@@ -40,19 +40,13 @@ from tests.fakes.overlay_plane import idle_overlays
 from tests.fakes.task_sockets import FakeTaskSockets
 from tests.integration.node.image_store import stream_chunks
 from tests.integration.node.images import ImageFile, busybox_archive, make_layer
-from tests.integration.node.node import TIMEOUT_SCALE, Node
+from tests.integration.node.node import Node
 from tests.integration.node.registry import BINARY, run_registry
+from tests.support.waiting import until
 
 SPEC = ContainerSpec(Image="busybox", Command=["sleep", "1000"], StopGracePeriod=0)
 TASK = AssignedTask(ID="t", ServiceName="web", Slot=1, NodeID="n")
 NAME = "web.1.t"
-
-
-async def until(condition: Callable[[], bool]) -> None:
-    """Wait until the condition holds."""
-    async with asyncio.timeout(20 * TIMEOUT_SCALE):
-        while not condition():  # noqa: ASYNC110 - there is no event to wait for
-            await asyncio.sleep(0.005)
 
 
 class WorkerHarness:

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.node.node import Node, wait_until
+from tests.integration.node.node import Node
+from tests.support.waiting import wait_until
 
 # The Ryuk reaper image would have to be pulled, so these tests clean up themselves.
 os.environ.setdefault("TESTCONTAINERS_RYUK_DISABLED", "true")

@@ -13,11 +13,12 @@ import pytest
 
 from tests.integration.node.conftest import new_node
 from tests.integration.node.images import busybox_archive
-from tests.integration.node.node import Node, wait_until
+from tests.integration.node.node import Node
 from tests.integration.node.terminal import Terminal
 from tests.support.certificates import make_certificates
 from tests.support.docker_plugins import CONFIGS, needs_plugins
 from tests.support.ports import free_port
+from tests.support.waiting import wait_until
 
 
 class TlsDaemon:

@@ -26,9 +26,10 @@ from tests.integration.node.images import (
     busybox_layer,
     docker_archive,
 )
-from tests.integration.node.node import Node, wait_until
+from tests.integration.node.node import Node
 from tests.integration.node.subordinate_ids import SubordinateIds, assign_subordinate_ids
 from tests.support.docker_plugins import CONFIGS, needs_plugins
+from tests.support.waiting import wait_until
 
 _SLEEP = ("busybox", "sleep", "1000")
 _WWW = 33

@@ -24,10 +24,10 @@ from skep.api.types.logins import CertificateRequest
 from skep.api.types.providers import Provider
 from skep.client.oidc.id_token import IdTokenOptions, prepare_login
 from skep.process.clock import SystemClock
-from tests.integration.node.node import wait_until
 from tests.oidc.browser import log_in
 from tests.oidc.keycloak import Keycloak
 from tests.oidc.servers import IssuerServer, PersonProvider, ThinTokenProvider, run_issuer
+from tests.support.waiting import wait_until
 
 REQUEST = CertificateRequest(CSR="a signing request")
 _OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))

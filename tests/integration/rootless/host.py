@@ -11,10 +11,11 @@ from pathlib import Path
 import pytest
 
 from tests.integration.node.images import BUSYBOX, busybox_archive
-from tests.integration.node.node import TIMEOUT_SCALE, answers_ping, wait_until
+from tests.integration.node.node import answers_ping
 from tests.integration.rootless import host_init
 from tests.integration.rootless.host_init import UID, USER
 from tests.support import docker_plugins
+from tests.support.waiting import TIMEOUT_SCALE, wait_until
 
 RUNTIME_DIR = f"/run/user/{UID}"
 SUPERVISOR = f"$(cat {RUNTIME_DIR}/skep-rootless/pid)"

@@ -13,8 +13,9 @@ from typing import IO
 import pytest
 
 from tests.integration.node.conftest import new_node, with_busybox
-from tests.integration.node.node import TIMEOUT_SCALE, Node
+from tests.integration.node.node import Node
 from tests.support.docker_plugins import CONFIGS
+from tests.support.waiting import TIMEOUT_SCALE
 
 _STEP_PREFIX = re.compile(r"^\[[^]]*[0-9]+/[0-9]+\] ")
 

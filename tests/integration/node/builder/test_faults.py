@@ -25,7 +25,7 @@ from tests.integration.node.builder.harness import (
     start_builder,
 )
 from tests.integration.node.network_harness import run
-from tests.integration.node.node import TIMEOUT_SCALE
+from tests.support.waiting import TIMEOUT_SCALE
 
 
 def find_leaks(harness: BuildHarness) -> dict[str, list[str]]:

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from tests.integration.node.builder.conftest import Project
-from tests.integration.node.node import wait_until
 from tests.support.docker_plugins import needs_plugins
+from tests.support.waiting import wait_until
 
 pytestmark = needs_plugins
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import shutil
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import suppress
 from pathlib import Path
 
@@ -29,7 +29,7 @@ from engine.settings import RuntimeBinary
 from skep.api.errors import SkepError
 from skep.process.tasks import cancel
 from tests.integration.node.builder.harness import CONTEXT, BuildHarness, running_builder
-from tests.integration.node.node import TIMEOUT_SCALE
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -48,13 +48,6 @@ async def harness(shared_harness: BuildHarness, tmp_path: Path) -> AsyncIterator
     yield shared_harness
     leaks = {name: resources for name, resources in shared_harness.leftovers().items() if resources}
     assert {} == leaks
-
-
-async def until(condition: Callable[[], bool]) -> None:
-    """Wait until the condition holds."""
-    async with asyncio.timeout(30 * TIMEOUT_SCALE):
-        while not condition():  # noqa: ASYNC110 - there is no event to wait for
-            await asyncio.sleep(0.005)
 
 
 async def test_run_layer_contains_only_the_files_that_the_command_wrote(

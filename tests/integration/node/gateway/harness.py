@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import inspect
 import json
 import os
 import re
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
 from typing import Any
@@ -22,6 +21,7 @@ from engine.gateway.haproxy.runtime_api import RuntimeApi
 from skep.api.types.gateway import HttpRoute, RequestCount, Side
 from skep.process.clock import SystemClock
 from tests.integration.node.network_harness import run
+from tests.support.waiting import until
 
 GATEWAY = "127.0.0.1"
 TASK_PORT = 8000
@@ -39,16 +39,6 @@ def enter_new_namespace(path: Path) -> Iterator[None]:
         netns.enter_network(Path(f"/proc/self/fd/{original}"))
         os.close(original)
         netns.unpin_namespace(path)
-
-
-async def until(condition: Callable[[], Any]) -> None:
-    """Wait until a function, plain or async, returns a true value."""
-    async with asyncio.timeout(60):
-        while True:
-            result = condition()
-            if await result if inspect.isawaitable(result) else result:
-                return
-            await asyncio.sleep(0.01)
 
 
 class SkippingClock(SystemClock):

@@ -10,7 +10,8 @@ from engine.gateway.core.haproxy import rules
 from engine.gateway.core.haproxy.config import LOG
 from engine.gateway.core.haproxy.slots import INITIAL_POOL_SIZE
 from skep.api.types.gateway import HostRule, RequestField, ServiceRequests, Split
-from tests.integration.node.gateway.harness import GATEWAY, GatewayHarness, raw_request, until
+from tests.integration.node.gateway.harness import GATEWAY, GatewayHarness, raw_request
+from tests.support.waiting import until
 
 AT_ZERO = {"is_counted": True, "waits_for_task": True, "hosts": (HostRule(name="shop.test"),)}
 SPLIT = Split(period="1", share=0)

@@ -10,7 +10,8 @@ import pytest
 from aiohttp import ClientError
 
 from skep.api.types.gateway import Side, Split
-from tests.integration.node.gateway.harness import GATEWAY, GatewayHarness, until
+from tests.integration.node.gateway.harness import GATEWAY, GatewayHarness
+from tests.support.waiting import until
 
 
 def canary(share: int, task: str = "new") -> Split:

@@ -13,7 +13,8 @@ from structlog.testing import capture_logs
 from engine.gateway.core.haproxy import silence
 from engine.gateway.haproxy.dead_connections import watch_without_daemon
 from skep.process.tasks import cancel
-from tests.integration.node.gateway.harness import GatewayHarness, new_client, steady_load, until
+from tests.integration.node.gateway.harness import GatewayHarness, new_client, steady_load
+from tests.support.waiting import until
 
 
 async def send(harness: GatewayHarness, method: str, path: str, body: bytes | None = None) -> str:

@@ -21,18 +21,13 @@ from engine.gateway.haproxy.runtime_api import RuntimeApi
 from skep.api.errors import Internal, Unsupported
 from skep.api.types.gateway import HostRule, Split
 from skep.process.clock import SystemClock
-from tests.integration.node.gateway.harness import (
-    GATEWAY,
-    GatewayHarness,
-    raw_request,
-    steady_load,
-    until,
-)
+from tests.integration.node.gateway.harness import GATEWAY, GatewayHarness, raw_request, steady_load
 from tests.integration.node.gateway.tls import (
     new_certificate,
     served_certificate,
     without_verification,
 )
+from tests.support.waiting import until
 
 HALF = Split(period="p", share=50, canaries=("new",))
 

@@ -15,9 +15,10 @@ from aiohttp import ClientError
 from h2 import events
 
 from skep.api.types.gateway import HostRule, RequestCount, RequestField, Side, Split, TaskProtocol
-from tests.integration.node.gateway.harness import GATEWAY, TASK_PORT, GatewayHarness, until
+from tests.integration.node.gateway.harness import GATEWAY, TASK_PORT, GatewayHarness
 from tests.integration.node.gateway.http2 import Http2Client, serve_http2
 from tests.integration.node.gateway.tls import new_certificate, without_verification
+from tests.support.waiting import until
 
 PEER = (sys.executable, Path(__file__).with_name("grpc_peer.py"))
 PIPE = asyncio.subprocess.PIPE

@@ -11,7 +11,8 @@ from aiohttp import ClientError
 from msgspec.structs import replace
 
 from skep.api.types.gateway import HostRule, Split, streams_marker
-from tests.integration.node.gateway.harness import GatewayHarness, raw_request, steady_load, until
+from tests.integration.node.gateway.harness import GatewayHarness, raw_request, steady_load
+from tests.support.waiting import until
 
 FORGED = {
     "Forwarded": "for=9.9.9.9",

@@ -16,10 +16,10 @@ from skep.api.types.containers import (
     VolumeDriverConfig,
     VolumeOptions,
 )
-from tests.fakes.node import Machine, settled
+from tests.fakes.node import Machine
 from tests.fakes.plugins import FakePlugins
-from tests.fakes.small_cluster import until
 from tests.fakes.volume_plugin import FakeVolumePlugin
+from tests.support.waiting import run_ready_tasks, until
 from tests.unit.engine.containers.test_restore import boot_daemon
 
 
@@ -59,7 +59,7 @@ async def test_hanging_plugin_delays_only_its_own_tasks(daemon, method):
 
         await run_task(executor, "web", HostConfig())
         await run_task(executor, "cache", with_volume("cache", "san"))
-        await settled()
+        await run_ready_tasks()
 
         running = [record.name for record in daemon.env.store.all() if record.state.is_running]
         assert sorted(running) == ["cache", "web"]

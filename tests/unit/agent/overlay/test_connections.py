@@ -9,7 +9,7 @@ from skep.api.types.connections import ConnectionCount
 from tests.fakes.clock import FakeClock
 from tests.fakes.dispatchers import FakeManager
 from tests.fakes.overlay_plane import FakeOverlayPlane
-from tests.unit.agent.waiting import until
+from tests.support.waiting import until
 
 
 async def test_connections_are_counted_for_the_services_that_heartbeats_name() -> None:

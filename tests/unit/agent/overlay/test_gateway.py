@@ -4,8 +4,8 @@ import asyncio
 
 from skep.api.errors import Unavailable, Unsupported
 from skep.api.types.gateway import GatewayReport
+from tests.support.waiting import until
 from tests.unit.agent.overlay.test_sync import OverlayHarness, full_update
-from tests.unit.agent.waiting import until
 
 
 async def pass_time(harness, seconds):

@@ -22,7 +22,7 @@ from skep.api.types.overlay import (
 from tests.fakes.clock import FakeClock
 from tests.fakes.dispatchers import FakeManager
 from tests.fakes.overlay_plane import FakeOverlayPlane
-from tests.unit.agent.waiting import until
+from tests.support.waiting import until
 
 
 def network(network_id: str) -> ClusterNetwork:

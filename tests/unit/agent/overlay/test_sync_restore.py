@@ -23,8 +23,8 @@ from skep.api.types.overlay import (
     TargetsChange,
 )
 from skep.process.tasks import cancel
+from tests.support.waiting import until
 from tests.unit.agent.overlay.test_sync import OverlayHarness, full_update
-from tests.unit.agent.waiting import until
 
 CERTIFICATE = HostCertificate(names=("shop.test",), pem=b"the private key")
 WEB = OverlayService(

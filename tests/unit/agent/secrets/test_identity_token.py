@@ -11,9 +11,9 @@ from agent.ports.task_records import TaskRecord
 from skep.api.errors import Forbidden, SkepError, Unavailable
 from skep.api.labels.identity_token import AUDIENCE, FILE, LIFETIME
 from skep.api.types.tasks import TaskState, TaskStatus
+from tests.support.waiting import until
 from tests.unit.agent.secrets.test_reloader import advance_until, restart_daemon
 from tests.unit.agent.tasks.test_worker import TASK, WorkerHarness
-from tests.unit.agent.waiting import until
 
 LABELLED = replace(TASK, ServiceLabels={AUDIENCE: "cloud", FILE: "jwt", LIFETIME: "1000s"})
 

@@ -15,8 +15,8 @@ from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.objects import Driver
 from skep.api.types.secrets import FileTarget, SecretReference
 from skep.api.types.tasks import ReloadStatus, TaskSpec, TaskState, TaskStatus
+from tests.support.waiting import until
 from tests.unit.agent.tasks.test_worker import TASK, WorkerHarness
-from tests.unit.agent.waiting import until
 
 SIGNAL = {MODE_LABEL: "signal"}
 

@@ -29,8 +29,8 @@ from tests.fakes.node_file import FakeNodeFile
 from tests.fakes.overlay_plane import idle_overlays
 from tests.fakes.relays import FakeRelays
 from tests.fakes.workers import follow_no_events, idle_worker, serve_idle_tunnel
+from tests.support.waiting import until
 from tests.unit.agent.swarm.harness import no_host_networks
-from tests.unit.agent.waiting import until
 
 ADDRESSES = NodeAddresses("0.0.0.0:2377", "10.0.0.9:2377", "", "10.0.0.9")
 REMOTE = "10.0.0.1:2377"

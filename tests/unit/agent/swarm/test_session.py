@@ -19,7 +19,7 @@ from skep.process.notifier import Notifier
 from tests.fakes.clock import FakeClock
 from tests.fakes.dispatchers import FakeDispatchers, FakeManager, session_message
 from tests.fakes.relays import FakeRelays
-from tests.unit.agent.waiting import until
+from tests.support.waiting import run_ready_tasks, until
 
 ONE, TWO = "10.0.0.1:2377", "10.0.0.2:2377"
 BOTH = (("m1", ONE), ("m2", TWO))
@@ -213,15 +213,10 @@ async def test_reconnect_backoff_grows(harness: SessionHarness) -> None:
         await until(lambda n=count: len(harness.losses) == n)  # type: ignore[misc] # bound
 
 
-async def _let_run() -> None:
-    for _ in range(50):
-        await asyncio.sleep(0)
-
-
 async def _advance(harness: SessionHarness, seconds: float) -> None:
-    await _let_run()
+    await run_ready_tasks()
     harness.clock.advance(seconds)
-    await _let_run()
+    await run_ready_tasks()
 
 
 async def test_failing_managers_are_tried_in_turn(harness: SessionHarness) -> None:

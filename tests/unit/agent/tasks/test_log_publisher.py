@@ -17,8 +17,8 @@ from skep.api.types.logs import LIVE_WATERMARK_NS, LogOptions, LogPosition
 from skep.api.types.tasks import TaskState, TaskStatus
 from skep.process.notifier import Notifier
 from tests.fakes.dispatchers import FakeManager
-from tests.fakes.small_cluster import until
 from tests.fakes.task_logs import FakeTaskLogs
+from tests.support.waiting import until
 
 
 class PublisherHarness:

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 
 from agent.tasks.reporter import Reporter
 from skep.api.types.tasks import TaskState, TaskStatus
-from tests.unit.agent.waiting import until
+from tests.support.waiting import until
 
 
 class SizeCheckingDispatcher:

@@ -38,7 +38,7 @@ from tests.fakes.task_files import FakeTaskFiles
 from tests.fakes.task_logs import FakeTaskLogs
 from tests.fakes.task_records import FakeTaskRecords
 from tests.fakes.task_sockets import FakeTaskSockets
-from tests.unit.agent.waiting import until
+from tests.support.waiting import until
 
 SPEC = TaskSpec(ContainerSpec=ContainerSpec(Image="busybox"))
 TASK = AssignedTask(ID="t", ServiceName="web", Slot=1, NodeID="n", Spec=SPEC, RegistryAuth="auth")

@@ -9,8 +9,8 @@ from skep.api.access.principal import Principal, PrincipalKind
 from skep.api.labels.host_access import PRIVILEGED
 from skep.api.labels.limited_socket import ROLE
 from skep.api.types.tasks import TaskState
+from tests.support.waiting import until
 from tests.unit.agent.tasks.test_worker import NAME, TASK, WorkerHarness
-from tests.unit.agent.waiting import until
 
 WITH_SOCKET = replace(TASK, ServiceLabels={ROLE: "viewer"}, Owner="shop")
 PRINCIPAL = Principal(PrincipalKind.SERVICE, "web", role="viewer", scope="stack:shop")

@@ -9,8 +9,8 @@ from msgspec.structs import replace
 from engine.core.runtime.mount_points import HiddenFile
 from skep.api.types.assignments import Confinement
 from skep.api.types.containers import Mount, Ulimit
-from tests.fakes.node import settled
 from tests.fakes.node_api import STACK_LABEL, NodeApi
+from tests.support.waiting import run_ready_tasks
 from tests.unit.engine.access.harness import BIND_OPTIONS, add_image, create_task
 
 BIND_VOLUME = {
@@ -218,7 +218,7 @@ async def test_volume_that_another_scope_creates_meanwhile_is_refused(api):
         refusal = asyncio.create_task(
             api.refuse_container("alice", HostConfig={"Binds": ["ledger:/d"]})
         )
-        await settled()
+        await run_ready_tasks()
         assert not refusal.done()
     await volume
 

@@ -3,8 +3,8 @@
 import pytest
 
 from tests.fakes.cluster import FakeAttachments
-from tests.fakes.node import settled
 from tests.fakes.node_api import NodeApi
+from tests.support.waiting import run_ready_tasks
 
 CREATE = "POST /networks/create"
 
@@ -195,13 +195,13 @@ async def test_restart_policy_waits_for_the_policy_and_is_confined(api):
     host_config = {"NetworkMode": "front", "RestartPolicy": {"Name": "always"}}
     app_id = await api.run("alice", "app", HostConfig=host_config)
     await api.call("alice", "POST /containers/app/stop")
-    await settled()
+    await run_ready_tasks()
     await api.call("alice", "DELETE /networks/front")
     await api.call("bob", CREATE, {"Name": "front"})
     await api.daemon.kill()
 
     restarted = await NodeApi.boot(api.daemon.machine)
-    await settled()
+    await run_ready_tasks()
 
     assert "'use network'" in restarted.env.store.get(app_id).state.error
     await restarted.daemon.kill()

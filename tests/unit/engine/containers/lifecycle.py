@@ -6,7 +6,8 @@ from engine.containers.create import create
 from engine.containers.start import start
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.types.containers import ContainerCreateRequest, HostConfig
-from tests.fakes.node import Daemon, settled
+from tests.fakes.node import Daemon
+from tests.support.waiting import run_ready_tasks
 
 VOLUMES = HostConfig(Binds=["named:/n", "/anonymous"])
 
@@ -21,11 +22,11 @@ async def run_container(daemon: Daemon, host: HostConfig | None = None, name: st
     """Create and start a container, and let its background tasks run."""
     container_id = await create_container(daemon, host, name)
     await start(daemon.env, container_id)
-    await settled()
+    await run_ready_tasks()
     return container_id
 
 
 async def exit_container(daemon: Daemon, container_id: str, code: int = 0) -> None:
     """Make the container's process exit, and let the daemon handle the exit."""
     daemon.monitor.end(container_id, code)
-    await settled()
+    await run_ready_tasks()

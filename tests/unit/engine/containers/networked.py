@@ -11,7 +11,8 @@ from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.types.containers import ContainerCreateRequest
 from skep.api.types.networks import NetworkConnectRequest, NetworkCreateRequest
 from tests.fakes.cluster import SHOP, FakeAttachments
-from tests.fakes.node import Daemon, Machine, settled
+from tests.fakes.node import Daemon, Machine
+from tests.support.waiting import run_ready_tasks
 
 # Crash after this many effects. The highest values fall after connect and disconnect complete.
 CRASH_POINTS = range(14)
@@ -32,7 +33,7 @@ async def run_on_networks(machine: Machine, *networks: str) -> tuple[Daemon, str
     request = ContainerCreateRequest(Image="busybox")
     container_id = (await create(daemon.env, request, "box", admission=UNRESTRICTED)).Id
     await start(daemon.env, container_id)
-    await settled()
+    await run_ready_tasks()
     for name in networks:
         await connect(daemon.env, name, NetworkConnectRequest(Container=container_id))
     return daemon, container_id

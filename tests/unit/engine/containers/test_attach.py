@@ -15,7 +15,7 @@ from skep.api.types.containers import ContainerConfig
 from tests.fakes.client import FakeClient
 from tests.fakes.container_io import CONTAINER_ID, ContainerHarness
 from tests.fakes.monitor_stream import FakeMonitorStream
-from tests.fakes.node import settled
+from tests.support.waiting import run_ready_tasks
 
 ALL = AttachQuery(stream=True, stdin=True, stdout=True, stderr=True)
 INTERACTIVE = ContainerConfig(Tty=True, OpenStdin=True)
@@ -197,7 +197,7 @@ async def test_stream_ends_only_after_the_exit_is_recorded(harness: ContainerHar
     serving = await start_attach(harness, ALL, FakeClient())
 
     harness.monitor.streams[harness.bundle][0].end()
-    await settled()
+    await run_ready_tasks()
     has_ended_early = serving.done()
     harness.exit()
     await serving

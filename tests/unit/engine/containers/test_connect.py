@@ -14,7 +14,8 @@ from engine.containers.stop import stop
 from engine.networks.create import create as create_network
 from skep.api.errors import Internal, SkepError
 from skep.api.types.networks import NetworkConnectRequest, NetworkCreateRequest
-from tests.fakes.node import Machine, settled
+from tests.fakes.node import Machine
+from tests.support.waiting import run_ready_tasks
 from tests.unit.engine.containers.networked import (
     CRASH_POINTS,
     boot_daemon,
@@ -42,7 +43,7 @@ async def test_connect_is_atomic_across_a_daemon_crash(crash_point: int, to: str
     machine.effects_left = None
 
     second = await boot_daemon(machine)
-    await settled()
+    await run_ready_tasks()
 
     networks = networks_of(second, container_id)
     assert networks == {"bridge", "one", to} if acknowledged else {"bridge", "one"} <= networks
@@ -89,8 +90,8 @@ async def test_network_may_be_named_like_another_networks_id() -> None:
 
     assert {"bridge", other.Id, "one"} == networks_of(daemon, container_id)
     await stop(daemon.env, container_id, timeout_s=0)
-    await settled()
+    await run_ready_tasks()
     await start(daemon.env, container_id)
-    await settled()
+    await run_ready_tasks()
     assert {"bridge", other.Id, "one"} == networks_of(daemon, container_id)
     await daemon.kill()

@@ -22,7 +22,8 @@ from skep.api.errors import SkepError
 from skep.api.types.containers import ContainerConfig, ContainerCreateRequest, HostConfig
 from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings, NetworkCreateRequest
 from skep.api.types.update import ContainerUpdateRequest
-from tests.fakes.node import Daemon, Machine, settled
+from tests.fakes.node import Daemon, Machine
+from tests.support.waiting import run_ready_tasks
 from tests.unit.engine.containers.lifecycle import run_container
 from tests.unit.engine.containers.networked import boot_daemon, join_cluster
 
@@ -152,7 +153,7 @@ async def observe(mode: str, request: Mapping[str, Any]) -> tuple[str, str]:
             admission=UNRESTRICTED,
         )
         await start(daemon.env, response.Id)
-        await settled()
+        await run_ready_tasks()
     finally:
         await daemon.kill()
     store = daemon.env.networks.store

@@ -8,7 +8,8 @@ from engine.containers.connect import connect
 from engine.containers.disconnect import disconnect
 from skep.api.errors import SkepError
 from skep.api.types.networks import NetworkConnectRequest, NetworkDisconnectRequest
-from tests.fakes.node import Machine, settled
+from tests.fakes.node import Machine
+from tests.support.waiting import run_ready_tasks
 from tests.unit.engine.containers.networked import (
     CRASH_POINTS,
     boot_daemon,
@@ -37,7 +38,7 @@ async def test_disconnect_is_atomic_across_a_daemon_crash(crash_point: int, off:
     machine.effects_left = None
 
     second = await boot_daemon(machine)
-    await settled()
+    await run_ready_tasks()
 
     networks = networks_of(second, container_id)
     assert networks == {"bridge", "one"} if acknowledged else {"bridge", "one"} <= networks

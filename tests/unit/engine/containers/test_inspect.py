@@ -8,7 +8,8 @@ import pytest
 
 from engine.containers.inspect import inspect
 from engine.containers.start import start
-from tests.fakes.node import IMAGE, Daemon, settled
+from tests.fakes.node import IMAGE, Daemon
+from tests.support.waiting import run_ready_tasks
 from tests.unit.engine.containers.lifecycle import create_container, run_container
 
 
@@ -38,7 +39,7 @@ async def test_inspect_waits_for_a_start_whose_cgroup_exists(
     starting = asyncio.create_task(start(daemon.env, container_id))
     await is_created.wait()
     inspecting = asyncio.create_task(inspect(daemon.env, container_id))
-    await settled()
+    await run_ready_tasks()
     may_start.set()
 
     assert (await inspecting).State.Status == "running"

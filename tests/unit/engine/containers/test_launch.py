@@ -14,7 +14,8 @@ from engine.settings import Settings
 from skep.api.errors import Internal
 from skep.api.types.containers import HostConfig
 from skep.api.types.networks import EndpointSettings
-from tests.fakes.node import Daemon, Machine, settled
+from tests.fakes.node import Daemon, Machine
+from tests.support.waiting import run_ready_tasks
 from tests.unit.engine.containers.lifecycle import (
     VOLUMES,
     create_container,
@@ -63,7 +64,7 @@ async def test_cancelled_start_is_rolled_back(daemon: Daemon, iterations: int) -
 
     starting.cancel()
     await asyncio.gather(starting, return_exceptions=True)
-    await settled()
+    await run_ready_tasks()
 
     if not starting.cancelled():
         await exit_container(daemon, container_id)
@@ -86,7 +87,7 @@ async def test_exit_is_noticed_after_a_start_that_ends_while_it_saves_the_record
     with pytest.raises(type(error)):
         await start(daemon.env, container_id)
     monkeypatch.undo()
-    await settled()
+    await run_ready_tasks()
     await exit_container(daemon, container_id)
 
     assert daemon.store.get(container_id).state.status is Status.EXITED
@@ -112,7 +113,7 @@ async def test_a_failed_start_of_an_auto_remove_container_removes_it(daemon: Dae
     with pytest.raises(RuntimeFailed):
         await start(daemon.env, container_id)
     response = await removed()
-    await settled()
+    await run_ready_tasks()
 
     assert 127 == response.StatusCode
     assert daemon.machine.held == set()
@@ -124,7 +125,7 @@ async def test_bridge_none_leaves_only_loopback() -> None:
     await daemon.boot()
     try:
         container_id = await run_container(daemon)
-        await settled()
+        await run_ready_tasks()
         sandbox = daemon.env.networks.store.sandbox(container_id)
 
         assert sandbox is not None

@@ -7,13 +7,14 @@ import pytest
 from engine.containers.remove import CannotRemove, remove
 from engine.core.containers.container_state import Status
 from skep.api.errors import Internal, NoSuchContainer
-from tests.fakes.node import Daemon, settled
+from tests.fakes.node import Daemon
+from tests.support.waiting import run_ready_tasks
 from tests.unit.engine.containers.lifecycle import create_container, run_container
 
 
 async def test_removing_a_running_container_needs_force(daemon: Daemon) -> None:
     container_id = await run_container(daemon)
-    await settled()
+    await run_ready_tasks()
 
     with pytest.raises(CannotRemove) as raised:
         await remove(daemon.env, container_id)

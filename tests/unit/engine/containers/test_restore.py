@@ -14,7 +14,8 @@ from engine.overlay.networks import put_overlay
 from engine.settings import Settings
 from skep.api.types.containers import HostConfig, RestartPolicy
 from tests.fakes.cluster import SHOP, FakeAttachments
-from tests.fakes.node import Daemon, Machine, settled
+from tests.fakes.node import Daemon, Machine
+from tests.support.waiting import run_ready_tasks
 from tests.unit.engine.containers.lifecycle import exit_container, run_container
 
 
@@ -33,10 +34,10 @@ async def test_a_running_container_is_adopted() -> None:
     await first.kill()
 
     second = await boot_daemon(machine)
-    await settled()
+    await run_ready_tasks()
     adopted = second.store.get(container_id).state
     second.monitor.end(container_id, 4)
-    await settled()
+    await run_ready_tasks()
 
     assert Status.RUNNING is adopted.status
     assert (Status.EXITED, 4) == (
@@ -56,7 +57,7 @@ async def test_a_full_disk_does_not_keep_the_daemon_from_starting() -> None:
     machine.records.is_failing = True
 
     second = await boot_daemon(machine)
-    await settled()
+    await run_ready_tasks()
 
     state = second.store.get(container_id).state
     assert (Status.EXITED, 23) == (state.status, state.exit_code)
@@ -73,7 +74,7 @@ async def test_exit_during_downtime_is_recorded(code: int | None, expected: int)
     Daemon(machine).monitor.end(container_id, code)
 
     second = await boot_daemon(machine)
-    await settled()
+    await run_ready_tasks()
 
     assert expected == second.store.get(container_id).state.exit_code
     assert machine.keys("mount") | machine.keys("bundle") | machine.keys("netns") == set()
@@ -88,7 +89,7 @@ async def test_exit_during_downtime_triggers_auto_remove() -> None:
     Daemon(machine).monitor.end(container_id, 0)
 
     second = await boot_daemon(machine)
-    await settled()
+    await run_ready_tasks()
 
     assert second.store.all() == []
     assert machine.held == set()
@@ -112,7 +113,7 @@ async def test_restart_policies_apply_at_boot(policy: str, stopped: bool, runs: 
     between = machine.processes
 
     second = await boot_daemon(machine)
-    await settled()
+    await run_ready_tasks()
 
     assert {} == between or runs
     assert runs == second.store.get(container_id).state.is_running
@@ -207,13 +208,13 @@ async def test_container_on_an_overlay_network_starts_once_managers_are_reachabl
     machine.processes.clear()
 
     second = await boot_daemon(machine)
-    await settled()
+    await run_ready_tasks()
     machine.clock.advance(2)
-    await settled()
+    await run_ready_tasks()
     without = second.store.get(container_id).state.status
     second.overlay.state.attachments = FakeAttachments(second)
     machine.clock.advance(2)
-    await settled()
+    await run_ready_tasks()
 
     assert Status.EXITED == without
     assert second.store.get(container_id).state.is_running
@@ -226,7 +227,7 @@ async def test_disabled_default_bridge_is_removed_once_unused() -> None:
     first = Daemon(machine)
     await first.boot()
     container_id = await run_container(first)
-    await settled()
+    await run_ready_tasks()
     await first.kill()
 
     second = Daemon(machine, Settings(bridge="none"))
@@ -253,7 +254,7 @@ async def test_interrupted_removal_keeps_an_anonymous_volume_of_another_containe
     machine.records.documents["container", guest_id] = msgspec.json.encode(guest)
 
     second = await boot_daemon(machine)
-    await settled()
+    await run_ready_tasks()
 
     assert machine.disk.present == {guest.mounts[0].volume}
     await second.kill()

@@ -8,7 +8,8 @@ from engine.containers.stop import stop
 from engine.core.containers.container_state import Status
 from skep.api.errors import NotModified
 from skep.api.types.containers import HostConfig, RestartPolicy
-from tests.fakes.node import Daemon, settled
+from tests.fakes.node import Daemon
+from tests.support.waiting import run_ready_tasks
 from tests.unit.engine.containers.lifecycle import create_container, exit_container, run_container
 
 
@@ -16,7 +17,7 @@ async def test_stop_sends_sigterm_then_sigkill(daemon: Daemon) -> None:
     """A process that ignores TERM gets KILL after the timeout."""
     container_id = await run_container(daemon)
     daemon.runtime.fatal_signals = {9}
-    await settled()
+    await run_ready_tasks()
 
     await stop(daemon.env, container_id, timeout_s=0)
 
@@ -38,6 +39,6 @@ async def test_stop_during_back_off_cancels_the_restart(daemon: Daemon) -> None:
 
     await stop(daemon.env, container_id)
     daemon.machine.clock.advance(100)
-    await settled()
+    await run_ready_tasks()
 
     assert Status.EXITED is daemon.store.get(container_id).state.status

@@ -8,7 +8,8 @@ from engine.containers.remove import remove
 from engine.containers.wait import wait
 from engine.core.containers.container_state import Status
 from skep.api.types.containers import HostConfig, RestartPolicy
-from tests.fakes.node import Daemon, settled
+from tests.fakes.node import Daemon
+from tests.support.waiting import run_ready_tasks
 from tests.unit.engine.containers.lifecycle import (
     VOLUMES,
     create_container,
@@ -37,7 +38,7 @@ async def test_auto_remove_reports_the_exit_code_and_frees_the_name(daemon: Daem
     """When a waiter sees the removal, the name is free and the anonymous volume is gone."""
     container_id = await run_container(daemon, HostConfig(AutoRemove=True, Binds=["/v"]))
     removed = asyncio.ensure_future(wait(daemon.env, container_id, "removed")())
-    await settled()
+    await run_ready_tasks()
     daemon.monitor.end(container_id, 5)
 
     response = await removed
@@ -65,7 +66,7 @@ async def test_restart_policy_restarts_after_the_back_off(daemon: Daemon) -> Non
     await exit_container(daemon, container_id, 1)
     between = daemon.store.get(container_id).state.status
     daemon.machine.clock.advance(0.2)
-    await settled()
+    await run_ready_tasks()
     again = daemon.store.get(container_id)
     await exit_container(daemon, container_id, 1)
 
@@ -79,7 +80,7 @@ async def test_each_oom_is_reported_while_the_container_runs(daemon: Daemon) -> 
 
     for _ in range(2):
         daemon.monitor.run_out_of_memory(container_id)
-        await settled()
+        await run_ready_tasks()
     state = daemon.store.get(container_id).state
     await exit_container(daemon, container_id, 0)
 
@@ -90,7 +91,7 @@ async def test_each_oom_is_reported_while_the_container_runs(daemon: Daemon) -> 
 
 async def test_oom_that_ends_the_container_is_reported_once_before_the_exit(daemon: Daemon) -> None:
     container_id = await run_container(daemon)
-    await settled()
+    await run_ready_tasks()
 
     daemon.monitor.run_out_of_memory(container_id)
     await exit_container(daemon, container_id, 137)
@@ -100,7 +101,7 @@ async def test_oom_that_ends_the_container_is_reported_once_before_the_exit(daem
 
 async def test_oom_while_the_daemon_was_down_is_reported_once(daemon: Daemon) -> None:
     container_id = await run_container(daemon)
-    await settled()
+    await run_ready_tasks()
     await daemon.kill()
     daemon.monitor.run_out_of_memory(container_id)
 
@@ -108,7 +109,7 @@ async def test_oom_while_the_daemon_was_down_is_reported_once(daemon: Daemon) ->
     for _ in range(2):
         restarted = Daemon(daemon.machine)
         await restarted.boot()
-        await settled()
+        await run_ready_tasks()
         await restarted.kill()
         actions.append(restarted.actions())
 

@@ -20,7 +20,8 @@ from skep.api.errors import Internal
 from skep.api.types.containers import ContainerCreateRequest, HostConfig
 from skep.api.types.networks import EndpointSettings
 from tests.fakes.cluster import SHOP, FakeAttachments
-from tests.fakes.node import Daemon, Machine, settled
+from tests.fakes.node import Daemon, Machine
+from tests.support.waiting import run_ready_tasks
 
 
 @pytest.fixture
@@ -145,7 +146,7 @@ async def test_start_cancelled_during_attach_leaves_nothing(
     starting.cancel()
     await asyncio.gather(starting, return_exceptions=True)
     cluster.may_respond.set()
-    await settled()
+    await run_ready_tasks()
 
     assert before == daemon.machine.held - {("files", container_id)}
     assert daemon.env.networks.store.sandbox(container_id) is None

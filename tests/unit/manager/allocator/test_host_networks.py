@@ -15,7 +15,8 @@ from skep.api.types.host_networks import HostNetworks
 from skep.api.types.networks import IPAM, IPAMConfig, NetworkCreateRequest
 from skep.process.tasks import cancel
 from tests.fakes.clock import FakeClock
-from tests.fakes.small_cluster import SmallCluster, small_cluster, until, worker_node
+from tests.fakes.small_cluster import SmallCluster, small_cluster, worker_node
+from tests.support.waiting import until
 from tests.unit.manager.dispatcher.test_agent_sessions import ARRIVAL, session_harness
 
 NETWORKS = HostNetworks(subnets=("10.0.0.0/16",))

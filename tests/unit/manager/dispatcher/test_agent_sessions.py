@@ -30,7 +30,8 @@ from skep.api.types.nodes import EngineDescription, NodeDescription, NodeRole
 from skep.api.wire_version import version_plugins
 from skep.process.tasks import cancel
 from tests.fakes.clock import FakeClock
-from tests.fakes.small_cluster import SmallCluster, small_cluster, until
+from tests.fakes.small_cluster import SmallCluster, small_cluster
+from tests.support.waiting import until
 
 ARRIVAL = Registration(description=NodeDescription(Hostname="fresh"), address="10.0.1.9")
 

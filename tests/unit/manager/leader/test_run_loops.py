@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager, suppress
 from manager.leader.run_loops import TermLoops, run_leader_loops
 from manager.raft.outcomes import NotDone
 from tests.fakes.clock import FakeClock
-from tests.fakes.small_cluster import until
+from tests.support.waiting import until
 
 
 class FakeTerms:

@@ -11,7 +11,7 @@ from manager.lifecycle import gc_tuning
 from manager.state.core.transaction import Transaction
 from manager.state.replicated_store import ReplicatedStore
 from tests.fakes.clock import FakeClock
-from tests.fakes.small_cluster import until
+from tests.support.waiting import until
 from tests.unit.manager.leader.test_run_loops import FakeTerms
 from tests.unit.manager.state.core.builders import NOW_NS, encode_entry, node
 

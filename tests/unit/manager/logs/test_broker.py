@@ -21,7 +21,8 @@ from skep.api.errors import SkepError, Unavailable
 from skep.api.types.logs import LogOptions, LogPosition
 from skep.api.types.tasks import TaskState, TaskStatus
 from tests.fakes.clock import FakeClock
-from tests.fakes.small_cluster import SmallCluster, small_cluster, until
+from tests.fakes.small_cluster import SmallCluster, small_cluster
+from tests.support.waiting import until
 from tests.unit.manager.dispatcher.test_agent_sessions import ARRIVAL
 
 WEB = LogSelector(service_ids=frozenset({"web"}))

@@ -15,7 +15,8 @@ from manager.state.core.transaction import Transaction
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.node import Node
 from tests.fakes.clock import FakeClock
-from tests.fakes.small_cluster import SmallCluster, small_cluster, until, worker_node
+from tests.fakes.small_cluster import SmallCluster, small_cluster, worker_node
+from tests.support.waiting import until
 
 
 class RecordingController:

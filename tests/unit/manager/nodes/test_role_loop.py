@@ -12,7 +12,8 @@ from manager.state.objects.node import Node
 from skep.api.errors import Conflict
 from skep.api.types.nodes import NodeRole
 from tests.fakes.membership import member
-from tests.fakes.small_cluster import SmallCluster, small_cluster, until
+from tests.fakes.small_cluster import SmallCluster, small_cluster
+from tests.support.waiting import until
 
 
 def _loop(cluster: SmallCluster) -> RoleLoop:

@@ -11,7 +11,7 @@ from manager.overload.admission import AdmissionQueue, QueueLimits
 from skep.api.errors import Overloaded
 from skep.process.time_slice import TimeSlice
 from tests.fakes.clock import FakeClock
-from tests.unit.agent.waiting import until
+from tests.support.waiting import until
 
 
 def _queue(max_active: int = 1, max_waiting: int = 10, max_wait_s: float = 60) -> AdmissionQueue:

@@ -12,7 +12,7 @@ from manager.overload.heartbeat_repeater import MAX_STALL_S, HeartbeatRepeater
 from manager.raft.core.messages import Message, MessageKind
 from skep.process.tasks import cancel
 from tests.fakes.clock import FakeClock
-from tests.unit.agent.waiting import until
+from tests.support.waiting import until
 
 HEARTBEAT = Message(kind=MessageKind.HEARTBEAT, sender=1, to=2, term=7)
 REPLY = Message(kind=MessageKind.HEARTBEAT_REPLY, sender=2, to=1, term=7)

@@ -19,7 +19,8 @@ from skep.process.tasks import cancel
 from tests.fakes.clock import FakeClock
 from tests.fakes.leadership import FakeLeader, FakeLeadership
 from tests.fakes.manager_app import ManagerApp, create_test_app
-from tests.fakes.small_cluster import small_cluster, until
+from tests.fakes.small_cluster import small_cluster
+from tests.support.waiting import until
 
 LEADER = "10.0.0.1:2377"
 

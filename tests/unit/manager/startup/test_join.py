@@ -11,7 +11,7 @@ from manager.startup.join import join_cluster
 from skep.api.errors import Unavailable
 from tests.fakes.clock import FakeClock
 from tests.fakes.membership import member
-from tests.fakes.small_cluster import until
+from tests.support.waiting import until
 
 LOCAL_MEMBER = MemberAddress("new", "10.0.0.9:2377")
 

@@ -9,7 +9,8 @@ import pytest
 from manager.state.objects.task import Task
 from manager.tasks import index_cache
 from manager.tasks.index_cache import TaskIndexCache
-from tests.fakes.small_cluster import small_cluster, until
+from tests.fakes.small_cluster import small_cluster
+from tests.support.waiting import until
 
 
 @pytest.mark.parametrize(("frequent_s", "is_built"), [(inf, True), (0, False)])

@@ -11,7 +11,8 @@ from manager.tunnel.broker import _MAX_QUEUED_ORDERS, NodeBroker
 from manager.tunnel.core.orders import DialMessage
 from skep.api.errors import Unavailable
 from tests.fakes.clock import FakeClock
-from tests.fakes.small_cluster import small_cluster, until
+from tests.fakes.small_cluster import small_cluster
+from tests.support.waiting import until
 from tests.unit.manager.dispatcher.test_agent_sessions import ARRIVAL
 
 

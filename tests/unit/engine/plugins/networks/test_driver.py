@@ -20,7 +20,7 @@ from skep.api.errors import Forbidden, InvalidArgument, NoSuchNetwork, SkepError
 from skep.api.types.networks import IPAM, EndpointSettings, IPAMConfig, NetworkCreateRequest
 from tests.fakes.node import Daemon, Machine
 from tests.fakes.plugins import FakePlugin, FakePlugins
-from tests.fakes.small_cluster import until
+from tests.support.waiting import until
 
 FAR = NetworkCreateRequest(Name="far", Driver="acme", IPAM=IPAM("acme"))
 JOINED = {"InterfaceName": {"SrcName": "acme0"}, "Gateway": "10.9.0.1"}

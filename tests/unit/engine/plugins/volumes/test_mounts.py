@@ -11,7 +11,8 @@ from engine.volumes.mount import has_plugin_mounts, mount, unmount
 from skep.api.errors import SkepError
 from skep.api.types.containers import HostConfig
 from skep.process.tasks import cancel
-from tests.fakes.node import Machine, settled
+from tests.fakes.node import Machine
+from tests.support.waiting import run_ready_tasks
 from tests.unit.engine.containers.lifecycle import run_container
 from tests.unit.engine.containers.test_restore import boot_daemon
 
@@ -110,7 +111,7 @@ async def test_task_has_ended_only_after_its_unmount(node, plugin):
     plugin.answer("Unmount", detach)
     await executor.stop(container_id)
     ended = asyncio.create_task(executor.wait_exit(container_id))
-    await settled()
+    await run_ready_tasks()
     assert not ended.done()
 
     detached.set()

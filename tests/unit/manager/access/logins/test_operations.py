@@ -33,7 +33,8 @@ from skep.pki.certificates import is_issued_by, load_certificate, new_csr, to_de
 from skep.pki.keys import new_key
 from skep.process.clock import SystemClock
 from skep.process.tasks import wait_first
-from tests.fakes.small_cluster import NOW_NS, SmallCluster, small_cluster, until
+from tests.fakes.small_cluster import NOW_NS, SmallCluster, small_cluster
+from tests.support.waiting import until
 
 ROOT = Caller("", is_admin=True)
 NOW_S = NOW_NS // 10**9

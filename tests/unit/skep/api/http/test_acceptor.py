@@ -5,7 +5,7 @@ import socket
 from contextlib import ExitStack
 
 from skep.api.http.acceptor import Acceptor
-from tests.unit.agent.waiting import until
+from tests.support.waiting import until
 
 
 async def test_burst_is_accepted_in_one_iteration() -> None:

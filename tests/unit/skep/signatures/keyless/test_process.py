@@ -30,13 +30,13 @@ from tests.fakes.signatures import (
     sign_bundle,
     to_json,
 )
-from tests.integration.node.node import wait_until
 from tests.support.private_sigstore import (
     IDENTITY,
     PrivateSigstore,
     find_sigstore_pids,
     keyless_signer,
 )
+from tests.support.waiting import wait_until
 
 SIGSTORE = PrivateSigstore()
 SIGNER = keyless_signer(SIGSTORE.instance)

@@ -1,0 +1,46 @@
+"""Wait for a condition: `wait_until` in plain tests, and `until` in asynchronous tests."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import os
+import time
+from collections.abc import Callable
+
+# The factor for all timeouts. It is raised on slow, emulated machines.
+TIMEOUT_SCALE = float(os.environ.get("SKEP_TEST_PATIENCE", "1"))
+
+
+def wait_until(
+    condition: Callable[[], object], what: str = "the condition", timeout_s: float = 20.0
+) -> None:
+    """Wait until the condition holds. On a timeout, fail with a message that names `what`."""
+    deadline_s = time.monotonic() + timeout_s * TIMEOUT_SCALE
+    interval_s = 0.01
+    while not condition():
+        if time.monotonic() > deadline_s:
+            raise AssertionError(f"timed out waiting for {what}")
+        time.sleep(interval_s * TIMEOUT_SCALE)
+        # Most polls start a process, so they slow down: they must not starve the awaited work.
+        interval_s = min(1.5 * interval_s, 0.1)
+
+
+async def until(
+    condition: Callable[[], object], what: str = "the condition", timeout_s: float = 60.0
+) -> None:
+    """Let other tasks run until a function, plain or async, returns a true value."""
+    interval_s = 0.001
+    try:
+        async with asyncio.timeout(timeout_s * TIMEOUT_SCALE):
+            while not (await result if inspect.isawaitable(result := condition()) else result):
+                await asyncio.sleep(interval_s)
+                interval_s = min(1.1 * interval_s, 0.02)
+    except TimeoutError as error:
+        raise AssertionError(f"timed out waiting for {what}") from error
+
+
+async def run_ready_tasks() -> None:
+    """Let the event loop's ready tasks run, and the tasks that they wake."""
+    for _ in range(50):
+        await asyncio.sleep(0)
