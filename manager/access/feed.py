@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from manager.access.core.documents import encode_all, encode_excluded_scopes, encode_object
 from manager.access.source import ACCESS_CHANGES
 from manager.dispatcher.agent_sessions import AgentSessions
-from manager.loops.on_demand import wait_for_object
+from manager.loops.controller import wait_for_object
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action
 from manager.state.core.errors import LaggedBehind

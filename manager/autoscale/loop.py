@@ -15,8 +15,7 @@ from manager.autoscale.core.count import can_store_decisions, with_decision
 from manager.autoscale.core.policy import MAX_LABEL, AutoscalePolicy, get_policy
 from manager.autoscale.core.reading import Reading
 from manager.autoscale.core.request_rates import Gateways, RequestMeter, find_gateways
-from manager.autoscale.core.resources import collect_usage, read_resource
-from manager.autoscale.core.targets import iter_task_targets
+from manager.autoscale.core.resources import collect_usage, iter_task_targets, read_resource
 from manager.autoscale.queries import QueryPoller
 from manager.loops.controller import NEVER, run_controller
 from manager.loops.isolation import isolate

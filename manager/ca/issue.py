@@ -1,4 +1,4 @@
-"""Issue certificates to joining nodes, and renew the certificates of existing nodes."""
+"""Issue and renew the certificates of nodes, and look up a node's last certificate."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from manager.ca.issuer import ExternalIssuer, Issuer
 from manager.ca.sign import roots_pem, sign
 from manager.nodes.core.validate import check_availability
 from manager.routing.env import ClusterEnv
-from manager.state.cluster_object import get_cluster
 from manager.state.core.query import View
 from manager.state.core.tables import request_key
 from manager.state.core.transaction import Transaction
 from manager.state.objects.cluster import Cluster
 from manager.state.objects.node import IssuanceState, Node, NodeCertificate
+from manager.state.refs import get_cluster
 from manager.unlock.interface import Autolock
 from skep.api.errors import Forbidden
 from skep.api.ids import new_object_id
@@ -27,6 +27,21 @@ CERTIFICATE_ROLES = {
     NodeRole.MANAGER: CertificateRole.MANAGER,
     NodeRole.WORKER: CertificateRole.WORKER,
 }
+
+
+class NotYours(Forbidden):
+    """Nodes may request only their own certificate."""
+
+    def __init__(self) -> None:
+        super().__init__("a node may request only its own certificate")
+
+
+@dataclass(frozen=True, slots=True)
+class CertificateStatus:
+    """The last certificate issued, and whether the node should renew it now."""
+
+    issued: NodeCertificateChain
+    needs_renewal: bool
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -116,6 +131,30 @@ async def renew_certificate(env: CaEnv, csr: bytes, node_id: str) -> NodeCertifi
     return NodeCertificateChain(
         node_id, CERTIFICATE_ROLES[existing.role], chain, roots_pem(current.root)
     )
+
+
+def get_certificate_status(
+    env: ClusterEnv, caller: Identity, node_id: str, csr: bytes
+) -> CertificateStatus:
+    """Return the last certificate issued to a node; an empty `node_id` means the caller's node.
+
+    Managers may query any node. A joining node identifies itself by its CSR.
+    Errors:  NotAMember, NotYours.
+    """
+    view = env.store.view()
+    node_id = node_id or caller.node_id
+    node = view.nodes.get(node_id)
+    is_own_node = caller.role is not CertificateRole.JOIN and caller.node_id == node_id
+    has_matching_csr = node is not None and bool(csr) and csr == node.certificate.request
+    if caller.role is not CertificateRole.MANAGER and not is_own_node and not has_matching_csr:
+        raise NotYours
+    if node is None:
+        raise NotAMember(node_id)
+    roots = roots_pem(get_cluster(view.clusters).root)
+    issued = NodeCertificateChain(
+        node_id, CERTIFICATE_ROLES[node.certificate.role], node.certificate.certificate, roots
+    )
+    return CertificateStatus(issued, node.certificate.state is IssuanceState.RENEW)
 
 
 async def _sign_for_node(

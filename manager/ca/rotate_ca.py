@@ -13,7 +13,6 @@ from manager.ca.change import complete_rotation
 from manager.ca.core.rotation import RotationProgress, compute_progress, request_renewal
 from manager.ca.core.signer import get_signer
 from manager.ca.issuer import Issuer
-from manager.state.cluster_object import get_cluster
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action
 from manager.state.core.errors import LaggedBehind
@@ -22,6 +21,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.cluster import Cluster, RootCA
 from manager.state.objects.node import Node
+from manager.state.refs import get_cluster
 from manager.state.replicated_store import ReplicatedStore
 from skep.pki.certificates import tls_info
 from skep.process.time_slice import iter_batches

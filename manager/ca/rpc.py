@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
-from manager.ca.issue import CaEnv, NodeCertificateChain, admit_node, renew_certificate
-from manager.ca.leader import LeaderCA
+from typing import Protocol
+
+from manager.ca.issue import (
+    CaEnv,
+    NodeCertificateChain,
+    admit_node,
+    get_certificate_status,
+    renew_certificate,
+)
 from manager.ca.sign import roots_pem
-from manager.ca.status import get_certificate_status
 from manager.caller import caller
 from manager.raft.leadership import Leadership
-from manager.state.cluster_object import get_cluster
 from manager.state.queries.compatibility import is_withheld
+from manager.state.refs import get_cluster
 from protos.skep.v1.ca_pb2 import (
     AdoptUnlockKeyRequest,
     AdoptUnlockKeyResponse,
@@ -33,6 +39,19 @@ from skep.pki.certificates import CertificateRole, Identity
 from skep.pki.tokens import format_unlock_key
 from skep.pki.trust import JOINING_IDENTITY
 from skep.transport.server import ServerCall
+
+
+class LeaderCA(Protocol):
+    """Forwards requests to the leader's CA."""
+
+    async def issue(
+        self, address: str, request: IssueNodeCertificateRequest
+    ) -> IssueNodeCertificateResponse:
+        """Return the leader's response. `request.on_behalf_of` identifies the requesting node.
+
+        Errors:  any error that the leader returns; Unavailable if it cannot be reached.
+        """
+        ...
 
 
 class CAService:

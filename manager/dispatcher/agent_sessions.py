@@ -18,8 +18,7 @@ from manager.dispatcher.core.session_info import (
 )
 from manager.dispatcher.core.sessions import compute_lost_grace_s
 from manager.dispatcher.failure_detector import FailureDetector, change_nodes
-from manager.health.core.link_mtus import LinkMtus
-from manager.health.core.reports import HealthReports
+from manager.health.core.reports import HealthReports, LinkMtus
 from manager.overload.core.cluster_size import get_min_heartbeat_period_s, get_reconnect_window_s
 from manager.overload.core.retry_hints import MAX_RETRY_AFTER_S
 from manager.overload.monitor import LoadMonitor

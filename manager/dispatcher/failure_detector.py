@@ -13,8 +13,7 @@ from manager.dispatcher.absent_nodes import AbsentNodes
 from manager.dispatcher.core.sessions import SessionTable
 from manager.health.core.reports import HealthReports
 from manager.overload.core.evictions import EvictionQueue
-from manager.overload.core.lag import LagMeter
-from manager.overload.core.node_clock import NodeClock
+from manager.overload.core.lag import LagMeter, NodeClock
 from manager.state.core.additions import FIELDS
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node

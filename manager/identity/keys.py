@@ -1,14 +1,18 @@
-"""Operations on the signing keys."""
+"""Operations on the signing keys, and issuing identity tokens with them."""
 
 from __future__ import annotations
 
+from manager.identity.core.claims import TokenRequest, build_claims
 from manager.identity.core.documents import describe_keys
 from manager.identity.core.keyring import find_key, publish_key, rotate_keys
-from manager.identity.signing import generate_key
+from manager.identity.signing import generate_key, sign_claims
 from manager.state.core.transaction import Transaction
 from manager.state.interface import Store
 from manager.state.objects.signing_key import SigningKey
+from manager.state.refs import get_cluster
+from manager.state.replicated_store import ReplicatedStore
 from manager.upgrades.core.features import IDENTITY, FeatureUnavailable
+from skep.api.ids import new_object_id
 from skep.api.types.identity import SigningKeyState, SigningKeyStatus
 
 
@@ -41,3 +45,12 @@ async def rotate_key(store: Store, *, is_now: bool, is_revoking: bool) -> list[S
     new_key = await generate_key()
     await store.update(lambda tx: rotate_keys(tx, new_key, is_now=is_now, is_revoking=is_revoking))
     return describe_keys(store.view())
+
+
+async def issue_token(
+    store: ReplicatedStore, request: TokenRequest, key: SigningKey | None = None
+) -> str:
+    """Return a JWT, by default signed with the active key. Errors: as `ensure_active_key`."""
+    key = key or await ensure_active_key(store)
+    cluster = get_cluster(store.view().clusters)
+    return await sign_claims(key, build_claims(cluster, request, store.now_ns(), new_object_id()))

@@ -9,7 +9,7 @@ import msgspec
 from manager.caller import caller
 from manager.identity.core.audiences import authorize_token, has_leased_secret
 from manager.identity.core.vault_settings import load_settings
-from manager.identity.tokens import issue_token
+from manager.identity.keys import issue_token
 from manager.state.replicated_store import ReplicatedStore
 from protos.skep.v1.identity_pb2 import IssueTokenRequest, IssueTokenResponse
 from skep.api.cluster_errors import InvalidSpec

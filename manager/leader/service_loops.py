@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from functools import partial
 
-from manager.access.logins import loop as credential_loop
+from manager.access.logins.operations import remove_expired_credentials
 from manager.allocator.loop import AllocateLoop
 from manager.health.core.cut_off import CutOffTracker
 from manager.health.core.reports import HealthReports
 from manager.health.loop import track_cut_off_nodes
 from manager.leader.run_loops import Loop
-from manager.loops.on_demand import run_on_demand, wait_for_object
+from manager.loops.controller import run_on_demand, wait_for_object
 from manager.orchestrator.claims.scheduler_hooks import CLAIM_HOOKS
 from manager.orchestrator.constraint_enforcer import ConstraintEnforcerLoop
 from manager.orchestrator.cron_jobs import CronJobLoop
@@ -132,7 +132,7 @@ async def _run_stacks(
 
 
 async def _expire_credentials(store: ReplicatedStore, clock: Clock) -> None:
-    await credential_loop.remove_expired_credentials(store, clock)
+    await remove_expired_credentials(store, clock)
 
 
 async def _remove_old_versions(store: ReplicatedStore, clock: Clock, table: Table[T]) -> None:

@@ -25,12 +25,11 @@ from manager.identity.vault import check_key
 from manager.leader.run_loops import Loop, TermLoops
 from manager.leader.service_loops import create_service_loops
 from manager.logs.broker import LogBroker
-from manager.loops.on_demand import run_on_demand
+from manager.loops.controller import run_on_demand
 from manager.monitoring.stats.loop import StatsLoop
 from manager.nodes.role_loop import RoleLoop
 from manager.outbound.metrics_provider import MetricsProvider
-from manager.overload.announce import announce_overload
-from manager.overload.monitor import LoadMonitor
+from manager.overload.monitor import LoadMonitor, announce_overload
 from manager.raft.member_status import StatusSource
 from manager.raft.members import RaftMembers
 from manager.reporting.stats_store import StatsStore
@@ -46,7 +45,7 @@ from manager.secrets.sources import (
 )
 from manager.state.core.tables import VOLUMES
 from manager.state.replicated_store import ReplicatedStore
-from manager.trust.standby import run_verifier_standby
+from manager.trust.admission import run_verifier_standby
 from manager.tunnel.broker import NodeBroker
 from manager.tunnel.tunnels import OpenStream
 from manager.upgrades.raise_schema import SchemaLoop

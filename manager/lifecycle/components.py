@@ -23,7 +23,6 @@ from manager.server.manager_client import ManagerClient
 from manager.server.membership_client import MembershipClient
 from manager.server.raft_status import RaftStatusView
 from manager.server.tls_identity import TlsState
-from manager.standalone import removal as standalone_removal
 from manager.standalone import run as standalone_run
 from manager.startup.autolock import AutolockWatcher
 from manager.startup.bootstrap import BootstrapResult
@@ -141,7 +140,7 @@ class ManagerComponents:
 
     async def _exit_when_removed(self) -> None:
         await self.consensus.removed.wait()
-        may_rejoin = self.options.peers and await standalone_removal.schedule_rejoin(
+        may_rejoin = self.options.peers and await standalone_run.schedule_rejoin(
             self.options, self.state
         )
         await self.clock.sleep(_REJOIN_DELAY_S if may_rejoin else _EXIT_DELAY_S)

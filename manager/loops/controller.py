@@ -1,5 +1,6 @@
 """Run a control loop on the store: resync first, then process each change.
 
+A loop can start on demand, so that an unused feature does no work.
 A controller keeps only state that it can read from the store again. It resyncs when it starts on
 another manager, or when its watch has fallen behind.
 """
@@ -7,6 +8,8 @@ another manager, or when its watch has fallen behind.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Any, Protocol
 
 import structlog
@@ -14,6 +17,7 @@ import structlog
 from manager.state.core.apply import StoreEvent
 from manager.state.core.errors import LaggedBehind
 from manager.state.core.query import View
+from manager.state.core.tables import T, Table
 from manager.state.core.watch import WatchFilter
 from manager.state.replicated_store import ReplicatedStore, StoreWatch
 from skep.process.clock import Clock
@@ -73,6 +77,26 @@ async def run_controller(
                     await _pass_events(controller, changes, clock)
         except LaggedBehind as error:
             log.warning("loop.lagged", loop=type(controller).__name__, reason=error.message)
+
+
+async def run_on_demand(
+    store: ReplicatedStore,
+    table: Table[T],
+    is_relevant: Callable[[T], bool],
+    run: Callable[[], Awaitable[None]],
+) -> None:
+    """Wait until a table has a relevant object, and then call `run`."""
+    await wait_for_object(store, table, is_relevant)
+    await run()
+
+
+async def wait_for_object(
+    store: ReplicatedStore, table: Table[T], is_relevant: Callable[[T], bool]
+) -> None:
+    """Wait until a table has a relevant object."""
+    while not any(map(is_relevant, store.view().rows(table).scan())):
+        with suppress(LaggedBehind), store.watch(WatchFilter(table, where=is_relevant)) as changes:
+            await anext(changes)
 
 
 async def _pass_events(controller: Controller, changes: StoreWatch, clock: Clock) -> None:

@@ -10,15 +10,16 @@ from starlette.responses import Response
 from manager.access.store import restrict
 from manager.monitoring.env import MonitoringEnv
 from manager.monitoring.metrics import render_metrics
-from manager.monitoring.readiness import check_ready
 from manager.monitoring.stats.metrics import render_usage_metrics
 from manager.monitoring.stats.routes import find_stats
 from manager.reporting.metrics import MEDIA_TYPE
 from manager.routing.dependencies import Manager, get_cluster_env
+from manager.routing.env import ManagerEnv
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import PermissionDenied
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
+from skep.api.swarm_errors import ManagerNotReady
 
 Env = Annotated[MonitoringEnv, Depends(get_cluster_env)]
 
@@ -37,7 +38,7 @@ async def live() -> JsonResponse:
 @router.get("/health/ready", openapi_extra=describe(dict[str, str]))
 async def ready(env: Manager) -> JsonResponse:
     """Readiness probe: 503 while this manager is locked or has no leader."""
-    await check_ready(env)
+    await _check_ready(env)
     return JsonResponse({"status": "ready"})
 
 
@@ -54,3 +55,10 @@ async def metrics(request: Request, env: Manager, cluster: Env) -> Response:
     if (stats := await find_stats(cluster, env)) is not None:
         body += await render_usage_metrics(stats)
     return Response(body, media_type=MEDIA_TYPE)
+
+
+async def _check_ready(env: ManagerEnv) -> None:
+    """Raise unless this manager can serve reads and writes. Errors: NoLeader, ManagerNotReady."""
+    await env.leadership.read_barrier()
+    if not len(env.store.view().clusters):
+        raise ManagerNotReady

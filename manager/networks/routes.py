@@ -10,8 +10,7 @@ from msgspec.structs import replace
 from starlette.responses import Response
 
 from manager.networks.create import create_network
-from manager.networks.inspect import inspect_network
-from manager.networks.list import list_networks
+from manager.networks.queries import inspect_network, list_networks
 from manager.networks.remove import remove_network
 from manager.routing.dependencies import Cluster, Query, body
 from skep.api.access.request import OwnedObject

@@ -7,8 +7,7 @@ from typing import Annotated
 from fastapi import APIRouter
 from starlette.responses import Response
 
-from manager.nodes.inspect import inspect_node
-from manager.nodes.list import list_nodes
+from manager.nodes.queries import inspect_node, list_nodes
 from manager.nodes.remove import remove_node
 from manager.nodes.update import update_node
 from manager.orchestrator.drain import plan

@@ -2,14 +2,14 @@
 
 Each part cuts one feedback loop, in which a delay causes more work:
 
-    a late heartbeat marks a node down      core/node_clock.py     the leader's delay does not count
+    a late heartbeat marks a node down      core/lag.py            the leader's delay does not count
     a busy leader is deposed                heartbeat_repeater.py  a thread repeats its heartbeats
     a burst of requests stalls the loop     admission.py           bounded queues, served in slices
     all agents register at once             core/cluster_size.py   they spread over a window
     many lost nodes restart many tasks      core/evictions.py      nodes go down at a limited rate
 
 `monitor.py` owns the queues, and measures how far the manager is behind (`core/lag.py`).
-`middleware.py` applies the queues to HTTP requests, by lane (`core/lanes.py`). `announce.py` and
+`middleware.py` applies the queues to HTTP requests, by lane (`core/lanes.py`). An event and
 `core/findings.py` make overload visible, and `stop.py` bounds the time of a shutdown.
 
 Invariants:

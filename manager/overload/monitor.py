@@ -1,9 +1,10 @@
-"""A manager's admission queues, and the loop that measures its lag."""
+"""A manager's admission queues, and the loops that measure its lag and announce its overload."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
+from functools import partial
 from typing import Final
 
 import structlog
@@ -12,6 +13,9 @@ from manager.overload.admission import AdmissionQueue, QueueLimits
 from manager.overload.core.lag import LagMeter
 from manager.overload.core.lanes import Lane
 from manager.reporting.metrics import Gauge
+from manager.state.core.transaction import Transaction
+from manager.state.queries.node_status import mark_overloaded
+from manager.state.replicated_store import ReplicatedStore
 from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
@@ -25,6 +29,7 @@ _LIST_LIMITS: Final = replace(_REQUEST_LIMITS, max_active=4)
 _REGISTRATION_LIMITS: Final = QueueLimits(max_active=256, max_waiting=10_000, max_wait_s=3)
 _REPORT_LIMITS: Final = QueueLimits(max_active=256, max_waiting=10_000, max_wait_s=8)
 _SAMPLE_INTERVAL_S: Final = 0.5
+_INTERVAL_S: Final = 2.0
 
 
 class LoadMonitor:
@@ -102,3 +107,20 @@ class LoadMonitor:
 
     def _count_refusals(self) -> int:
         return sum(queue.refusal_count for queue in self._queues)
+
+
+async def announce_overload(
+    node_id: str, store: ReplicatedStore, meter: LagMeter, clock: Clock
+) -> None:
+    """Keep the message in the status of the leader's node current, until cancelled."""
+
+    def change(tx: Transaction, *, is_overloaded: bool) -> None:
+        node = tx.nodes.get(node_id)
+        if node is not None and (marked := mark_overloaded(node, is_overloaded)) is not node:
+            tx.nodes.update(marked)
+
+    while True:
+        await clock.sleep(_INTERVAL_S)
+        node = store.view().nodes.get(node_id)
+        if node is not None and mark_overloaded(node, meter.is_overloaded) is not node:
+            await store.update(partial(change, is_overloaded=meter.is_overloaded))

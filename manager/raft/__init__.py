@@ -23,7 +23,7 @@ Invariants:
   lost its log must rejoin with a new Raft id.
 - Proposals, reads, received messages and finished writes are processed immediately
   (`RaftDriver.process_now`); everything else waits for the next iteration of the event loop.
-- Timers decide only when an election begins (timing.py). Reads use no lease and no clock.
+- Timers decide only when an election begins (settings.py). Reads use no lease and no clock.
 - A follower that keeps up acknowledges an append before it applies the entries committed by it.
 
 Limits: 1.5 MiB per command; 64 MiB of uncommitted proposals; a snapshot every 10,000 entries or

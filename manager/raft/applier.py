@@ -1,9 +1,10 @@
-"""Apply committed entries in small batches, so that the event loop stays responsive."""
+"""Apply committed entries to the state machine, in batches that do not block the event loop."""
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
+from typing import Protocol
 
 from manager.raft.barriers import ReadBarriers
 from manager.raft.core.messages import (
@@ -17,10 +18,37 @@ from manager.raft.core.messages import (
 )
 from manager.raft.member_table import MemberTable
 from manager.raft.proposals import PendingProposals
-from manager.raft.state_machine import StateMachine
 
 _BATCH_SIZE = 32
 _BATCH_BYTES = 128 << 10
+
+
+class StateMachine(Protocol):
+    """A deterministic state machine: the same entries give the same state on all managers.
+
+    Calls come from the event loop. Only `load` runs in a thread, concurrently with reads. An error
+    from `apply` or `load` stops the manager.
+    """
+
+    def apply(self, index: int, data: bytes) -> None:
+        """Apply a committed command. Each command is applied once, in index order."""
+        ...
+
+    def snapshot(self) -> Iterator[bytes]:
+        """Return the current state in chunks of at most about 1 MiB.
+
+        The event loop reads them between other work, so each may take only a few milliseconds.
+        An empty chunk only ends such a step, and is not stored.
+        """
+        ...
+
+    def load(self, chunks: Iterable[bytes]) -> Callable[[int], None]:
+        """Read a snapshot without changing the state; runs in a thread.
+
+        The returned function, called on the event loop, installs the snapshot as the state at a log
+        index.
+        """
+        ...
 
 
 class Applier:

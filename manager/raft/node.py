@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 import structlog
 
 from manager.raft.append_batcher import AppendBatcher
-from manager.raft.applier import Applier
+from manager.raft.applier import Applier, StateMachine
 from manager.raft.barriers import ReadBarriers
 from manager.raft.core.config import MemberConfig
 from manager.raft.core.errors import ProposalDropped
@@ -21,16 +21,14 @@ from manager.raft.inbound import PeerReceiver
 from manager.raft.leader_tracker import LeaderState, LeaderTracker
 from manager.raft.link_history import LinkHistory
 from manager.raft.log_cache import LogCache
+from manager.raft.member_status import ConsensusStatus
 from manager.raft.member_table import MemberAddress, MemberTable, decode_member_table
 from manager.raft.membership import MembershipManager
 from manager.raft.outcomes import NotDone, NotLeader
 from manager.raft.proposals import PendingProposals
-from manager.raft.settings import ConsensusSettings
+from manager.raft.settings import ConsensusSettings, compute_timing
 from manager.raft.snapshots import SnapshotManager
-from manager.raft.state_machine import StateMachine
-from manager.raft.status import ConsensusStatus
 from manager.raft.storage.interface import RaftStorage, StoredLog, StoredSnapshot
-from manager.raft.timing import compute_timing
 from manager.raft.transport.interface import LinkSample, RaftTransport, SnapshotNotSent
 from manager.raft.writer import LogWriter
 from skep.process.clock import Clock

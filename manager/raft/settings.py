@@ -1,11 +1,32 @@
-"""Timeouts and size limits of consensus."""
+"""The time-outs and size limits of consensus.
+
+Raft's time-outs follow the swarm's spec and the round trips between the managers.
+"""
 
 from __future__ import annotations
 
+import math
+from collections.abc import Iterable
 from dataclasses import dataclass
+
+from skep.api.raft_timing import DEFAULT_ELECTION_TICK, ROUND_TRIPS_PER_TIMEOUT, limit_ticks
 
 MAX_ENTRY_BYTES = 1536 << 10
 """Maximum size of an entry. The store rejects commands above 1.5 MiB before proposing them."""
+# A distant member, or a full queue on a link, must not delay a failover without a limit.
+_MAX_AUTOMATIC_TIMEOUT_S = 10.0
+
+
+@dataclass(frozen=True, slots=True)
+class RaftTiming:
+    """One member's timers, in ticks of the Raft core. Members may disagree without harm.
+
+    extension_s:  how much longer than by default an election may take to begin.
+    """
+
+    election_ticks: int
+    heartbeat_ticks: int
+    extension_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -14,7 +35,7 @@ class ConsensusSettings:
 
     tick_s:             the length of a tick. A follower campaigns after one to two times
                         election_ticks, or after a few heartbeats if the connection broke.
-                        timing.py extends both timers, and with them the two time-outs below.
+                        `compute_timing` extends both timers, and the two time-outs below.
     read_timeout_s:     how long a read waits for the leader; it retries after read_retry_s.
     outcome_timeout_s:  how long a proposal waits for its outcome after leadership was lost.
     snapshot_entries, snapshot_bytes:  take a snapshot after applying this many entries or bytes.
@@ -41,3 +62,23 @@ class ConsensusSettings:
     max_entry_bytes: int = MAX_ENTRY_BYTES
     max_uncommitted_bytes: int = 64 << 20
     max_inflight_bytes: int = 8 << 20
+
+
+def compute_timing(
+    settings: ConsensusSettings,
+    election_tick: int = 0,
+    heartbeat_tick: int = 0,
+    round_trips_s: Iterable[float] = (),
+) -> RaftTiming:
+    """Return the timing for the spec's `ElectionTick` and `HeartbeatTick`, on these links."""
+    election, heartbeat = limit_ticks(election_tick, heartbeat_tick)
+    automatic_s = ROUND_TRIPS_PER_TIMEOUT * max(round_trips_s, default=0)
+    election_ticks = max(
+        math.ceil(settings.election_ticks * election / DEFAULT_ELECTION_TICK),
+        int(min(automatic_s, _MAX_AUTOMATIC_TIMEOUT_S) / settings.tick_s),
+    )
+    return RaftTiming(
+        election_ticks,
+        settings.heartbeat_ticks * heartbeat,
+        extension_s=2 * (election_ticks - settings.election_ticks) * settings.tick_s,
+    )

@@ -1,10 +1,9 @@
 """`skep run`: one-off tasks of a service, and runs of a job on request.
 
-    core/one_off.py    derives a one-off task from its service
+    core/one_off.py    derives a one-off task from its service, and describes it to the client
     core/placement.py  chooses its slot and its node: where the service's data is
     core/cleanup.py    decides when it is stopped and deleted; loop.py does it
     core/job.py        starts a job's run, and tells its result
-    core/status.py     describes a task to the client
     operations.py      creates, starts, renews and removes one-off tasks; runs jobs
 
 Invariants:

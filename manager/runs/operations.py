@@ -10,9 +10,8 @@ from msgspec.structs import replace
 from manager.orchestrator.core.task_version import with_wire_version
 from manager.routing.env import ClusterEnv
 from manager.runs.core.job import describe_run, require_run, start_run
-from manager.runs.core.one_off import build_one_off, check_node, check_request
+from manager.runs.core.one_off import build_one_off, check_node, check_request, describe_task
 from manager.runs.core.placement import choose_position
-from manager.runs.core.status import describe_task
 from manager.state.core.query import Rows
 from manager.state.core.transaction import Transaction
 from manager.state.objects.task import Task

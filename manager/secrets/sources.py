@@ -13,10 +13,10 @@ from secrets import token_bytes
 from typing import Any, Final, Protocol, TypeAlias
 
 from manager.dispatcher.loop import DispatchLoop
-from manager.loops.on_demand import wait_for_object
+from manager.loops.controller import wait_for_object
 from manager.reporting.finding import FindingCheck
 from manager.routing.env import ClusterEnv
-from manager.secrets.drivers.core.admission import check_plugin_secret
+from manager.secrets.drivers.core.protocol import check_plugin_secret
 from manager.secrets.drivers.loop import DriverLoop
 from manager.secrets.generate.core import renewals
 from manager.secrets.generate.core import settings as generate_settings

@@ -13,13 +13,10 @@ from manager.orchestrator.core.kept_secrets import (
 )
 from manager.orchestrator.core.spec_versions import with_new_spec
 from manager.rollouts.core.admission import admit_rollout
-from manager.rollouts.core.changes import (
-    record_service_change,
-    supersede_rollout,
-)
+from manager.rollouts.core.changes import record_service_change, supersede_rollout
 from manager.rollouts.env import RolloutsEnv
 from manager.rollouts.operations import StaleRollout, inspect_rollout, resolve_rollout
-from manager.services.core.revision_diff import diff_revisions
+from manager.services.core.spec_diff import diff_revisions
 from manager.services.references import check_ports, check_references
 from manager.services.trials import admit_image
 from manager.services.update import (
@@ -34,11 +31,7 @@ from manager.state.objects.revision import Revision
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.queries.revisions import record_revision, revisions_of
-from manager.state.queries.rollouts import (
-    active_rollout,
-    as_revision,
-    with_revision_labels,
-)
+from manager.state.queries.rollouts import active_rollout, as_revision, with_revision_labels
 from manager.state.queries.secret_versions import find_newest_versions
 from manager.state.refs import resolve_service
 from manager.trust.admission import ImageAdmission, ImageChange, TrustEnv
@@ -46,9 +39,7 @@ from manager.upgrades.core.features import IMMEDIATE_ROLLBACKS, FeatureUnavailab
 from skep.api.access.principal import Principal
 from skep.api.errors import Conflict, NotFound
 from skep.api.types.revisions import RevisionDiff, ServiceRevision
-from skep.api.types.rollouts import (
-    RolloutStatus,
-)
+from skep.api.types.rollouts import RolloutStatus
 from skep.api.types.services import ServiceUpdateResponse
 from skep.process.times import to_api_time
 

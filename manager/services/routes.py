@@ -13,8 +13,7 @@ from manager.routing.dependencies import DIFF_QUERY, Query, body, get_cluster_en
 from manager.routing.object_version import parse_object_version
 from manager.services.api_versions import STATUS_SINCE, restrict_spec_to_version
 from manager.services.create import create_service
-from manager.services.inspect import inspect_service
-from manager.services.list import list_services
+from manager.services.queries import inspect_service, list_services
 from manager.services.remove import remove_service
 from manager.services.revisions import (
     compare_service_revisions,

@@ -6,7 +6,10 @@ import asyncio
 import socket
 from collections.abc import Awaitable, Callable
 
+import structlog
+
 from manager.raft.leadership import ApiRequest, ApiResponse
+from manager.standalone.bootstrap import read_token
 from manager.standalone.certificate import CertificateRenewer
 from manager.standalone.replacement import StaleNodeRemover
 from manager.standalone.session import NodeSession
@@ -14,6 +17,8 @@ from manager.startup.options import ManagerOptions
 from manager.state.directory import StateDirectory
 from skep.process.clock import Clock
 from skep.transport.channel import Channel
+
+log = structlog.get_logger(__name__)
 
 
 async def run_standalone_tasks(
@@ -44,3 +49,15 @@ async def run_standalone_tasks(
             node_id, options.advertise, socket.gethostname(), call_api, clock
         )
         group.create_task(remover.run())
+
+
+async def schedule_rejoin(options: ManagerOptions, state: StateDirectory) -> bool:
+    """Make the next start clear the state; return False if there is no join token.
+
+    The cluster never accepts the old state of a removed manager, so it joins as a new node.
+    """
+    if not await asyncio.to_thread(read_token, options.join_token_file):
+        return False
+    await asyncio.to_thread(state.mark_unfinished)
+    log.warning("manager.removed", next_start="joins the cluster as a new node")
+    return True

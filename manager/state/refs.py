@@ -1,4 +1,4 @@
-"""Find an object by id, name or id prefix."""
+"""Find an object by id, name or id prefix, and get the single cluster object."""
 
 from __future__ import annotations
 
@@ -6,9 +6,11 @@ from typing import TypeVar
 
 from manager.state.core.query import Rows
 from manager.state.core.tables import SERVICES, Table
+from manager.state.objects.cluster import Cluster
 from manager.state.objects.meta import StoredObject
 from manager.state.objects.service import Service
 from skep.api.cluster_errors import AmbiguousRef, NoSuchService
+from skep.api.swarm_errors import ManagerNotReady
 
 T = TypeVar("T", bound=StoredObject)
 
@@ -32,3 +34,10 @@ def resolve_service(rows: Rows[Service], ref: str) -> Service:
     if service.is_removed:
         raise NoSuchService(ref)
     return service
+
+
+def get_cluster(rows: Rows[Cluster]) -> Cluster:
+    """Return the cluster object. Errors: ManagerNotReady before this manager has received it."""
+    for cluster in rows:
+        return cluster
+    raise ManagerNotReady

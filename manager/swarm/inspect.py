@@ -2,14 +2,21 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
+
 from msgspec import UNSET, UnsetType
+from msgspec.structs import asdict, replace
 
 from manager.routing.env import ClusterEnv
 from manager.services.core.ignored import list_ignored_swarm_fields
-from manager.state.cluster_object import get_cluster
-from manager.swarm.render import to_info, to_swarm
+from manager.state.objects.cluster import Cluster
+from manager.state.refs import get_cluster
 from skep.api.swarm_errors import NoLeader
-from skep.api.types.swarm import ClusterInfo, PeerNode, Swarm, SwarmInfo
+from skep.api.types.nodes import TLSInfo
+from skep.api.types.objects import ObjectVersion
+from skep.api.types.swarm import ClusterInfo, JoinTokens, PeerNode, Swarm, SwarmInfo, SwarmSpec
+from skep.pki.certificates import tls_info
+from skep.process.times import to_api_time
 
 _FRAGILE_MANAGER_COUNT = 2
 TWO_MANAGERS_WARNING = (
@@ -20,7 +27,7 @@ TWO_MANAGERS_WARNING = (
 
 async def inspect_swarm(env: ClusterEnv) -> Swarm:
     """Return the swarm, with its join tokens."""
-    return to_swarm(get_cluster(env.store.view().clusters))
+    return _to_swarm(get_cluster(env.store.view().clusters))
 
 
 async def describe_swarm(env: ClusterEnv, *, has_leader: bool = True) -> SwarmInfo:
@@ -29,7 +36,7 @@ async def describe_swarm(env: ClusterEnv, *, has_leader: bool = True) -> SwarmIn
     The agent adds its own address and state.
     """
     view = env.store.view()
-    cluster: ClusterInfo | UnsetType = next((to_info(cluster) for cluster in view.clusters), UNSET)
+    cluster: ClusterInfo | UnsetType = next((_to_info(cluster) for cluster in view.clusters), UNSET)
     managers = [node for node in view.nodes.by(membership="manager") if node.manager is not None]
     warnings = [TWO_MANAGERS_WARNING] if len(managers) == _FRAGILE_MANAGER_COUNT else []
     if cluster is not UNSET:  # the responses to `swarm init` and `update` have no room for these
@@ -50,3 +57,34 @@ async def describe_swarm(env: ClusterEnv, *, has_leader: bool = True) -> SwarmIn
         Cluster=cluster,
         Warnings=warnings or UNSET,
     )
+
+
+def _to_info(cluster: Cluster) -> ClusterInfo:
+    """Return the swarm's public information, without join tokens or keys."""
+    return ClusterInfo(
+        ID=cluster.id,
+        Version=ObjectVersion(Index=cluster.meta.version_index),
+        CreatedAt=to_api_time(cluster.meta.created_ns),
+        UpdatedAt=to_api_time(cluster.meta.updated_ns),
+        Spec=_without_signing_key(cluster.spec),
+        TLSInfo=_tls_info(cluster.root.certificate),
+        RootRotationInProgress=cluster.root.rotation is not None,
+        DefaultAddrPool=cluster.address_pools,
+        SubnetSize=cluster.subnet_size,
+        DataPathPort=cluster.data_path_port,
+    )
+
+
+def _to_swarm(cluster: Cluster) -> Swarm:
+    """Return the swarm's information, including its join tokens."""
+    tokens = JoinTokens(Worker=cluster.root.worker_token, Manager=cluster.root.manager_token)
+    return Swarm(**asdict(_to_info(cluster)), JoinTokens=tokens)
+
+
+def _without_signing_key(spec: SwarmSpec) -> SwarmSpec:
+    return replace(spec, CAConfig=replace(spec.CAConfig, SigningCAKey=""))
+
+
+@lru_cache(maxsize=4)
+def _tls_info(root: str) -> TLSInfo:
+    return tls_info(root.encode()) if root else TLSInfo()

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 
 from manager.ca.issue import CaEnv
-from manager.state.cluster_object import get_cluster
+from manager.state.refs import get_cluster
 from skep.api.types.swarm import UnlockKeyResponse
 from skep.pki.tokens import format_unlock_key
 

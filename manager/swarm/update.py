@@ -1,4 +1,4 @@
-"""`docker swarm update`: change the spec, and rotate join tokens, the unlock key or the root CA."""
+"""Update the swarm: its spec, join tokens, unlock key, root CA and compatibility level."""
 
 from __future__ import annotations
 
@@ -16,16 +16,19 @@ from manager.ca.issue import CaEnv
 from manager.gateway.core.acme_settings import check_acme_labels
 from manager.identity.core.settings import check_identity_labels
 from manager.identity.core.vault_settings import check_vault_labels
+from manager.rollouts.core.changes import refresh_update_states
 from manager.rollouts.notifications.core import labels as notify_labels
+from manager.routing.env import ClusterEnv
 from manager.secrets.core.label_references import check_named_secrets
-from manager.state.cluster_object import get_cluster
 from manager.state.core.swarm_spec import merge_spec
 from manager.state.core.transaction import Transaction
 from manager.state.objects.cluster import Cluster
 from manager.state.queries.compatibility import get_level
+from manager.state.refs import get_cluster
 from manager.swarm.core.validate import check_swarm_spec
-from manager.upgrades.core.features import NOTIFICATIONS, FeatureUnavailable
+from manager.upgrades.core.features import COMPATIBILITY_LEVELS, NOTIFICATIONS, FeatureUnavailable
 from skep.api.cluster_errors import StaleVersion
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.labels.log import check_and_log_labels
 from skep.api.labels.row import LabelScope
 from skep.api.types.swarm import SwarmSpec
@@ -75,6 +78,18 @@ async def update_swarm(env: CaEnv, version: int, spec: SwarmSpec, rotations: Rot
     await env.store.update(change)
     if cluster.unlock_key and not updated.unlock_key:  # the operator may now discard the key
         await env.autolock.adopt(b"")
+
+
+async def set_level(env: ClusterEnv, level: CompatibilityLevel) -> None:
+    """Store the level; the nodes get it with their sessions. Errors: FeatureUnavailable."""
+
+    def change(tx: Transaction) -> None:
+        if tx.schema < COMPATIBILITY_LEVELS.schema:
+            raise FeatureUnavailable(COMPATIBILITY_LEVELS)
+        tx.clusters.update(replace(get_cluster(tx.clusters), compatibility_level=level))
+        refresh_update_states(tx)
+
+    await env.store.update(change)
 
 
 def _check_notifications(tx: Transaction, new_spec: SwarmSpec, old_spec: SwarmSpec) -> None:

@@ -1,4 +1,4 @@
-"""Verify and pin the images of services before a change is stored."""
+"""Verify and pin the images of services before a change is stored, and keep the verifier ready."""
 
 from __future__ import annotations
 
@@ -10,10 +10,14 @@ from typing import Final
 
 from msgspec import Struct
 
+from manager.loops.controller import wait_for_object
 from manager.raft.outcomes import NotDone
 from manager.routing.env import ClusterEnv
+from manager.state.core.tables import CLUSTERS
 from manager.state.core.transaction import Transaction
+from manager.state.objects.cluster import Cluster
 from manager.state.objects.service import ImageCheck, Service
+from manager.state.replicated_store import ReplicatedStore
 from manager.trust.core.checks import (
     describe_expiry,
     find_check,
@@ -30,6 +34,7 @@ from skep.api.errors import InvalidArgument, SkepError
 from skep.api.references import Reference
 from skep.api.types.services import ServiceSpec
 from skep.api.types.trust import TrustMode, TrustPolicy
+from skep.process.tasks import wait_first
 from skep.registry.access import check_registry
 from skep.signatures.core.rules import RuleMatch
 
@@ -205,6 +210,18 @@ def has_new_image(change: ImageChange) -> bool:
     return change.service is None or get_image(change.service.spec) != get_image(change.spec)
 
 
+async def run_verifier_standby(
+    store: ReplicatedStore, keep_ready: Callable[[], Awaitable[None]]
+) -> None:
+    """Run `keep_ready` whenever the policy has a keyless signer, and cancel it otherwise."""
+    while True:
+        await wait_for_object(store, CLUSTERS, _has_keyless_signer)
+        await wait_first(
+            keep_ready(),
+            wait_for_object(store, CLUSTERS, lambda cluster: not _has_keyless_signer(cluster)),
+        )
+
+
 def _describe_kept_image(
     policy: TrustPolicy, change: ImageChange, mirrors: Sequence[str], now_ns: int
 ) -> str:
@@ -228,3 +245,7 @@ def _to_check(
         fingerprint=rule.get_fingerprint(result.signer),
         expires_ns=result.expires_ns,
     )
+
+
+def _has_keyless_signer(cluster: Cluster) -> bool:
+    return cluster.trust_policy is not None and cluster.trust_policy.has_keyless_signer

@@ -8,8 +8,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.state.cluster_object import get_cluster
 from manager.state.core.transaction import Transaction
+from manager.state.refs import get_cluster
 from manager.trust.admission import (
     TIMEOUT_S,
     ImageAdmission,

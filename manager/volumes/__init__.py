@@ -6,7 +6,7 @@
     core/calls.py         choose and record the calls to the plugin's controller
     core/assignments.py   describe a node's publications to that node
     loop.py, plugin.py    make the calls, on the leader
-    node_feed.py          send nodes their publications, and store their reports
+    rpc.py                send nodes their publications, and store their reports
     operations.py         create, list, inspect, update and remove
 
 Invariants:

@@ -12,8 +12,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from msgspec.structs import replace
 
-from manager.ca.issue import NotAMember
-from manager.ca.status import NotYours
+from manager.ca.issue import NotAMember, NotYours
 from manager.nodes.remove import remove_node
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node

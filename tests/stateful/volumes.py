@@ -14,9 +14,10 @@ from agent.volumes.node_volumes import NodeVolumes
 from manager.services.create import create_service
 from manager.services.update import update_service
 from manager.state.objects.volume import CsiMethod
-from manager.volumes import node_feed, operations
+from manager.volumes import operations
 from manager.volumes.core.calls import CsiResult
 from manager.volumes.loop import VolumeLoop
+from manager.volumes.rpc import store_publication_report, watch_volumes
 from skep.api.errors import SkepError, Unavailable
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.cluster_volumes import (
@@ -175,19 +176,19 @@ class VolumeAgent(Agent):
                 task.result()
 
     async def watch_volumes(self):
-        async for volumes in node_feed.watch_volumes(self._store, self.node_id):
+        async for volumes in watch_volumes(self._store, self.node_id):
             await asyncio.sleep(self._storage.random.random() / 10)
             yield volumes
 
     async def report_volume(self, report):
-        await node_feed.store_report(self._store, self.node_id, report)
+        await store_publication_report(self._store, self.node_id, report)
         if self._storage.is_faulty():  # the network delivers it again, much later
             self._duplicate = self._clock.create_task(self._repeat(report))
 
     async def _repeat(self, report):
         await asyncio.sleep(self._storage.random.uniform(0, 20))
         with suppress(SkepError):
-            await node_feed.store_report(self._store, self.node_id, report)
+            await store_publication_report(self._store, self.node_id, report)
 
     async def _run_session(self, leader):
         self._store = leader.store

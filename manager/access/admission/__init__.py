@@ -9,7 +9,6 @@
     core/references.py     ... their secrets, configs, networks and other services
     core/names.py          ... their DNS names on shared networks, and the names of their volumes
     core/placeholders.py   ... the values that a template can yield
-    core/registry_auth.py  ... their stored credentials
     core/hidden_values.py  ... the values that an operator sends back as `(hidden)`
     core/one_offs.py       the rule for one-off tasks
     core/contents.py       the rule for secrets and configs

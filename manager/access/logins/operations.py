@@ -1,13 +1,21 @@
-"""Operations on users and tokens. Each write returns once the nodes have it, or with warnings."""
+"""Operations on users and tokens. Each write returns once the nodes have it, or with warnings.
+
+The leader also removes expired credentials. Nodes refuse them whether or not they are removed.
+"""
 
 from __future__ import annotations
 
 import secrets
 from collections.abc import Callable
+from functools import partial
 from typing import Final
 
 from manager.access.logins.core import users
-from manager.access.logins.core.credentials import list_credentials, revoke_credential
+from manager.access.logins.core.credentials import (
+    list_credentials,
+    remove_credentials,
+    revoke_credential,
+)
 from manager.access.logins.core.tokens import (
     Caller,
     add_token,
@@ -17,6 +25,7 @@ from manager.access.logins.core.tokens import (
 from manager.access.propagation import AccessEnv, wait_for_nodes
 from manager.state.core.transaction import Transaction
 from manager.state.queries.scopes import get_access_policy
+from manager.state.replicated_store import ReplicatedStore
 from skep.api.access.credentials import ONE_TIME_TOKEN_PREFIX, TOKEN_PREFIX, compute_credential_id
 from skep.api.errors import InvalidArgument
 from skep.api.ids import new_object_id
@@ -29,10 +38,12 @@ from skep.api.types.logins import (
     UserSpec,
     UserStatus,
 )
+from skep.process.clock import Clock
 from skep.process.times import SECOND_NS
 
 _TOKEN_BYTES: Final = 32
 _NO_POLICY_WARNING: Final = "the token works only once the cluster has an access policy"
+INTERVAL_S: Final = 300.0
 
 
 def list_users(env: AccessEnv) -> list[UserStatus]:
@@ -112,6 +123,16 @@ async def log_out(env: AccessEnv, caller: Caller) -> AccessChangeResponse:
     if not caller.credential_id:
         raise InvalidArgument("this client has not logged in, so there is nothing to revoke")
     return await revoke(env, caller, caller.credential_id)
+
+
+async def remove_expired_credentials(store: ReplicatedStore, clock: Clock) -> None:
+    """Remove expired credentials at regular intervals, until cancelled."""
+    while True:
+        now_s = store.now_ns() // SECOND_NS
+        credentials = (stored.credential for stored in store.view().credentials.scan())
+        if expired := [credential for credential in credentials if credential.Expires <= now_s]:
+            await store.batch(partial(remove_credentials, credentials=[c]) for c in expired)
+        await clock.sleep(INTERVAL_S)
 
 
 async def _apply(env: AccessEnv, change: Callable[[Transaction], None]) -> AccessChangeResponse:

@@ -13,8 +13,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from manager.allocator.core.addresses import AddressAllocator
-from manager.allocator.core.ports import PortAllocator
-from manager.allocator.core.services import allocate_endpoint, has_allocated_ports
+from manager.allocator.core.ports import PortAllocator, allocate_endpoint, has_allocated_ports
 from manager.allocator.core.tasks import get_task_attachments
 from manager.allocator.core.vips import (
     allocate_vips,

@@ -1,5 +1,6 @@
-"""Allocate the ingress ports that services publish on every node (the routing mesh).
+"""Allocate the ports that services publish, before their tasks run.
 
+Ingress ports are published on every node (the routing mesh).
 Host-mode ports are per node, and are reserved by the scheduler instead.
 Source:  Docker's swarm mode: dynamic ports range from 30000 to 32767, and a service keeps its
          dynamic port for as long as it publishes the same target port.
@@ -14,11 +15,12 @@ from msgspec.structs import replace
 from manager.allocator.core.ingress_labels import health_ports
 from manager.state.objects.service import Service
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.types.cluster_networks import Endpoint, PortConfig, PublishMode
+from skep.api.types.cluster_networks import Endpoint, EndpointSpec, PortConfig, PublishMode
 
 DYNAMIC_PORT_START, DYNAMIC_PORT_END = 30000, 32767
 
 _PortKey = tuple[str, int]
+_NO_SPEC = EndpointSpec()
 
 
 class PortsExhausted(InvalidSpec):
@@ -110,6 +112,21 @@ class PortConflict(InvalidSpec):
     def __init__(self, port: int, owner: str) -> None:
         super().__init__(f"port '{port}' is already in use by service {owner}")
         self.owner = owner
+
+
+def has_allocated_ports(service: Service) -> bool:
+    """Return whether the service has the ports that its spec needs."""
+    return service.endpoint.Spec == (service.spec.EndpointSpec or _NO_SPEC)
+
+
+def allocate_endpoint(service: Service, ports: PortAllocator) -> Endpoint:
+    """Return the service's endpoint. The caller records it in `ports` when it is committed.
+
+    Errors:  PortsExhausted, PortConflict.
+    """
+    spec = service.spec.EndpointSpec or _NO_SPEC
+    published = ports.plan(service.id, spec.Ports, service.endpoint.Ports)
+    return replace(service.endpoint, Spec=spec, Ports=published)
 
 
 def _is_ingress(port: PortConfig) -> bool:

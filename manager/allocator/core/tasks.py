@@ -6,7 +6,7 @@ from operator import attrgetter
 
 from msgspec.structs import replace
 
-from manager.allocator.core.services import has_allocated_ports
+from manager.allocator.core.ports import has_allocated_ports
 from manager.allocator.core.vips import is_on_ingress
 from manager.state.core.node_local import NODE_LOCAL_NETWORKS
 from manager.state.objects.service import Service

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from manager.allocator.core.gateway_networks import is_reachable_by_gateway
 from manager.autoscale.core.policy import PREFIX, AutoscalePolicy, label_error, parse_policy
-from manager.autoscale.core.targets import get_limit, iter_task_targets
+from manager.autoscale.core.resources import get_limit, iter_task_targets
 from manager.rollouts.core.checks import validate_query
 from manager.state.core.service_spec import REPLICA_LIMIT
 from skep.api.cluster_errors import InvalidSpec

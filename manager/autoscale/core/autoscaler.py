@@ -1,4 +1,4 @@
-"""Choose a service's replica count from its readings.
+"""Choose a service's replica count from its readings, and report the decision as an event.
 
     readings ─► the largest ─► fallback ─► bounds ─► stabilisation ─► limit ─► count
                 recommendation                       windows          on growth
@@ -17,6 +17,9 @@ from msgspec import Struct
 
 from manager.autoscale.core.policy import MAX_LABEL, PREFIX, AutoscalePolicy
 from manager.autoscale.core.reading import Reading, recommend
+from manager.reporting.object_events import ObjectEvent
+from manager.state.core.apply import StoreEvent
+from manager.state.objects.service import Service
 from skep.api.types.autoscale import Metric, MetricStatus, format_load
 
 FALLBACK_AFTER_S: Final = 15.0
@@ -143,6 +146,27 @@ class Autoscaler:
         left_s = ceil(max(blocking, default=now_s) + window_s - now_s)
         window = "up-window" if is_up else "down-window"
         return allowed, f"the load needs {wanted} replicas; the {window} ends in {left_s} s"
+
+
+def to_scaling_event(event: StoreEvent) -> ObjectEvent | None:
+    """Return the event for a service's new scaling decision; None for any other change."""
+    service, old = event.object, event.old
+    if not isinstance(service, Service) or old is None:
+        return None
+    if service.scaling_decisions[-1:] == old.scaling_decisions[-1:]:
+        return None
+    decision = service.scaling_decisions[-1]
+    attributes = {
+        "name": service.spec.Name,
+        "replicas.old": str(decision.From),
+        "replicas.new": str(decision.To),
+        "reason": decision.Reason,
+    }
+    for metric in decision.Metrics:
+        if metric.Total is not None:
+            attributes[f"{metric.Name}.total"] = f"{metric.Total:.12g}"
+        attributes[f"{metric.Name}.target"] = f"{metric.Target:.12g}"
+    return ObjectEvent("service", "autoscale", service.id, attributes)
 
 
 def _to_status(reading: Reading, replicas: int, policy: AutoscalePolicy) -> MetricStatus:

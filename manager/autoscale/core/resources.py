@@ -1,14 +1,14 @@
-"""Read a service's CPU or memory load from the samples of its tasks."""
+"""Scale on CPU or memory: the targets in cores and bytes, and the load in the tasks' samples."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from msgspec import Struct
 
+from manager.autoscale.core.policy import AutoscalePolicy
 from manager.autoscale.core.reading import Reading
-from manager.autoscale.core.targets import TaskTarget, get_limit
 from manager.reporting.stats_store import StatsStore
 from manager.rollouts.core.changes import split_canary_and_stable
 from manager.rollouts.core.traffic import compute_target_weights
@@ -18,10 +18,19 @@ from manager.state.objects.task import Task
 from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.targets import is_target
 from skep.api.types.autoscale import Metric
+from skep.api.types.resources import Limit, ResourceObject
+from skep.api.types.tasks import TaskSpec
 
 # Tasks that use this much of their CPU limit are saturated: their demand is unknown, and higher.
 _SATURATED: Final = 0.95
 SATURATION_FACTOR: Final = 3
+
+
+class TaskTarget(Struct, frozen=True):
+    """A task's target for CPU or memory; `value` is 0 for a percentage of no reservation."""
+
+    metric: Metric
+    value: float
 
 
 class TaskUsage(Struct, frozen=True, gc=False):
@@ -109,6 +118,20 @@ def read_resource(usage: ServiceUsage, target: TaskTarget, replicas: int) -> Rea
     return Reading(metric=metric, target=target.value, total=total, low=low, high=high, note=note)
 
 
+def iter_task_targets(policy: AutoscalePolicy, task: TaskSpec) -> Iterator[TaskTarget]:
+    """Yield the policy's targets for CPU and memory."""
+    reservations = None if task.Resources is None else task.Resources.Reservations
+    for metric, target in ((Metric.CPU, policy.cpu), (Metric.MEMORY, policy.memory)):
+        if target is not None:
+            unit = _get_amount(reservations, metric) if target.is_relative else 1
+            yield TaskTarget(metric, target.value * unit)
+
+
+def get_limit(task: TaskSpec, metric: Metric) -> float:
+    """Return a task's limit in cores or bytes; 0 if it has none."""
+    return _get_amount(None if task.Resources is None else task.Resources.Limits, metric)
+
+
 def _is_saturated(side: Sequence[TaskUsage]) -> bool:
     limits = [task.cpu_limit_cores for task in side]
     return all(limits) and sum(task.cpu_cores for task in side) >= _SATURATED * sum(limits)
@@ -117,3 +140,9 @@ def _is_saturated(side: Sequence[TaskUsage]) -> bool:
 def _describe_unmeasured(usage: ServiceUsage) -> str:
     counts = ((usage.warming_up, "warming up"), (usage.unreported, "without a sample"))
     return "; ".join(f"tasks {state}: {count}" for count, state in counts if count)
+
+
+def _get_amount(resources: Limit | ResourceObject | None, metric: Metric) -> float:
+    if resources is None:
+        return 0.0
+    return resources.NanoCPUs / 1e9 if metric is Metric.CPU else resources.MemoryBytes

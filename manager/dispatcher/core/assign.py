@@ -15,7 +15,7 @@ from msgspec import Struct
 
 from manager.allocator.core.tasks import has_addresses
 from manager.dispatcher.core.plugin_values import DriverValues
-from manager.orchestrator.claims.core.task_mounts import with_kept_mounts
+from manager.orchestrator.claims.core.mounts import with_kept_mounts
 from manager.orchestrator.core.reload_progress import get_reload_number
 from manager.state.core.command import Action
 from manager.state.core.query import Rows, View

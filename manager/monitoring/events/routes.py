@@ -6,8 +6,7 @@ from typing import Annotated
 
 from fastapi import APIRouter, Depends, Request
 
-from manager.monitoring.events.core.filters import EventFilter
-from manager.monitoring.events.core.query import StreamQuery
+from manager.monitoring.events.core.filters import EventFilter, StreamQuery
 from manager.monitoring.events.docker_events import stream_events
 from manager.monitoring.events.env import EventsEnv
 from manager.monitoring.events.stream import ClusterEventStream, find_start

@@ -17,13 +17,13 @@ from manager.monitoring.events.core.cursor import (
     parse_cursor,
     to_key,
 )
-from manager.monitoring.events.core.query import StreamQuery
+from manager.monitoring.events.core.filters import StreamQuery
 from manager.monitoring.events.core.updates import Update, apply_updates, build_gap, get_node_name
 from manager.monitoring.events.env import EventsEnv
 from manager.monitoring.events.log_source import find_position, list_node_removals, read_log
 from manager.monitoring.events.node_source import read_node
-from manager.state.cluster_object import get_cluster
 from manager.state.objects.node import Node
+from manager.state.refs import get_cluster
 from skep.api.errors import InvalidArgument
 from skep.api.types.cluster_events import BOOKMARK, KEEPALIVE_S, ClusterEvent
 from skep.api.types.nodes import has_engine

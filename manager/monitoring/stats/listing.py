@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterable, Iterator
+from itertools import islice
 from operator import itemgetter
 
 from msgspec.structs import replace
@@ -15,8 +16,7 @@ from manager.monitoring.stats.core.render import (
     render_service,
     render_task,
 )
-from manager.monitoring.stats.core.sums import sample_running_tasks
-from manager.monitoring.stats.scan import sum_tasks
+from manager.monitoring.stats.core.sums import TaskSum, sample_running_tasks
 from manager.reporting.stats_series import SeriesTable
 from manager.state.core.query import View
 from manager.state.core.tables import ID_BUCKET_CHARACTERS, NODES
@@ -31,6 +31,7 @@ from skep.api.types.cluster_stats import NodeStats, ServiceStats, StatsPage, Sta
 from skep.process.time_slice import TimeSlice, iter_batches
 
 _HISTORY_BATCH_SIZE = 10
+_TASKS_PER_STEP = 250
 
 
 async def scan_nodes(view: StatsView, query: StatsQuery) -> AsyncIterator[NodeStats]:
@@ -87,6 +88,17 @@ async def build_page(
         ]
     collected_since = view.to_api_time(view.stats.started_s)
     return StatsPage(Items=page, Total=len(keyed), CollectedSince=collected_since)
+
+
+async def sum_tasks(view: StatsView, time_slice: TimeSlice, **keys: str) -> TaskSum:
+    """Return the sums over the running tasks that match `keys`, which are as in `Rows.by`."""
+    rows, total = view.cluster.tasks, TaskSum()
+    tasks = map(rows.require, rows.list_ids(**keys))
+    while step := list(islice(tasks, _TASKS_PER_STEP)):
+        for task, sample in sample_running_tasks(view.stats, step, view.now_s):
+            total.add(task, sample)
+        await time_slice.yield_if_over()
+    return total
 
 
 def _select_services(cluster: View, filters: Filters) -> Iterator[Service]:

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from enum import StrEnum
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any, Final, TypeVar
 
 from fastapi import APIRouter, Depends, Request
+from msgspec.structs import replace
 
+from manager.access.store import restrict_env
+from manager.access.targets import find_owner
 from manager.monitoring.env import MonitoringEnv
-from manager.monitoring.summaries import rights
 from manager.monitoring.summaries.cluster import summarize_cluster
 from manager.monitoring.summaries.nodes import summarize_nodes
 from manager.monitoring.summaries.secrets import summarize_secrets
@@ -16,7 +19,13 @@ from manager.monitoring.summaries.services import summarize_services, summarize_
 from manager.monitoring.summaries.tasks import TaskCriteria, summarize_tasks
 from manager.reporting.search import DEFAULT_LIMIT, MAX_LIMIT, SummaryQuery
 from manager.routing.dependencies import Manager, Query, get_cluster_env
+from manager.routing.env import ClusterEnv
+from manager.state.objects.secret import Secret
 from manager.tasks.dependencies import Indexes
+from skep.api.access.operation import Reach
+from skep.api.access.request import AccessRequest
+from skep.api.access.rights import MissingRight
+from skep.api.access.table import OPERATIONS
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import JsonResponse
@@ -41,6 +50,7 @@ router = APIRouter()
 
 _SelectionT = TypeVar("_SelectionT", bound=StrEnum)
 _STACK = (str, "Only this stack.")
+_OPERATIONS: Final = {operation.name: operation for operation in OPERATIONS}
 
 
 def _describe_list(page: Any, searched: str, **filters: tuple[Any, str]) -> dict[str, Any]:
@@ -59,7 +69,7 @@ async def get_cluster_summary(env: Env, manager: Manager, cache: Indexes) -> Jso
     if env.rights is UNRESTRICTED:
         secrets = env.store.view().secrets.scan()
     else:
-        secrets = rights.list_allowed_secrets(env)
+        secrets = _list_allowed_secrets(env)
     return JsonResponse(await summarize_cluster(env, cache, secrets, manager.clock.now_s()))
 
 
@@ -141,7 +151,7 @@ async def list_secret_summaries(request: Request, env: Env, query: Query) -> Jso
 def _authorize(request: Request, env: MonitoringEnv, operation_name: str, ref: str) -> None:
     checked = get_access_request(request.scope)
     if ref and checked is not None and checked.rights is not UNRESTRICTED:
-        rights.authorize_as(env, checked, operation_name, ref)
+        _authorize_as(env, checked, operation_name, ref)
 
 
 def _parse(query: Arguments) -> SummaryQuery:
@@ -159,3 +169,25 @@ def _parse_state(query: Arguments, kind: type[_SelectionT]) -> _SelectionT:
         return kind(text)
     except ValueError:
         raise InvalidArgument(f"invalid state {text[:64]!r}: use {', '.join(kind)}") from None
+
+
+def _authorize_as(env: ClusterEnv, request: AccessRequest, operation_name: str, ref: str) -> None:
+    """Check a reference as the target of another operation.
+
+    Errors:  MissingRight, a NotFound subclass, AmbiguousRef.
+    """
+    operation, rights = _OPERATIONS[operation_name], request.rights
+    assert rights is not UNRESTRICTED
+    verb, kind = operation.action, operation.resource
+    if not rights.allows_anywhere(verb, kind):
+        raise MissingRight(rights.user, verb, kind, "in any scope")
+    if operation.reach is Reach.TARGET:
+        unfiltered = env.store.view().unfiltered
+        owned = find_owner(unfiltered, replace(request, operation=operation, target=ref))
+        rights.require(verb, kind, owned.stack, ref)
+
+
+def _list_allowed_secrets(env: ClusterEnv) -> Iterable[Secret]:
+    """Return the secrets that a restricted user may list."""
+    assert env.rights is not UNRESTRICTED
+    return restrict_env(env, env.rights, _OPERATIONS["SecretList"]).store.view().secrets.scan()

@@ -8,7 +8,7 @@ from functools import partial
 from manager.monitoring.summaries.steps import iter_steps, render_page, select_by_name
 from manager.reporting.search import SummaryQuery, get_image, get_image_name
 from manager.routing.env import ClusterEnv
-from manager.services.list import get_mode_name
+from manager.services.queries import get_mode_name
 from manager.stacks.status import require_revisions, to_history_entry
 from manager.state.core.query import View
 from manager.state.objects.owners import get_owner

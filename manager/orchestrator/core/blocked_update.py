@@ -1,12 +1,18 @@
-"""Detect a start-first update that cannot proceed, because the old tasks occupy all nodes."""
+"""Detect updates that cannot complete.
+
+A start-first update is *blocked* if the old tasks occupy all nodes. An update is *stranded* if it
+has moved all tasks to nodes which the other nodes cannot reach.
+"""
 
 from __future__ import annotations
+
+from typing import Final
 
 from msgspec.structs import replace
 
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.dirty import needs_update
-from manager.orchestrator.core.draft import get_slot_key
+from manager.orchestrator.core.draft import ServiceDraft, get_slot_key
 from manager.orchestrator.core.rollout_nodes import build_sample_task, list_rollout_nodes
 from manager.scheduler.core.node_info import NodeInfo
 from manager.scheduler.core.pipeline import FilterPipeline
@@ -22,8 +28,10 @@ from manager.state.queries.rollouts import active_rollout
 from manager.volumes.core import placement
 from skep.api.types.services import UpdateState
 from skep.api.types.tasks import TaskState
+from skep.process.times import SECOND_NS
 
 _BLOCKED = "start-first cannot start a new task while the old task"
+STRANDED_REASON: Final = "all new tasks are on nodes that are cut off from their networks"
 
 
 def explain_blocked_update(view: View | Transaction, service: Service) -> str:
@@ -47,6 +55,30 @@ def explain_blocked_update(view: View | Transaction, service: Service) -> str:
 def explain_lack_of_room(view: View | Transaction, service: Service) -> str:
     """Return what an old task does that leaves no node for a task beside it; "" if one has room."""
     return _find_conflict(view, service, build_sample_task(service))
+
+
+def explain_stranded(draft: ServiceDraft, started_ns: int) -> str:
+    """Return why an update must not count as complete yet; "" if it may.
+
+    The scheduler learns of a broken path only once a task uses it, which can be too late. Tasks
+    that were cut off before the update too do not hold it up.
+    """
+    if not draft.view.cut_off or draft.view.omitted is not None:
+        return ""
+    runnable = [*filter(draft.is_runnable, draft.tasks)]
+    cut_off_ids = draft.view.cut_off.select(runnable[0]) if runnable else frozenset()
+    if not runnable or any(task.node_id not in cut_off_ids for task in runnable):
+        return ""
+    has_left_reachable_node = any(
+        task.running_ns
+        and task.node_id not in cut_off_ids
+        and task.meta.updated_ns >= started_ns > task.meta.created_ns
+        for task in draft.tasks
+    )
+    if not has_left_reachable_node:
+        return ""
+    draft.wake_at(draft.now_ns + SECOND_NS)  # paths are not in the store, so no event tells
+    return STRANDED_REASON
 
 
 def _explain_volume(view: View | Transaction, service: Service, sample: Task) -> str:

@@ -15,9 +15,8 @@ from bisect import bisect_right
 from collections.abc import Iterator
 
 from manager.raft.core.errors import EntriesCompacted, EntriesUnavailable
-from manager.raft.core.limits import limit_size
 from manager.raft.core.messages import Entry, EntryId, Snapshot, entries_size
-from manager.raft.core.storage import Storage
+from manager.raft.core.storage import Storage, limit_size
 from manager.raft.core.unstable import Unstable
 
 

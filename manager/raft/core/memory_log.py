@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from manager.raft.core.errors import EntriesCompacted, EntriesUnavailable, LogCorrupt
-from manager.raft.core.limits import limit_size
 from manager.raft.core.messages import (
     NO_HARD_STATE,
     NO_SNAPSHOT,
@@ -16,6 +15,7 @@ from manager.raft.core.messages import (
     Snapshot,
     SnapshotMeta,
 )
+from manager.raft.core.storage import limit_size
 
 
 class MemoryLog:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from manager.raft.core.messages import ConfState, Entry, HardState, Snapshot
+from manager.raft.core.messages import ENTRY_OVERHEAD_BYTES, ConfState, Entry, HardState, Snapshot
 
 
 class Storage(Protocol):
@@ -47,3 +47,13 @@ class Storage(Protocol):
         a new snapshot if the log has been compacted.
         """
         ...
+
+
+def limit_size(entries: list[Entry], max_bytes: int) -> list[Entry]:
+    """Return the longest prefix within max_bytes, but at least one entry if there is one."""
+    size = 0
+    for count, entry in enumerate(entries):
+        size += ENTRY_OVERHEAD_BYTES + len(entry.data) + len(entry.key)
+        if size > max_bytes and count:
+            return entries[:count]
+    return entries

@@ -10,7 +10,7 @@ from manager.orchestrator.core.cron_schedule import LABEL, OverlapPolicy, find_s
 from manager.orchestrator.core.defaults import restart_policy
 from manager.orchestrator.core.draft import get_slot_key
 from manager.orchestrator.core.restart import is_finished
-from manager.runs.core.status import describe_task
+from manager.runs.core.one_off import describe_task
 from manager.state.core.query import View
 from manager.state.objects.service import JobRun, Service
 from manager.state.objects.task import Task

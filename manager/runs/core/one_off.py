@@ -1,4 +1,4 @@
-"""Derive a one-off task from its service."""
+"""Derive a one-off task from its service, and describe its state to the client."""
 
 from __future__ import annotations
 
@@ -7,7 +7,9 @@ from zlib import crc32
 
 from msgspec.structs import replace
 
+from manager.dispatcher.core.member_names import get_container_id
 from manager.runs.core.placement import Position
+from manager.state.core.query import View
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import OneOff, Task
@@ -16,7 +18,7 @@ from skep.api.labels import secret_variables
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.containers import HealthConfig
 from skep.api.types.objects import Driver
-from skep.api.types.runs import ONE_OFF_LABEL, OneOffRequest
+from skep.api.types.runs import ONE_OFF_LABEL, OneOffRequest, RunTask
 from skep.api.types.tasks import RestartCondition, RestartPolicy, TaskSpec, TaskState, TaskStatus
 from skep.process.times import to_api_time
 
@@ -75,6 +77,25 @@ def build_one_off(
     )
 
 
+def describe_task(view: View, task: Task) -> RunTask:
+    """Return a task's state, and its exit code or the reason why it has none."""
+    node, container = view.nodes.get(task.node_id), task.spec.ContainerSpec
+    state, exit_code, error = task.status.State, _get_exit_code(task), task.status.Err
+    if exit_code is None and task.one_off is not None and task.one_off.stop_reason:
+        # A lost node never reports the end.
+        state, error = max(state, TaskState.SHUTDOWN), task.one_off.stop_reason
+    return RunTask(
+        ID=task.id,
+        Name=task.name,
+        Node="" if node is None else node.display_name,
+        State=state,
+        ContainerID=get_container_id(task),
+        Tty=container is not None and container.TTY,
+        ExitCode=exit_code,
+        Err=error,
+    )
+
+
 def _build_spec(service: Service, request: OneOffRequest) -> TaskSpec:
     template = service.spec.TaskTemplate
     assert template.ContainerSpec is not None
@@ -128,3 +149,12 @@ def _build_labels(service: Service, request: OneOffRequest) -> dict[str, str]:
     }
     labels[ONE_OFF_LABEL] = ",".join(map(str, request.ConsoleSize or ()))
     return labels
+
+
+def _get_exit_code(task: Task) -> int | None:
+    container = task.status.ContainerStatus
+    if task.status.State is TaskState.COMPLETE:
+        return 0
+    if task.status.State is TaskState.FAILED and container is not None:
+        return container.ExitCode or None  # a container that could not start has 0
+    return None

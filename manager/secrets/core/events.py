@@ -1,12 +1,14 @@
-"""Convert a new version of a secret or config into an event: `rotate` or `rollback`."""
+"""Convert new versions of secrets and configs, and reloads of tasks, into events."""
 
 from __future__ import annotations
 
+from manager.orchestrator.core.reload_progress import get_reload_error, get_reload_number
 from manager.reporting.object_events import ObjectEvent
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
+from manager.state.objects.task import Task
 from skep.api.types.contents import Cause
 
 
@@ -30,3 +32,17 @@ def to_version_event(event: StoreEvent) -> ObjectEvent | None:
     action = "rollback" if record.cause is Cause.ROLLBACK else "rotate"
     non_empty = {key: value for key, value in attributes.items() if value}
     return ObjectEvent(event.kind, action, version.id, non_empty)
+
+
+def to_reload_event(task: Task, old: Task | None) -> ObjectEvent | None:
+    """Return an event if the node has just answered the request for a task's reload."""
+    if old is None or not _is_answered(task) or _is_answered(old):
+        return None
+    if error := get_reload_error(task):
+        return ObjectEvent("task", "reload_failed", task.id, {"name": task.name, "error": error})
+    return ObjectEvent("task", "reloaded", task.id, {"name": task.name})
+
+
+def _is_answered(task: Task) -> bool:
+    report = task.status.Reload
+    return report is not None and report.Number == get_reload_number(task)

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from msgspec import UNSET
 
-from manager.services.core.mounts import check_mounts
 from manager.state.core.names import quoted
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.container_templates import (
@@ -17,10 +18,15 @@ from skep.api.references import InvalidReference, parse_normalized
 from skep.api.templates.errors import TemplateError
 from skep.api.templates.limits import Budget
 from skep.api.types.container_spec import ContainerSpec, Privileges
-from skep.api.types.containers import HealthConfig
+from skep.api.types.containers import HealthConfig, Mount
 from skep.process.times import MILLISECOND_NS
 
 MIN_HEALTH_DURATION_NS = MILLISECOND_NS
+# Maps a mount type to its error message, and to whether its source must be an absolute path.
+_SOURCE_RULES = {
+    "bind": ("invalid bind mount source, must be an absolute path: {}", True),
+    "volume": ("invalid volume mount source, must not be an absolute path: {}", False),
+}
 
 
 def check_container(
@@ -37,7 +43,7 @@ def check_container(
             raise InvalidSpec(f"ContainerSpec: invalid environment variable: {quoted(variable)}")
     if "{{" not in spec.Hostname and len(spec.Hostname.encode()) > MAX_HOSTNAME_BYTES:
         raise InvalidSpec(f"ContainerSpec: Hostname is longer than {MAX_HOSTNAME_BYTES} bytes")
-    check_mounts(expanded.Mounts)
+    _check_mounts(expanded.Mounts)
     if spec.Healthcheck is not None:
         _check_health(spec.Healthcheck)
     if spec.StopGracePeriod is not None and spec.StopGracePeriod < 0:
@@ -85,3 +91,32 @@ def _check_privileges(privileges: Privileges) -> None:
     apparmor = privileges.AppArmor
     if apparmor is not None and apparmor.Mode not in ("", "default", "disabled"):
         raise InvalidSpec(f"ContainerSpec: invalid AppArmor mode: {quoted(apparmor.Mode)}")
+
+
+def _check_mounts(mounts: Sequence[Mount]) -> None:
+    """Reject invalid mounts; templates are already expanded. Errors: InvalidSpec."""
+    targets = set()
+    for mount in mounts:
+        if mount.Target in targets:
+            raise InvalidSpec(f"ContainerSpec: duplicate mount point: {mount.Target}")
+        targets.add(mount.Target)
+        _check_mount(mount)
+
+
+def _check_mount(mount: Mount) -> None:
+    if not mount.Target.startswith("/"):
+        raise InvalidSpec(f"invalid mount target, must be an absolute path: {mount.Target}")
+    source = mount.Source or ""
+    match mount.Type:
+        case "bind" | "volume":
+            message, must_be_absolute = _SOURCE_RULES[mount.Type]
+            if str(source).startswith("/") is not must_be_absolute:
+                raise InvalidSpec(message.format(source))
+        case "tmpfs":
+            if source:
+                raise InvalidSpec("invalid tmpfs source, source must be empty")
+        case "image" | "cluster":
+            if not source:
+                raise InvalidSpec(f"invalid {mount.Type} mount source, must not be empty")
+        case _:
+            raise InvalidSpec(f"invalid mount type: {mount.Type}")

@@ -6,12 +6,11 @@ from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
-from manager.services.core.endpoints import check_endpoint_spec
 from manager.services.core.ignored import list_ignored_service_fields
 from manager.services.core.labels import check_service_labels
 from manager.services.core.plugins import check_plugin_service
 from manager.services.core.tasks import check_task_spec
-from manager.state.core.names import check_dns_name
+from manager.state.core.names import check_dns_name, quoted
 from manager.state.core.service_spec import REPLICA_LIMIT
 from manager.state.core.storable import check_storable
 from manager.state.objects.node import Node
@@ -21,6 +20,7 @@ from skep.api.container_templates import SAMPLE_CONTEXT
 from skep.api.data_root import DOCKER_PATHS_PLUGIN, data_root_hint, has_counterpart
 from skep.api.errors import InvalidArgument
 from skep.api.templates.limits import Budget
+from skep.api.types.cluster_networks import EndpointSpec, PortConfig, PublishMode, ResolutionMode
 from skep.api.types.nodes import PluginDescription
 from skep.api.types.services import (
     FailureAction,
@@ -29,6 +29,9 @@ from skep.api.types.services import (
     UpdateConfig,
     UpdateOrder,
 )
+
+PROTOCOLS = frozenset(("tcp", "udp", "sctp"))
+MAX_PORT = 65535
 
 
 def check_service_spec(
@@ -56,7 +59,7 @@ def check_service_spec(
     else:
         _check_update(spec.UpdateConfig)
     _check_update(spec.RollbackConfig)
-    check_endpoint_spec(spec.EndpointSpec)
+    _check_endpoint_spec(spec.EndpointSpec)
     return [
         *check_service_labels(spec, stored, level),
         *_mount_warnings(spec, nodes),
@@ -118,3 +121,33 @@ def _check_update(config: UpdateConfig | None) -> None:
         raise InvalidSpec("TaskSpec: update-monitor cannot be negative")
     if not 0 <= config.MaxFailureRatio <= 1:
         raise InvalidSpec("TaskSpec: update-maxfailureratio cannot be less than 0 or bigger than 1")
+
+
+def _check_endpoint_spec(spec: EndpointSpec | None) -> None:
+    """Reject ports that cannot be published together. Errors: InvalidArgument."""
+    if spec is None:
+        return
+    if spec.Mode and spec.Mode not in set(ResolutionMode):
+        raise InvalidArgument(f"invalid resolution mode: {quoted(spec.Mode)}")
+    published = set()
+    for port in spec.Ports:
+        _check_port(port)
+        if spec.Mode == ResolutionMode.DNSRR and port.PublishMode in ("", PublishMode.INGRESS):
+            raise InvalidSpec(
+                "EndpointSpec: port published with ingress mode can't be used with dnsrr mode"
+            )
+        key = (port.PublishedPort, port.Protocol or "tcp")
+        if port.PublishedPort and key in published:
+            raise InvalidSpec("EndpointSpec: duplicate published ports provided")
+        published.add(key)
+
+
+def _check_port(port: PortConfig) -> None:
+    if port.Protocol and port.Protocol not in PROTOCOLS:
+        raise InvalidSpec(f"EndpointSpec: invalid port protocol: {quoted(port.Protocol)}")
+    if port.PublishMode and port.PublishMode not in set(PublishMode):
+        raise InvalidSpec(f"EndpointSpec: invalid publish mode: {quoted(port.PublishMode)}")
+    if not 0 < port.TargetPort <= MAX_PORT:
+        raise InvalidSpec(f"EndpointSpec: invalid target port {port.TargetPort}")
+    if port.PublishedPort > MAX_PORT:
+        raise InvalidSpec(f"EndpointSpec: invalid published port {port.PublishedPort}")

@@ -1,20 +1,49 @@
-"""Validate the spec of tasks."""
+"""Validate the spec of tasks, including its references to secrets and configs."""
 
 from __future__ import annotations
 
 from manager.scheduler.core.constraint import parse_constraints
 from manager.scheduler.core.requirements import PREFERENCE_LIMIT
 from manager.services.core.containers import check_container
-from manager.services.core.references import check_references
 from manager.services.core.resources import check_resources
 from manager.state.core.names import quoted
 from skep.api.cluster_errors import InvalidSpec, Unimplemented
 from skep.api.container_templates import SAMPLE_CONTEXT, TemplateContext
 from skep.api.errors import InvalidArgument
 from skep.api.templates.limits import Budget
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.secrets import FileTarget
 from skep.api.types.tasks import Placement, RestartCondition, RestartPolicy, RuntimeType, TaskSpec
 
 _CONSTRAINT_LIMIT = 5000
+
+
+class _TargetFiles:
+    """Detects two references that have the same target file."""
+
+    def __init__(self, noun: str) -> None:
+        self._noun = noun
+        self._owners: dict[str, str] = {}
+
+    def add(
+        self, ref_id: str, name: str, file: FileTarget | None, *, is_runtime_target: bool
+    ) -> None:
+        """Record a reference. A runtime target, such as a credential spec, needs no file."""
+        noun = self._noun
+        if not ref_id or not name:
+            raise InvalidSpec(f"malformed {noun} reference")
+        if file is None:
+            if not is_runtime_target:
+                raise InvalidSpec(f"malformed {noun} reference, no target provided")
+            return
+        if not file.Name:
+            raise InvalidSpec(f"malformed file {noun} reference, invalid target file name provided")
+        if file.Name in self._owners:
+            raise InvalidSpec(
+                f"{noun} references '{self._owners[file.Name]}' and '{name}' have a conflicting "
+                f"target: '{file.Name}'"
+            )
+        self._owners[file.Name] = name
 
 
 def check_task_spec(
@@ -33,6 +62,19 @@ def check_task_spec(
         raise InvalidSpec("ContainerSpec: image reference must be provided")
     check_references(spec.ContainerSpec)
     check_container(spec.ContainerSpec, context, budget)
+
+
+def check_references(container: ContainerSpec) -> None:
+    """Reject broken references to secrets and configs. Errors: InvalidSpec."""
+    secrets = _TargetFiles("secret")
+    for secret in container.Secrets:
+        secrets.add(secret.SecretID, secret.SecretName, secret.File, is_runtime_target=False)
+    configs = _TargetFiles("config")
+    for config in container.Configs:
+        is_runtime_target = config.Runtime is not None
+        configs.add(
+            config.ConfigID, config.ConfigName, config.File, is_runtime_target=is_runtime_target
+        )
 
 
 def _check_runtime(spec: TaskSpec) -> None:

@@ -8,28 +8,26 @@ from msgspec.structs import replace
 
 from manager.access.admission.core.fields import list_service_requirements
 from manager.access.admission.core.limits import check_hosts, list_new_port_requirements
-from manager.access.admission.core.owners import (
-    check_owner_kept,
-    choose_new_owner,
-    store_owner,
-)
+from manager.access.admission.core.owners import check_owner_kept, choose_new_owner, store_owner
 from manager.access.admission.core.references import check_references
-from manager.access.admission.core.registry_auth import check_registry_auth
 from manager.access.admission.core.review import Review
 from manager.state.core.service_spec import with_defaults
 from manager.state.core.tables import ROLLOUTS, SERVICES
 from manager.state.objects.owners import get_owner
 from manager.state.objects.rollout import RolloutState
 from manager.state.objects.service import Service
+from manager.state.queries.image_registry import get_registry
 from manager.state.queries.rollouts import stable_service
 from manager.state.queries.scopes import get_access_policy
 from manager.state.queries.specs_in_use import may_roll_back
 from skep.api.access.rights import AdminRequired, OutsideScope
+from skep.api.errors import PermissionDenied
 from skep.api.labels import identity_token
 from skep.api.labels.values import unquote
 from skep.api.types.assignments import Confinement
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.services import ServiceMode, ServiceSpec
+from skep.registry.core.auth import MalformedAuth, auth_from_header
 
 
 def admit_service(review: Review, old: Service | None, new: Service | None) -> None:
@@ -115,7 +113,7 @@ def _admit_spec(review: Review, stack: str, old: Service | None, new: Service) -
     _require_entitlements(review, stack, new.spec)
     if old is not None:
         require_held_entitlements(review, old)
-        check_registry_auth(old, new)
+        _check_registry_auth(old, new)
     check_references(review.tx, review.rights, stack, new.spec, old_spec)
     _check_audience(review, stack, new)
     if not review.is_undo:
@@ -167,3 +165,33 @@ def _check_audience(review: Review, stack: str, service: Service) -> None:
     if scope is None:
         raise AdminRequired(user, field)
     raise OutsideScope(user, field, f"add * to 'vault-paths' of the scope {scope.Name}")
+
+
+def _check_registry_auth(old: Service, new: Service) -> None:
+    """Refuse to send stored credentials to another registry than their own.
+
+    Errors:  PermissionDenied.
+    """
+    stored = ((old.registry_auth, old.spec), (old.previous_registry_auth, old.previous_spec))
+    registries = {
+        get_registry(spec.TaskTemplate)
+        for auth, spec in stored
+        if spec and auth == new.registry_auth
+    }
+    registry = get_registry(new.spec.TaskTemplate)
+    if not registries or registry in registries:
+        return
+    if _has_credentials(new.registry_auth):
+        raise PermissionDenied(
+            f"the stored credentials of service {new.spec.Name} are not for the registry "
+            f"{registry}: replace them with `docker service update --with-registry-auth`"
+        )
+
+
+def _has_credentials(header: str) -> bool:
+    """Return whether a header has a secret. Docker's client sends one also without a login."""
+    try:
+        auth = auth_from_header(header)
+    except MalformedAuth:
+        return False
+    return bool(auth and (auth.password or auth.auth or auth.identitytoken or auth.registrytoken))

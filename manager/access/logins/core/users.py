@@ -1,4 +1,7 @@
-"""Create, change and remove users."""
+"""Create, change and remove users, and convert these changes into events.
+
+Logins and tokens have no events: the audit log records them.
+"""
 
 from __future__ import annotations
 
@@ -9,6 +12,9 @@ from typing import Final
 from msgspec.structs import replace
 
 from manager.access.logins.core.credentials import list_credentials, remove_credentials
+from manager.reporting.object_events import ObjectEvent
+from manager.state.core.apply import StoreEvent
+from manager.state.core.command import Action
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.access import ACCESS_SETTINGS_ID, StoredUser
@@ -107,3 +113,11 @@ def validate_name(kind: str, name: str) -> None:
             f"invalid {kind} name {name[:200]!r}: use up to 63 lower-case letters, digits and the "
             "characters . _ @ -, and begin with a letter or digit"
         )
+
+
+def to_user_event(event: StoreEvent) -> ObjectEvent | None:
+    """Return the event for a new, changed or removed user; None for a provider's bookkeeping."""
+    stored: StoredUser = event.object
+    if event.action is Action.UPDATE and event.old is not None and event.old.user == stored.user:
+        return None
+    return ObjectEvent("user", event.action.name.lower(), stored.id, {"name": stored.user.Name})

@@ -1,16 +1,19 @@
-"""Validate the providers of an access policy, and apply their defaults."""
+"""Validate the providers of an access policy, apply their defaults, and report their failures."""
 
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 from manager.access.oidc.core.job_rules import find_rule_problem
+from manager.reporting.finding import FindingSubject
 from skep.api.access.identity import CERTIFICATE_PREFIX, UNIX_PREFIX
 from skep.api.access.principal import SERVICE_PREFIX
 from skep.api.errors import InvalidArgument
 from skep.api.labels.values import parse_duration
 from skep.api.oidc.discovery import is_loopback_redirect, is_secure_url
+from skep.api.types.overview import Finding, FindingLevel
 from skep.api.types.providers import LoginProvider, Provider
 from skep.process.printable import sanitize_line
 from skep.process.times import SECOND_NS
@@ -65,6 +68,16 @@ def describe_provider(provider: Provider) -> LoginProvider:
         RedirectURI=provider.RedirectURI or _DEFAULT_REDIRECT_URI,
         Claims=list(get_person_claims(provider)),
     )
+
+
+def check_providers(failures: Mapping[str, str]) -> Iterator[Finding]:
+    """Report each provider, by name, whose keys the leader failed to fetch at the last attempt."""
+    for name, failure in failures.items():
+        if failure:
+            message = f"the last login could not fetch the keys of the provider {name}: {failure}"
+            yield FindingSubject("cluster").report(
+                FindingLevel.WARNING, "provider-unavailable", message, "skep access show"
+            )
 
 
 def _find_common_problem(provider: Provider) -> str:

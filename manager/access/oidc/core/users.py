@@ -1,4 +1,7 @@
-"""Keep the users of providers in the cluster's state, and accept each ID token once."""
+"""Store the users of OIDC providers, and accept each ID token once.
+
+A user is removed when a new policy no longer allows the login.
+"""
 
 from __future__ import annotations
 
@@ -7,14 +10,16 @@ import shlex
 from msgspec.structs import replace
 
 from manager.access.logins.core.credentials import get_now_s
-from manager.access.logins.core.users import find_user, save_user
+from manager.access.logins.core.users import find_user, revoke_user, save_user
 from manager.access.oidc.core.claims import ProviderUser
 from manager.access.oidc.core.tokens import IdToken, InvalidIdToken
+from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.access import UsedIdToken
 from skep.api.errors import PermissionDenied
 from skep.api.ids import new_object_id
 from skep.api.types.access import AccessPolicy, User
+from skep.api.types.providers import Provider
 from skep.process.printable import sanitize_line
 
 
@@ -56,6 +61,20 @@ def record_refused_login(tx: Transaction, claimed: ProviderUser, token: IdToken)
     return True
 
 
+def list_orphaned_users(state: View | Transaction, policy: AccessPolicy) -> list[User]:
+    """Return the users whose provider, issuer or job rule a policy lacks."""
+    providers = {provider.Name: provider for provider in policy.Providers}
+    users = (stored.user for stored in state.users.scan() if stored.user.Issuer)
+    return [u for u in users if not _is_user_of(u, providers.get(u.Name.partition(":")[0]))]
+
+
+def remove_orphaned_users(tx: Transaction, policy: AccessPolicy) -> None:
+    """Remove such users with their credentials. The policy keeps any grants to their names."""
+    for user in list_orphaned_users(tx, policy):
+        revoke_user(tx, user)
+        tx.users.remove(user.ID)
+
+
 def _check_rename(policy: AccessPolicy, old_name: str, new_name: str) -> None:
     """Refuse to free a name that has grants, which the next account with that name would get."""
     if any(grant.User == old_name for grant in policy.Grants):
@@ -93,3 +112,9 @@ def _use_token(tx: Transaction, token: IdToken) -> None:
     for expired in [used for used in tx.used_id_tokens.scan() if used.expires_s <= now_s]:
         tx.used_id_tokens.remove(expired.id)
     tx.used_id_tokens.create(UsedIdToken(id=token.digest, expires_s=token.expires_s))
+
+
+def _is_user_of(user: User, provider: Provider | None) -> bool:
+    if provider is None or provider.Issuer != user.Issuer:
+        return False
+    return bool(provider.ClientID) or any(rule.User == user.Subject for rule in provider.Rules)

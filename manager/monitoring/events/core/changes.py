@@ -8,17 +8,16 @@ from typing import Any
 from msgspec.structs import replace
 
 from manager.access.core.findings import to_access_event
-from manager.access.logins.core.events import to_user_event
-from manager.autoscale.core.events import to_scaling_event
+from manager.access.logins.core.users import to_user_event
+from manager.autoscale.core.autoscaler import to_scaling_event
 from manager.identity.core.status import to_key_event
 from manager.monitoring.events.core.cursor import EventPosition
 from manager.monitoring.events.core.filters import EventFilter
 from manager.monitoring.events.core.updates import Update, get_node_name
 from manager.reporting.object_events import ObjectEvent, to_object_event
 from manager.rollouts.core.events import to_rollout_event
-from manager.secrets.core.events import to_version_event
+from manager.secrets.core.events import to_reload_event, to_version_event
 from manager.secrets.core.sync_problems import to_sync_event
-from manager.secrets.reload.core.events import to_reload_event
 from manager.stacks.core.events import to_stack_event
 from manager.state.core.apply import StoreEvent
 from manager.state.core.tables import NODES, SERVICES

@@ -1,9 +1,12 @@
-"""Select events. An event must match one value of each key, and all labels, as in Docker."""
+"""Select a reader's events. As in Docker, they match one value of each key, and all labels."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from dataclasses import dataclass
 
+from manager.monitoring.events.core.cursor import Cursor
+from skep.api.access.principal import Principal
 from skep.api.access.redactor import render_owned
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
@@ -27,6 +30,16 @@ _TYPES = (
     "user",
     GAP,
 )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StreamQuery:
+    """The start and the filters of a stream. Without `follow`, it ends after the history."""
+
+    start: Cursor
+    event_filter: EventFilter
+    follow: bool
+    principal: Principal
 
 
 class EventFilter:

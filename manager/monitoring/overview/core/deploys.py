@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from manager.orchestrator.core.stranded_update import STRANDED_REASON
+from manager.orchestrator.core.blocked_update import STRANDED_REASON
 from manager.orchestrator.core.update_reasons import get_blocked_reason, get_wait_reason
 from manager.orchestrator.core.updater import PAUSED_STATES, ROLLBACK_COMPLETED_MESSAGE
 from manager.reporting.finding import FindingSubject, is_recent, suggest_task_list

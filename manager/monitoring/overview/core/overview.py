@@ -11,7 +11,7 @@ from msgspec import Struct
 from manager.access.admission.core import violations
 from manager.access.core.findings import check_access, check_audit_log
 from manager.access.core.sockets import check_socket
-from manager.access.oidc.core.findings import check_providers
+from manager.access.oidc.core.providers import check_providers
 from manager.gateway.core.status import ORDER_IN_PROGRESS, build_gateway_status
 from manager.health.core.paths import check_paths
 from manager.health.core.problems import check_node_problems

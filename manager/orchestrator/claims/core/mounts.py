@@ -1,4 +1,4 @@
-"""List the mounts in which a service keeps data on its node: volumes, and folders of the host."""
+"""The mounts in which a service keeps data on its node: volumes, and folders of the host."""
 
 from __future__ import annotations
 
@@ -6,14 +6,22 @@ import posixpath
 from enum import Enum
 from typing import Final
 
-from msgspec import Struct
+from msgspec import UNSET, Struct
+from msgspec.structs import replace
 
+from manager.state.objects.task import Task
 from manager.state.queries.mounts import SourceExpander, list_mounts
 from skep.api.mount_targets import clean_target
-from skep.api.types.claims import VolumeUse, get_volume_use
+from skep.api.types.claims import (
+    CLAIMED_VOLUMES_LABEL,
+    KEEPS_UNNAMED_LABEL,
+    VolumeUse,
+    get_volume_use,
+)
 from skep.api.types.containers import Mount
 from skep.api.types.node_volumes import VolumeStorage, classify_storage
 from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import TaskSpec
 from skep.api.unnamed_volumes import name_unnamed_volume
 
 # Each node has its own, and a service that mounts them wants those of the node that it runs on.
@@ -95,6 +103,29 @@ def to_data_mount(spec: ServiceSpec, slot: int, mount: Mount) -> DataMount | Non
 def describe_data(source: str) -> str:
     """Return `the volume NAME`, or `the folder PATH`."""
     return f"the {'folder' if source.startswith('/') else 'volume'} {source}"
+
+
+def with_kept_mounts(task: Task) -> TaskSpec:
+    """Return a task's spec as its node gets it. Nodes of release 0.3.0 follow it too.
+
+    Unnamed volumes have the names of their slot, and a folder that had data is not created again.
+    """
+    container, labels = task.spec.ContainerSpec, task.service_labels
+    if container is None or not container.Mounts or CLAIMED_VOLUMES_LABEL not in labels:
+        return task.spec
+    spec = ServiceSpec(Name=task.service_name, Labels=labels)
+    claimed = labels[CLAIMED_VOLUMES_LABEL].split(",")
+
+    def keep(mount: Mount) -> Mount:
+        data = to_data_mount(spec, task.slot, mount)
+        if data is not None and data.kind is DataKind.UNNAMED and KEEPS_UNNAMED_LABEL in labels:
+            return replace(mount, Source=data.source)
+        if data is not None and data.source in claimed and mount.BindOptions:
+            return replace(mount, BindOptions=replace(mount.BindOptions, CreateMountpoint=UNSET))
+        return mount
+
+    mounts = [*map(keep, container.Mounts)]
+    return replace(task.spec, ContainerSpec=replace(container, Mounts=mounts))
 
 
 def _classify(mount: Mount) -> DataKind | None:

@@ -1,4 +1,4 @@
-"""The messages of Docker's protocol for secret drivers.
+"""The messages of Docker's protocol for secret drivers, and validation of their secrets.
 
 Source: the field names and numbers of SwarmKit's manager/drivers.
 """
@@ -12,8 +12,11 @@ from msgspec import Struct, field
 from manager.state.objects.secret import Secret
 from manager.state.objects.task import Task
 from manager.state.queries.secret_names import VERSION_OF_LABEL, get_original_name
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.plugins.names import is_plugin_name
 from skep.api.types.cluster_networks import EndpointSpec
 from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.secrets import SecretSpec
 
 CAPABILITY: Final = "secretprovider"
 GET_SECRET: Final = "SecretProvider.GetSecret"  # noqa: S105 - the name of a method
@@ -84,6 +87,24 @@ def build_request(secret: Secret, task: Task) -> DriverRequest:
         TaskImage=container.Image,
         NodeID=task.node_id,
     )
+
+
+def check_plugin_secret(spec: SecretSpec) -> None:
+    """Reject an invalid name of a plugin, and data beside it. Errors: InvalidSpec.
+
+    The plugin need not run yet: it is looked up when a task needs the secret.
+    """
+    if spec.Driver is None or not spec.Driver.Name:
+        raise InvalidSpec("secret driver must have a name")
+    name = spec.Driver.Name
+    if not is_plugin_name(name):  # the name becomes part of a path
+        raise InvalidSpec(
+            f"secret driver {name[:100]!r}: write generate, vault, or the name of a "
+            "plugin's socket or spec file, in up to 64 letters, digits and _ . -, or a name from "
+            "`docker plugin ls`"
+        )
+    if spec.Data:
+        raise InvalidSpec(f"a secret of the driver {name} takes no data: the plugin supplies it")
 
 
 def _convert_endpoint(spec: EndpointSpec) -> DriverEndpointSpec:

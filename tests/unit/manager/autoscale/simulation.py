@@ -9,7 +9,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from manager.autoscale.core.targets import get_limit
+from manager.autoscale.core.resources import get_limit
 from manager.autoscale.status import inspect_autoscaler
 from manager.rollouts.core.traffic import compute_target_weights
 from manager.services.create import create_service

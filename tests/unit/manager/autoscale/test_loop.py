@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from manager.autoscale.core.events import to_scaling_event
+from manager.autoscale.core.autoscaler import to_scaling_event
 from manager.autoscale.status import NotAutoscaled, list_autoscalers
 from manager.rollouts.core.machine import RolloutCommand
 from manager.rollouts.operations import control_rollout

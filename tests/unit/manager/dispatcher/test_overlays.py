@@ -23,8 +23,8 @@ from manager.dispatcher.core.outdated_nodes import LINGER_S, may_linger
 from manager.dispatcher.core.reachability import is_within_reach
 from manager.dispatcher.overlays import OverlayLoop
 from manager.networks.create import add_network, new_ingress_network
-from manager.networks.inspect import inspect_network
-from manager.services.inspect import inspect_service
+from manager.networks.queries import inspect_network
+from manager.services.queries import inspect_service
 from manager.state.core.query import Rows
 from manager.state.objects.access import ACCESS_SETTINGS_ID, AccessSettings
 from manager.state.objects.network import Network

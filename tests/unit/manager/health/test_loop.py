@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from manager.networks.create import add_network, new_ingress_network
-from manager.orchestrator.core.stranded_update import STRANDED_REASON
+from manager.orchestrator.core.blocked_update import STRANDED_REASON
 from manager.orchestrator.drain.loop import DrainLoop
 from manager.orchestrator.drain.operations import drain_node, inspect_drain
 from skep.api.types.cluster_networks import EndpointSpec, PortConfig

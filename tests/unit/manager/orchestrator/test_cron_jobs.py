@@ -16,7 +16,7 @@ from manager.orchestrator.core.cron_schedule import (
     parse_schedule,
     uses_new_syntax,
 )
-from manager.services.inspect import inspect_service
+from manager.services.queries import inspect_service
 from manager.services.update import update_service
 from manager.state.objects.service import JobRun
 from skep.api.cluster_errors import InvalidSpec

@@ -18,7 +18,7 @@ from manager.rollouts.core.machine import (
     apply_command,
 )
 from manager.rollouts.core.policy import FULL_SET, parse_rollout_policy, validate_labels
-from manager.rollouts.core.weights import compute_side_weights
+from manager.rollouts.core.traffic import compute_side_weights
 from manager.state.objects.rollout import Rollout, RolloutState, Step
 from manager.state.objects.task import Task
 from manager.state.queries.rollouts import desired_canaries

@@ -10,7 +10,7 @@ import pytest
 
 from manager.raft.leadership import ApiRequest
 from manager.routing.local_call import serve_local
-from manager.services import list as service_list
+from manager.services import queries as service_list
 from manager.state import paging
 from manager.state.objects.task import Task
 from manager.tasks.filters import TaskFilters

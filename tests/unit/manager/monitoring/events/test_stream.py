@@ -15,8 +15,7 @@ from engine.events.batches import stream_batches
 from engine.events.bus import EventBus
 from manager.monitoring.events import stream
 from manager.monitoring.events.core.cursor import EventPosition
-from manager.monitoring.events.core.filters import EventFilter
-from manager.monitoring.events.core.query import StreamQuery
+from manager.monitoring.events.core.filters import EventFilter, StreamQuery
 from manager.monitoring.events.env import EventsEnv
 from manager.monitoring.events.log_source import read_log
 from manager.state.core.watch import MAX_HISTORY_EVENTS, MAX_PENDING_EVENTS

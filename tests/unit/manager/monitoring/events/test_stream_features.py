@@ -9,8 +9,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from manager.monitoring.events.core.filters import EventFilter
-from manager.monitoring.events.core.query import StreamQuery
+from manager.monitoring.events.core.filters import EventFilter, StreamQuery
 from manager.monitoring.events.env import EventsEnv
 from manager.monitoring.events.stream import ClusterEventStream, find_start
 from manager.orchestrator.drain.operations import drain_node

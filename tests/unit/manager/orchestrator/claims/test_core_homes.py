@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from manager.dispatcher.core.statuses import apply_report
 from manager.nodes.remove import remove_node
-from manager.orchestrator.claims.core.task_mounts import with_kept_mounts
+from manager.orchestrator.claims.core.mounts import with_kept_mounts
 from manager.orchestrator.claims.operations import ClaimInUse, list_claims, move_claim
 from manager.services.create import create_service
 from manager.services.remove import remove_service

@@ -24,7 +24,7 @@ from manager.state.objects.cluster import Cluster
 from manager.state.objects.network import Network
 from manager.state.objects.rollout import RolloutState
 from manager.state.queries.compatibility import get_level, raise_schema_and_keep_level
-from manager.swarm.compatibility import set_level
+from manager.swarm.update import set_level
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.labels.check import MistypedLabel

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from manager.monitoring.metrics import build_service_gauges
 from manager.monitoring.overview.core.overview import Observations, build_overview
-from manager.services.list import list_services
+from manager.services.queries import list_services
 from manager.state.core import memos
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from manager.services.core.revision_diff import diff_revisions
+from manager.services.core.spec_diff import diff_revisions
 from skep.api.errors import NotFound
 from skep.api.types.revisions import RevisionDiff
 from skep.api.types.services import ServiceSpec

@@ -1,4 +1,4 @@
-"""List services."""
+"""List and inspect services."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from manager.state.object_filters import NameFilters
 from manager.state.objects.service import Service as StoredService
 from manager.state.paging import select_rows
 from manager.state.queries.task_summaries import TaskSummaries
+from manager.state.refs import resolve_service
 from skep.api.filters import Filters
 from skep.api.paging import Page, PageRequest
 from skep.api.types.services import Service, ServiceMode, ServiceStatus
@@ -86,3 +87,12 @@ def get_mode_name(mode: ServiceMode) -> str:
     if mode.ReplicatedJob is not None:
         return "replicated-job"
     return "replicated" if mode.GlobalJob is None else "global-job"
+
+
+async def inspect_service(env: ClusterEnv, ref: str, *, insert_defaults: bool) -> Service:
+    """Return the service with this id, name or id prefix. Errors: NoSuchService, AmbiguousRef."""
+    view = env.store.view()
+    service = resolve_service(view.services, ref)
+    return to_api(
+        service, view.unfiltered.networks, env.store.now_ns(), insert_defaults=insert_defaults
+    )

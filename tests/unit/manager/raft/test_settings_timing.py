@@ -11,8 +11,7 @@ import pytest
 
 from manager.raft.core.messages import NONE, MessageKind
 from manager.raft.link_history import LinkHistory
-from manager.raft.settings import ConsensusSettings
-from manager.raft.timing import compute_timing
+from manager.raft.settings import ConsensusSettings, compute_timing
 from manager.raft.transport.interface import LinkSample
 from tests.consensus.registers import Command
 from tests.fakes.raft_exchange import RaftNetwork, member_address, raft_network

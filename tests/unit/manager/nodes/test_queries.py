@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from manager.nodes.list import list_nodes
+from manager.nodes.queries import list_nodes
 from skep.api.errors import InvalidArgument
 from skep.api.filters import Filters
 from tests.fakes.small_cluster import small_cluster

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from manager.nodes.inspect import inspect_node
+from manager.nodes.queries import inspect_node
 from skep.api.cluster_errors import AmbiguousRef, NoSuchNode
 from tests.fakes.small_cluster import small_cluster
 

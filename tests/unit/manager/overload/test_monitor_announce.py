@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from manager.overload.announce import announce_overload
-from manager.overload.monitor import LoadMonitor
+from manager.overload.monitor import LoadMonitor, announce_overload
 from manager.reporting.object_events import to_object_event
 from manager.state.core.tables import NODES
 from manager.state.core.watch import WatchFilter

@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from manager.orchestrator.core.reload_progress import request_reload
-from manager.secrets.reload.core.events import to_reload_event
+from manager.secrets.core.events import to_reload_event
 from manager.state.objects.task import Task
 from skep.api.types.tasks import ReloadStatus, TaskState, TaskStatus
 

@@ -1,4 +1,4 @@
-"""Inspect a swarm-scoped network."""
+"""List and inspect swarm-scoped networks."""
 
 from __future__ import annotations
 
@@ -19,9 +19,11 @@ from manager.state.objects.network import Network as StoredNetwork
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.paging import select_rows
 from manager.state.refs import resolve
 from skep.api.addresses import Subnet, get_ip_version
 from skep.api.errors import SkepError
+from skep.api.paging import WHOLE_LIST, Page, PageRequest
 from skep.api.types.cluster_networks import Endpoint
 from skep.api.types.networks import (
     IPAMStatus,
@@ -46,6 +48,12 @@ async def inspect_network(env: ClusterEnv, ref: str, *, is_verbose: bool) -> Net
     if view.tasks.count(network=network.id) + len(view.nodes) > _MAX_INLINE_ADDRESSES:
         return await asyncio.to_thread(_describe, view, network, is_verbose=is_verbose)
     return _describe(view, network, is_verbose=is_verbose)
+
+
+async def list_networks(env: ClusterEnv, request: PageRequest = WHOLE_LIST) -> Page[Network]:
+    """Return the swarm-scoped networks. The agent adds its local networks, and applies filters."""
+    page = await select_rows(env.store.view(), NETWORKS, lambda _: True, request)
+    return page.render(to_api)
 
 
 def _describe(view: View, network: StoredNetwork, *, is_verbose: bool) -> Network:

@@ -4,7 +4,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from manager.dispatcher.core.sessions import SessionTable
-from manager.overload.core.node_clock import NodeClock
+from manager.overload.core.lag import NodeClock
 
 
 def test_clock_stands_still_once_a_sleep_is_due() -> None:
