@@ -1,1 +1,8 @@
-"""The dispatcher: holds the agents' sessions, and sends them tasks and overlay networks."""
+"""The dispatcher: holds the agents' sessions, and sends them tasks and overlay networks.
+
+rpc.py  agent_sessions.py    sessions and heartbeats; core/sessions.py has their time-outs
+loop.py                      paces assignments (core/assign.py), and stores status reports
+failure_detector.py          finds the nodes that are out of reach
+overlay_rpc.py  overlays.py  send members, VIPs, canary weights and keys
+attachments.py               attaches standalone containers to swarm networks
+"""

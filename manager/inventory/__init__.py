@@ -1,11 +1,11 @@
-"""The volume inventory: which nodes have which named volumes, and what follows from that.
+"""The volume inventory: which nodes have which named volumes.
 
     reports.py          stores a node's report; core/changes.py has its transactions and limits
     core/mounts.py      lists the volumes in which a task keeps data on its node
     core/locations.py   finds the nodes that have a volume
     core/preference.py  orders these nodes for the scheduler
-    core/exposure.py    selects the volumes without a home; core/hazards.py warns of them
-    core/findings.py    puts the warnings into `skep status`; services.py into a service's page
+
+`orchestrator/data_loss/` warns of the volumes that a task may leave behind.
 
 Invariants:
 - The inventory is replicated, so a new leader knows the volumes of a node that is down. They are

@@ -1,18 +1,10 @@
-"""The leader's control loops: each reconciles the current state with the desired state.
+"""The parts of a control loop, which reconciles the current state with the desired state.
 
     store ── watch ──► run_controller ──► resync     read everything, once
                                           on_event   record each change
                                           reconcile  plan, then commit with store.batch
 
-    orchestrate          create, replace and stop the tasks of services
-    allocate             assign ports and addresses; tasks are then pending
-    schedule             choose nodes for pending tasks, one batch of decisions at a time
-    dispatch             send each node its assignments, and check its status reports
-    reap                 delete terminated tasks
-    enforce_constraints  stop tasks on nodes that no longer satisfy their constraints
-    orphans              mark the tasks of lost nodes as orphaned
-    overlays             send each node overlay members, services, canary weights and keys
-    log_broker           subscribe to task logs on nodes, and pass them to readers
+Each feature has its loops in its own folder, and `leader/` starts them.
 
 Invariants:
 - A loop keeps only state that it can read from the store again. It resyncs when it starts, after a

@@ -1,1 +1,4 @@
-"""Status, summaries, statistics, events and metrics of all features."""
+"""Status, summaries, statistics, events and metrics of all features.
+
+Features report through the types of `reporting/`, and never import this folder.
+"""

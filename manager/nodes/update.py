@@ -27,7 +27,7 @@ from skep.api.types.nodes import NodeAvailability, NodeRole, NodeSpec, has_engin
 async def update_node(env: ClusterEnv, ref: str, version: int, spec: NodeSpec) -> str:
     """Replace a node's spec; return its id if its role changes, otherwise "".
 
-    loops/roles.py carries out a role change. A change of availability starts or cancels a drain.
+    role_loop.py carries out a role change. A change of availability starts or cancels a drain.
 
     Errors:  InvalidArgument, NoSuchNode, AmbiguousRef, StaleVersion; LastManager and QuorumLoss for
              a manager that cannot be demoted; NodeWithoutEngine for a node that must stay drained.

@@ -1,6 +1,6 @@
-"""Run the Raft core: connect core/raft to disk, network and state machine.
+"""Run the Raft core: `RaftNode` (node.py) connects core/ to disk, network and state machine.
 
-    propose  read_barrier  inbound.py ◄── rpc/raft.py ◄── other members
+    propose  read_barrier  inbound.py ◄── rpc.py ◄── other members
        │          │           │
        └──────────┴─────► driver.py: Ready loop ──► transport: appends are sent immediately
                            │         │

@@ -1,1 +1,1 @@
-"""The findings, events and gauges by which features report to monitoring."""
+"""The types and stores by which features report to monitoring: findings, events, gauges, usage."""

@@ -1,1 +1,1 @@
-"""A manager's listeners, its TLS identity, and the status and metrics that it serves."""
+"""The HTTP and gRPC servers: listeners, TLS, authentication, and forwarding to the leader."""

@@ -1,1 +1,1 @@
-"""Operations on services, their revisions and their rollouts."""
+"""Operations on services and their revisions."""

@@ -13,7 +13,6 @@
     core/ended.py    tell a server that has ended from a command that has done its work
     task_output.py   read the last output of failed tasks; core/masking.py hides their secrets
     status.py        list stacks, their progress and their history
-    logs.py          read the merged log of a stack's services
 
 Invariants:
 - A plan is a deploy on a draft that is thrown away, so both make the same checks.

@@ -1,1 +1,1 @@
-"""Manager startup: options, state directory, bootstrap, join and autolock."""
+"""Manager startup: options, bootstrap of a new or restored cluster, join and autolock."""

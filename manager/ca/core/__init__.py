@@ -1,4 +1,4 @@
-"""Logic of the cluster's CA: join tokens, root rotation, and the rate limit on unlock attempts.
+"""Logic of the cluster's CA: join tokens, and the rotation of the root.
 
 Invariants:
 - Only the public key is taken from a CSR. The node id, role and cluster id come from the join token

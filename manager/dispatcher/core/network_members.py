@@ -5,8 +5,8 @@ its service's load balancer may send connections to (`state/queries/targets.py`)
 `skep.dns.early`, starting tasks stand in while a service has no target.
 
 This is where the canary weight of a rollout reaches the nodes: `build_overlay_service` puts each
-target's weight (see `rollout/traffic.py`) into `OverlayService.targets`, and the weights for the
-HTTP gateway into `OverlayService.http`. overlay_networks.py keeps the result.
+target's weight (see `rollouts/core/traffic.py`) into `OverlayService.targets`, and the weights for
+the HTTP gateway into `OverlayService.http`. overlay_networks.py keeps the result.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Statistics: the last hour of CPU, memory and network usage, in the leader's memory.
 
-    heartbeat ─► core/store ◄─ loop.py     sums the tasks of each service, forgets removed objects
+    heartbeat ─► reporting/stats_store.py ◄─ loop.py sums each service's tasks, and forgets old ones
                      │
-                     ├─► listing.py, metrics.py ─► routes
+                     ├─► listing.py, metrics.py ─► routes.py
                      └─► the autoscaler
 
 Invariants:

@@ -11,6 +11,7 @@
     core/admission.py    checks the labels
     core/hazards.py      foresees data left behind, for plans; core/warnings.py for other clients
     core/adoption.py     finds data that exists, for adopt.py and for manager/stacks/homes.py
+    scheduler_hooks.py   gives the scheduler the steps of placement.py and binding.py
     operations.py        lists, moves and releases claims
 
 A service makes claims if it is stateful, or if its stack has the defaults of 0.4.0. Every service

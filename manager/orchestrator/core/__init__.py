@@ -1,5 +1,15 @@
 """Reconcile the tasks of a service with its spec.
 
+    reconcile.py                           runs the steps below on a draft (draft.py)
+    replicated.py  global_.py  jobs.py     fill the slots of each mode; restart.py replaces failures
+    updater.py  dirty.py  update_order.py  rolling updates: which tasks, and in which order
+    handover.py  immediate.py              when an old task stops; rollbacks that do not wait
+    canaries.py  global_canaries.py        the tasks of a rollout, in place of the updater
+    reload_planning.py                     gives a task new secrets, in place of its replacement
+    failover.py  anchors.py                tasks that still serve on a down node
+    dependencies.py  releases.py           `skep.depends_on`
+    apply_actions.py                       writes a plan into a transaction
+
 Invariants:
 - Everything is a pure function of the stored objects, so a new leader continues where the old one
   stopped. Tasks store their attempt count, restart times and start time, and the progress of an
@@ -8,7 +18,7 @@ Invariants:
   rollback, which changes the spec.
 - A slot has one runnable task. An old task and its successor overlap only when an update
   starts the new one first, or when a task moves to balance the load (rebalance.py, move.py) or to
-  leave a drained node (manager/drain), or when a leased secret expires (ending_leases.py).
+  leave a drained node (orchestrator/drain/), or when a leased secret expires (ending_leases.py).
 - A replacement is scheduled and pulls its image, then waits in READY until the restart delay has
   elapsed and the old task has stopped. A healthy task is told to stop only once its replacement
   has come that far (handover.py).

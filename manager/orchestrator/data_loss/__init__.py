@@ -1,1 +1,6 @@
-"""Warn before a task leaves the data of a volume without a home behind on its node."""
+"""Warn before a task leaves the data of a volume without a home behind on its node.
+
+core/exposure.py  selects the volumes without a home, from the inventory and the claims
+core/hazards.py   describes the risks of an update or a drain
+core/findings.py  puts them into `skep status`; services/volumes.py into a service's page
+"""

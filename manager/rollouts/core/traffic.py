@@ -1,6 +1,6 @@
 """Split traffic between the canary and stable *sides* of a rollout: weights and DNS names.
 
-`dispatcher/network_members.py` passes the weights on to the nodes' load balancers.
+`dispatcher/core/network_members.py` passes the weights on to the nodes' load balancers.
 """
 
 from __future__ import annotations

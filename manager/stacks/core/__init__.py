@@ -1,1 +1,1 @@
-"""Pure decisions about stacks: history, differences, placement, progress, the state machine."""
+"""Pure decisions about stacks: history, phases, placement, progress, the state machine."""

@@ -1,1 +1,1 @@
-"""Storage and queries of samples, without I/O."""
+"""Sum, query and render samples, without I/O."""

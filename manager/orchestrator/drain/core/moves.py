@@ -5,7 +5,7 @@
 
 A replacement that fails is created again. If it finds no node, the task stops, or waits for the
 deadline: see `_waits_for_node`.
-Unhealthy tasks, and all tasks after the deadline, are displaced by `orchestrator/restart.py`.
+Unhealthy tasks, and all tasks after the deadline, are displaced by `core/restart.py`.
 """
 
 from __future__ import annotations
