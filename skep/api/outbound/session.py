@@ -38,6 +38,10 @@ class UnusableProxy(OSError):
     """The configured proxy is not an HTTP proxy."""
 
 
+class _FinalFailure(Exception):
+    """Carries its argument, a network error, past aiohttp's retry."""
+
+
 class OutboundSession:
     """A pool of connections.
 
@@ -96,18 +100,21 @@ class OutboundSession:
         import aiohttp  # noqa: PLC0415 - a large library
 
         self._session = self._session or self._open()
-        return await self._session.request(
-            method,
-            url,
-            headers=headers,
-            data=body,
-            allow_redirects=False,
-            ssl=tls or True,
-            proxy=await self._select_proxy(url) or None,
-            timeout=aiohttp.ClientTimeout(
-                total=timeout_s, sock_connect=CONNECT_TIMEOUT_S, sock_read=read_timeout_s
-            ),
-        )
+        try:
+            return await self._session.request(
+                method,
+                url,
+                headers=headers,
+                data=body,
+                allow_redirects=False,
+                ssl=tls or True,
+                proxy=await self._select_proxy(url) or None,
+                timeout=aiohttp.ClientTimeout(
+                    total=timeout_s, sock_connect=CONNECT_TIMEOUT_S, sock_read=read_timeout_s
+                ),
+            )
+        except _FinalFailure as failure:
+            raise failure.args[0] from None
 
     async def describe(self, response: aiohttp.ClientResponse, body: bytes) -> OutboundResponse:
         """Return what `is_foreign` needs to know about a response."""
@@ -117,7 +124,7 @@ class OutboundSession:
     def _open(self) -> aiohttp.ClientSession:
         import aiohttp  # noqa: PLC0415 - a large library
 
-        session = aiohttp.ClientSession(
+        return aiohttp.ClientSession(
             connector=aiohttp.UnixConnector(self._socket_path)
             if self._socket_path
             else aiohttp.TCPConnector(limit=self._max_connections, ttl_dns_cache=30),
@@ -127,9 +134,8 @@ class OutboundSession:
             read_bufsize=_READ_BUFFER_BYTES,
             headers={"User-Agent": "skep"}
             | ({"Accept-Encoding": "identity"} if self._is_transfer else {}),
+            middlewares=() if self._repeats_reads else (_prevent_retry,),
         )
-        session._retry_connection = self._repeats_reads  # noqa: SLF001 - it has no public switch
-        return session
 
     async def _select_proxy(self, url: URL) -> str:
         if self._proxy_use is ProxyUse.NEVER or not get_proxies().applies_to(str(url)):
@@ -140,6 +146,18 @@ class OutboundSession:
             return await asyncio.to_thread(find_proxy, str(url))
         except InvalidArgument as error:
             raise UnusableProxy(error.message) from None
+
+
+async def _prevent_retry(
+    request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType
+) -> aiohttp.ClientResponse:
+    """Hide the errors after which aiohttp would send an idempotent request again."""
+    import aiohttp  # noqa: PLC0415 - a large library
+
+    try:
+        return await send(request)
+    except (aiohttp.ClientOSError, aiohttp.ServerDisconnectedError) as error:
+        raise _FinalFailure(error) from error
 
 
 def list_network_errors() -> tuple[type[Exception], ...]:
