@@ -12,6 +12,7 @@ from skep.api.errors import Unavailable
 from skep.pki.channels import Credentials, open_channel
 from skep.pki.root import open_join_channel
 from skep.pki.tokens import JoinToken, parse_join_token
+from skep.process.libraries import import_library
 from skep.transport.any_stub import AnyStub
 
 if TYPE_CHECKING:
@@ -31,6 +32,7 @@ class GrpcCaClient:
         message = IssueNodeCertificateRequest(
             signing_request=csr, token=token.text(), availability=availability
         )
+        await import_library("grpc.aio")
         async with open_join_channel(address, token, open_channel) as channel:
             return await _issue(channel, message)
 
@@ -38,6 +40,7 @@ class GrpcCaClient:
         self, address: str, credentials: Credentials, csr: bytes
     ) -> CertificateResponse:
         """Request a renewed certificate, authenticating with the node's current credentials."""
+        await import_library("grpc.aio")
         async with open_channel(address, credentials) as channel:
             return await _issue(channel, IssueNodeCertificateRequest(signing_request=csr))
 
@@ -47,6 +50,7 @@ async def ask_source_address(address: str, token: str) -> SourceAddress:
 
     Errors:  those of a join; Unsupported from a manager up to release 0.3.0.
     """
+    await import_library("grpc.aio")
     try:
         async with (
             asyncio.timeout(_SOURCE_TIMEOUT_S),

@@ -67,6 +67,7 @@ from skep.pki.channels import (
     open_upload_channel,
 )
 from skep.pki.handshake_errors import diagnose_handshake
+from skep.process.libraries import import_library
 from skep.transport.any_stub import AnyChannel, AnyStub
 from skep.transport.connection import describe_os_error
 from skep.transport.dial import open_tcp_socket
@@ -94,6 +95,10 @@ class GrpcDispatchers:
     ) -> None:
         self._open_channel = open_channel
         self._open_log_channel = open_log_channel
+
+    async def prepare_remote(self) -> None:
+        """Import grpcio, which the channels to other nodes' managers use."""
+        await import_library("grpc.aio")
 
     def connect(self, address: str, credentials: Credentials) -> DispatcherClient:
         """Return a client of the dispatcher at host:port."""

@@ -23,6 +23,7 @@ from protos.errors import translate_rpc_errors
 from protos.skep.v1.relay_pb2 import RelayRequest, RelayResponse
 from skep.api.errors import SkepError, Unavailable
 from skep.pki.channels import CONNECT_TIMEOUT_S, RELAYED_SCHEME, Credentials, open_channel
+from skep.process.libraries import import_library
 from skep.process.tasks import cancel, wait_first
 from skep.transport.any_stub import AnyStub
 
@@ -121,6 +122,7 @@ class _RelayStream:
     @classmethod
     async def open(cls, relay_address: str, leader_address: str, credentials: Credentials) -> Self:
         """Return a stream whose relay has connected to the leader. Errors: SkepError."""
+        await import_library("grpc.aio")
         stream = cls(relay_address, credentials)
         try:
             await stream._start(leader_address)

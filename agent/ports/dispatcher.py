@@ -277,6 +277,9 @@ class DispatcherClient(Protocol):
 class DispatcherClientFactory(Protocol):
     """Factory of dispatcher clients."""
 
+    async def prepare_remote(self) -> None:
+        """Do the slow work that `connect` needs for a manager on another node."""
+
     def connect(self, address: str, credentials: Credentials) -> DispatcherClient:
         """Return a client of the dispatcher at host:port; it connects on first use."""
         ...

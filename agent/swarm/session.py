@@ -140,7 +140,7 @@ class ManagerSession:
         self._has_lost_session = False
         self._dispatcher: DispatcherClient | None = None
         self._may_have_changed = asyncio.Event()
-        self._standby = StandbyConnection(self._open_client)
+        self._standby = StandbyConnection(self._dial)
 
     def check_description(self) -> None:
         """Register again now if the node's description has changed, and not at the next check."""
@@ -167,7 +167,7 @@ class ManagerSession:
         with suppress(TimeoutError):
             async with asyncio.timeout(_LEAVE_TIMEOUT_S):
                 for address in (peer.address for peer in peers if peer.address != own_address):
-                    client = self._open_client(address, self._env.credentials())
+                    client = await self._open_client(address)
                     try:
                         await client.leave(_LEAVE_TIMEOUT_S)
                     except SkepError as error:
@@ -268,7 +268,7 @@ class ManagerSession:
             await self._find_reachable(address, may_change=False)
         except Unreachable:
             return False
-        client = self._open_client(address, self._env.credentials())
+        client = await self._open_client(address)
         try:
             return await self._ask_for_leader(client, address) is not None
         finally:
@@ -306,7 +306,15 @@ class ManagerSession:
     def _resolve(self, address: str) -> str:
         return address if self._env.detour is None else self._env.detour.resolve(address)
 
-    def _open_client(self, address: str, credentials: Credentials) -> DispatcherClient:
+    async def _prepare_client(self, address: str) -> None:
+        if not self._env.is_own_manager(address):
+            await self._env.dispatchers.prepare_remote()
+
+    async def _open_client(self, address: str) -> DispatcherClient:
+        await self._prepare_client(address)
+        return self._dial(address, self._env.credentials())
+
+    def _dial(self, address: str, credentials: Credentials) -> DispatcherClient:
         return self._env.dispatchers.connect(self._env.dial_address(address), credentials)
 
     async def _connect(self, address: str) -> LeaderRedirect | None:
@@ -316,6 +324,7 @@ class ManagerSession:
 
         Errors:  SkepError if the session failed.
         """
+        await self._prepare_client(address)
         credentials = self._env.credentials()
         dispatcher = self._standby.take(self._resolve(address), credentials)
         try:
@@ -412,7 +421,7 @@ class ManagerSession:
             others = [other for other in self.peers.addresses if other != address]
             if others:
                 other = others[int(self._env.random() * len(others))]
-                client = self._open_client(other, self._env.credentials())
+                client = await self._open_client(other)
                 try:
                     leader = await self._ask_for_leader(client, other)
                 finally:
@@ -436,6 +445,7 @@ class ManagerSession:
             await self._env.clock.sleep(delay_s * (1 + self._env.random()))
             address, delay_s = self._successor_address, _STANDBY_CHECK_INTERVAL_S
             if address and self._reconnect_window_s:
+                await self._prepare_client(address)
                 client = await self._standby.open(address, credentials)
                 if await self._ask_for_leader(client, address) is not None:
                     continue

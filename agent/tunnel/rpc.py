@@ -9,6 +9,7 @@ from protos.errors import translate_rpc_errors
 from protos.skep.v1.tunnel_pb2 import RequestHead
 from protos.tunnel import Multiplexer, TunnelStream
 from skep.pki.channels import Credentials, open_upload_channel
+from skep.process.libraries import import_library
 from skep.process.tasks import cancel
 from skep.transport.any_stub import AnyStub
 
@@ -25,6 +26,7 @@ async def serve_tunnel(server: TunnelServer, address: str, credentials: Credenti
         requests.add(task)
         task.add_done_callback(requests.discard)
 
+    await import_library("grpc.aio")
     tunnel = Multiplexer(on_request)
     try:
         async with open_upload_channel(address, credentials) as channel:

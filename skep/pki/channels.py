@@ -68,6 +68,7 @@ def open_channel(
 
     The peer must be a manager of this cluster: its certificate must chain to a trusted root and
     contain `MANAGER_NAME`, regardless of the address. New credentials require a new channel.
+    On an event loop, await `import_library("grpc.aio")` first.
     """
     import grpc.aio  # noqa: PLC0415 - neither a manager nor the leader's own agent needs it
 

@@ -265,6 +265,9 @@ class FakeDispatchers:
         if address in self.silent:
             await asyncio.Event().wait()
 
+    async def prepare_remote(self) -> None:
+        """Do nothing: these managers need no library."""
+
     def connect(self, address: str, credentials: Credentials) -> DispatcherClient:
         """Return the manager at this address."""
         self.tried.append(address)
