@@ -1,55 +1,89 @@
-"""A process loads only the libraries and features that it needs from the start."""
+"""The daemon and the manager import all of their own modules at the start, and no large library."""
 
+import ast
+import json
 import subprocess
 import sys
+from collections.abc import Iterator
+from pathlib import Path
 
-GUARDS = (
-    "api.access.fields",
-    "engine.access",
-    "engine.builder.access",
-    "engine.containers.confinement",
-    "engine.images.access",
-)
-UNUSED_LIBRARIES = ("aiohttp", "click", "multiprocessing", "re2")
+import pytest
 
+from engine.adapters.worker_main import WORKERS
+from tests.support.source_packages import PACKAGES
 
-def list_loaded(code: str, prefixes: tuple[str, ...]) -> list[str]:
-    # Blocked modules and the stand-ins of deferred ones have no spec.
-    names = "(name for name, module in sys.modules.items() if getattr(module, '__spec__', None))"
-    script = f"import sys\n{code}\nprint(*{names})"
-    loaded = subprocess.check_output([sys.executable, "-c", script], text=True).split()
-    return [name for name in loaded if name.startswith(prefixes)]
+LARGE_LIBRARIES = {"acme", "aiohttp", "grpc", "requests", "sigstore"}
+DAEMON = "agent.daemon"
+MANAGER = "manager.wiring"
 
 
-def test_member_of_a_swarm_imports_neither_guards_nor_fastapi_nor_grpcio():
-    prefixes = (*GUARDS, *UNUSED_LIBRARIES, "fastapi", "grpc", "pydantic", "manager", "dashboard")
-
-    assert list_loaded("import agent.daemon, agent.node_wiring", prefixes) == []
-
-
-def test_idle_daemon_imports_neither_the_swarm_nor_the_builder(tmp_path):
-    code = f"""
-import asyncio, pathlib, agent.daemon
-from agent.startup.config import read_config
-from engine.adapters.database import open_records
-read_config(pathlib.Path("{tmp_path}/daemon.json"), {{}})
-asyncio.run(open_records(pathlib.Path("{tmp_path}/engine.db")))
-"""
-    (tmp_path / "daemon.json").write_text("{}")
-    swarm = ("agent.swarm.node", "agent.tasks", "cryptography", "google.protobuf", "grpc")
-    builder = ("engine.builder.plan.steps", "engine.builder.classic.build")
-
-    assert list_loaded(code, (*UNUSED_LIBRARIES, *swarm, *builder)) == []
+@pytest.fixture(scope="module")
+def loaded() -> dict[str, dict[str, str | None]]:
+    """Return the modules that each process has imported when it starts, with their files."""
+    files = "{name: getattr(module, '__file__', None) for name, module in sys.modules.items()}"
+    code = "import json, sys, {}; print(json.dumps({}))"
+    return {
+        name: json.loads(subprocess.check_output([sys.executable, "-c", code.format(name, files)]))
+        for name in (DAEMON, MANAGER)
+    }
 
 
-def test_idle_manager_imports_no_feature():
-    features = ("manager.stacks.loop", "manager.standalone.api")
-    libraries = (*UNUSED_LIBRARIES, "grpc", "promql_parser", "pydantic.v1")
+def list_late_imports(node: ast.AST, *, is_in_function: bool = False) -> Iterator[str]:
+    """Yield the names that a module's functions import."""
+    for child in ast.iter_child_nodes(node):
+        if is_in_function and isinstance(child, ast.Import):
+            yield from (alias.name for alias in child.names)
+        elif is_in_function and isinstance(child, ast.ImportFrom):
+            yield from (f"{child.module}.{alias.name}" for alias in child.names)
+        elif not isinstance(child, ast.expr):
+            is_function = isinstance(child, ast.FunctionDef | ast.AsyncFunctionDef)
+            yield from list_late_imports(child, is_in_function=is_in_function or is_function)
 
-    assert list_loaded("import manager.wiring", (*features, "dashboard", *libraries)) == []
+
+def is_loaded(name: str, modules: dict[str, str | None]) -> bool:
+    """Return whether a module is loaded, or the module of a name that is no module."""
+    parent_file = modules.get(name.rpartition(".")[0])
+    return name in modules or (parent_file is not None and not parent_file.endswith("__init__.py"))
 
 
-def test_every_lazy_module_loads():
-    code = "import agent.daemon, manager.wiring, skep.process.lazy_imports as lazy; lazy.load_all()"
+@pytest.mark.parametrize("process", [DAEMON, MANAGER])
+def test_no_module_of_skep_is_left_to_import(process, loaded):
+    modules = loaded[process]
+    sources = {
+        name: Path(file).read_text()
+        for name, file in modules.items()
+        if file and name.partition(".")[0] in PACKAGES
+    }
 
-    assert list_loaded(code, ("agent.node_wiring",)) == ["agent.node_wiring"]
+    missing = [
+        (name, imported)
+        for name, source in sources.items()
+        if "PLC0415" in source  # ruff demands this mark for an import inside a function
+        and name not in WORKERS.values()  # only a worker process calls these functions
+        for imported in list_late_imports(ast.parse(source))
+        if imported.partition(".")[0] in PACKAGES and not is_loaded(imported, modules)
+    ]
+    by_string = {
+        name
+        for name, source in sources.items()
+        if "import_module" in source or "__import__" in source
+    }
+
+    assert missing == []
+    assert by_string <= {
+        "skep.process.libraries",
+        "engine.adapters.worker_main",  # only in a worker process
+        "engine.adapters.unpacking.source",  # the same, for decompressors
+    }
+
+
+def test_daemon_imports_no_large_library_and_no_code_of_managers_or_commands(loaded):
+    others = {"fastapi", "pydantic", "manager", "skep.client.commands"}
+
+    assert loaded[DAEMON].keys() & (LARGE_LIBRARIES | others) == set()
+
+
+def test_manager_imports_no_large_library_and_no_code_of_nodes_or_commands(loaded):
+    others = {"agent", "engine", "skep.client"}
+
+    assert loaded[MANAGER].keys() & (LARGE_LIBRARIES | others) == set()
