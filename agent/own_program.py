@@ -21,9 +21,7 @@ def build_command(module: str, arguments: Sequence[str] = ()) -> list[str]:
 
 
 def _main() -> None:
-    package_root = str(Path(__file__).resolve().parents[1])
-    if package_root not in sys.path:
-        sys.path.insert(0, package_root)
+    sys.path.insert(0, str(Path(__file__).resolve().parents[1]))  # also before PYTHONPATH
     del sys.argv[0]
     runpy.run_module(sys.argv[0], run_name="__main__", alter_sys=True)
 

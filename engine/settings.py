@@ -10,6 +10,7 @@ from engine.builder.cache.core.usage import PruneRule
 from engine.builder.executor.cgroup_limits import CgroupLimits
 from engine.core.runtime.id_maps import IdMaps
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
+from skep.api.data_root import DEFAULT_DATA_ROOT
 from skep.api.types.containers import Ulimit
 from skep.api.types.resources import GenericResource
 from skep.api.types.trust import TrustPolicy
@@ -73,7 +74,7 @@ class Settings:
     `is_insecure_on_any_port`, an `insecure_registries` entry without a port matches every port.
     """
 
-    data_root: Path = Path("/var/lib/skep")
+    data_root: Path = Path(DEFAULT_DATA_ROOT)
     exec_root: Path = Path("/run/skep")
     api_sockets: tuple[str, ...] = ()
     host_sockets_fd: int = -1  # a rootless daemon's channel to its supervisor

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import importlib.util
 import platform
 import shutil
 import sys
@@ -24,7 +23,6 @@ from skep.client.command import Command
 from skep.process.version import DISTRIBUTION
 
 _PACKAGE_MANAGERS = ("apt-get", "dnf", "zypper", "apk", "pacman")
-_SKEP_PACKAGES = ("skep", "protos", "engine", "manager", "agent")
 
 
 def run(parsed: argparse.Namespace) -> int:
@@ -38,7 +36,7 @@ def run(parsed: argparse.Namespace) -> int:
 
     missing_programs = find_missing(PROGRAMS, programs.detect_programs())
     missing_features = find_missing(KERNEL_FEATURES, _detect_kernel_features())
-    conflicts = find_shadowed_packages(Path(__file__).parents[2]) + find_legacy_distribution()
+    conflicts = find_conflicting_distribution()
     for requirement in (*missing_programs, *missing_features):
         sys.stdout.write(f"{_format_missing(requirement)}\n")
     if error_message := _check_haproxy():
@@ -58,27 +56,14 @@ def run(parsed: argparse.Namespace) -> int:
     return 0
 
 
-def find_shadowed_packages(root: Path) -> list[str]:
-    """Return a message for each Skep package that another Python distribution shadows."""
-    messages = []
-    for name in _SKEP_PACKAGES:
-        spec = importlib.util.find_spec(name)
-        locations = (
-            [Path(location) for location in (spec.submodule_search_locations or [])] if spec else []
-        )
-        if root / name not in locations:
-            origin = locations[0] if locations else "nowhere"
-            messages.append(
-                f"wrong      module {name} is {origin}, not Skep's: install Skep in an environment "
-                "of its own"
-            )
-    return messages
+def find_conflicting_distribution() -> list[str]:
+    """Return a message if a distribution called `skep` has overwritten files of this one.
 
-
-def find_legacy_distribution() -> list[str]:
-    """Return a message if release 0.1.0, which was distributed as `skep`, is still installed."""
+    Release 0.1.0 had that name, and on PyPI it belongs to another program.
+    """
     for distribution in distributions(name="skep"):
-        if "agent/daemon.py," in (distribution.read_text("RECORD") or ""):
+        record = (distribution.read_text("RECORD") or "").splitlines()
+        if any(line.startswith(("agent/daemon.py,", "skep/__init__.py,")) for line in record):
             return [
                 f"wrong      skep {distribution.version} shares its files with {DISTRIBUTION}: "
                 f"uninstall both, then install {DISTRIBUTION} again"

@@ -1,4 +1,4 @@
-"""The entry point in the `skep` scripts that releases 0.1 and 0.2 installed."""
+"""The entry point of the `skep` command under the name that every release has, for the chart."""
 
 from skep.client.main import main
 

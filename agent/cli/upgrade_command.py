@@ -121,8 +121,9 @@ def _read_release(directory: Path | None) -> _Release:
         version = tomllib.loads((directory / "pyproject.toml").read_text())["project"]["version"]
     except (OSError, ValueError, KeyError) as error:
         raise InvalidArgument(f"--release: {directory} has no source of Skep") from error
-    path = directory / "skep/api/formats.py"
-    if not path.exists():  # release 0.1.0
+    paths = (directory / "skep/api/formats.py", directory / "api/formats.py")  # 0.2.0 and 0.3.0
+    path = next(filter(Path.exists, paths), None)
+    if path is None:  # release 0.1.0
         return _Release(
             directory,
             version,

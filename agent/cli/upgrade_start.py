@@ -60,8 +60,8 @@ def check_daemon_startup(release_dir: Path, command_line: CommandLine) -> Iterat
     # Releases up to 0.2.0 have the manager's wiring in manager/manager.py.
     wiring = "wiring" if (release_dir / "manager/wiring.py").exists() else "manager"
     imports = f"import agent.daemon, manager.{wiring}"
-    if (release_dir / "skep/process/lazy_imports.py").exists():
-        imports += ", skep.process.lazy_imports; skep.process.lazy_imports.load_all()"
+    if (release_dir / "process/lazy_imports.py").exists():  # release 0.3.0
+        imports += ", process.lazy_imports; process.lazy_imports.load_all()"
     result = (
         validation
         if validation.returncode

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import PurePosixPath
 from typing import Final
 
+DEFAULT_DATA_ROOT: Final = "/var/lib/skep"
 DOCKER_DATA_ROOT: Final = PurePosixPath("/var/lib/docker")
 
 JSON_LOGS_DIRECTORY: Final = "docker/containers"
@@ -31,7 +32,7 @@ def has_counterpart(source: str) -> bool:
     )
 
 
-def data_root_hint(source: str, data_root: str = "/var/lib/skep") -> str:
+def data_root_hint(source: str, data_root: str = DEFAULT_DATA_ROOT) -> str:
     """Return a hint if a mount's source is inside Docker's data root; otherwise ""."""
     path, own_root = PurePosixPath(source), PurePosixPath(data_root)
     if not path.is_relative_to(DOCKER_DATA_ROOT) or own_root.is_relative_to(DOCKER_DATA_ROOT):

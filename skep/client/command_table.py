@@ -7,6 +7,7 @@ A command's module is imported only when the command is used, which keeps the st
 from __future__ import annotations
 
 import importlib
+import os
 import sys
 from collections.abc import Mapping, Sequence, Set
 from types import ModuleType
@@ -190,6 +191,7 @@ COMMANDS_OF_0_2: Set[str] = {
     *("cluster status", "cluster label", "cluster backup", "cluster restore"),
 }
 ROOT = Entry("", "", "run containers and swarms, and operate them from any machine")
+_INSTALLATION = os.path.dirname(os.path.dirname(os.path.dirname(__file__)))
 
 
 def list_children(group: Entry) -> dict[str, Entry]:
@@ -219,4 +221,7 @@ def import_node_module(name: str, feature: str) -> ModuleType:
             f"{feature} needs Linux: run it on a node. The commands that use the API work here; "
             "see `skep help`"
         )
+    # The user's project may be on the path, with its own `agent`, `engine` or `manager`.
+    if sys.path[0] != _INSTALLATION:
+        sys.path.insert(0, _INSTALLATION)
     return importlib.import_module(name)

@@ -5,9 +5,9 @@ from __future__ import annotations
 import argparse
 import os
 import sys
-from collections.abc import Callable
 
 from skep.api.compatibility import DOCKER_CONTEXT, NEWEST_LEVEL, CompatibilityLevel
+from skep.api.data_root import DEFAULT_DATA_ROOT
 from skep.api.errors import SkepError
 from skep.client.command_table import import_node_module
 from skep.client.connection.api_client import ApiClient, limit_requests
@@ -38,6 +38,8 @@ def _find_local_level(socket: str) -> CompatibilityLevel:
             return fetch_node_level(ApiClient(Endpoint("unix", path=socket)))
     except SkepError:
         # A cron job must not turn to another cluster just because its own daemon is down.
+        if os.geteuid() != 0 or not os.path.isdir(DEFAULT_DATA_ROOT):
+            return NEWEST_LEVEL
         origin = import_node_module("agent.startup.origin", "reading the data root")
-        read_level: Callable[[], CompatibilityLevel] = origin.read_default_level
-        return read_level() if os.geteuid() == 0 else NEWEST_LEVEL
+        level: CompatibilityLevel = origin.read_default_level()
+        return level

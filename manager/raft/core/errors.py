@@ -1,4 +1,4 @@
-"""Errors of the consensus core. Errors that reach users descend from api.errors."""
+"""Errors of the consensus core. Errors that reach users descend from SkepError."""
 
 from __future__ import annotations
 

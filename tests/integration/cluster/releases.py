@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import shutil
 import subprocess
+import sys
 import tomllib
 from dataclasses import dataclass
 from pathlib import Path
@@ -10,12 +12,20 @@ from pathlib import Path
 import pytest
 
 from tests.integration.cluster.host import Host
+from tests.support.source_packages import PACKAGES
 
 FIRST_RELEASE = "a8080a0"
 SECOND_RELEASE = "8131e9b"
 THIRD_RELEASE = "f1612842"
 RELEASES = {"0.1.0": FIRST_RELEASE, "0.2.0": SECOND_RELEASE, "0.3.0": THIRD_RELEASE}
+OFFLINE_PIP = {"PIP_NO_DEPS": "1", "PIP_NO_INDEX": "1", "PIP_NO_BUILD_ISOLATION": "0"}
+"""Makes pip install only Skep, with the setuptools that is there (0 turns the isolation off)."""
+
 _REPOSITORY = Path(__file__).parents[3]
+_BUILD_FILES = (
+    "pyproject.toml", "constraints.txt", "Makefile", "README.md", "CHANGELOG.md", "LICENSE",
+    ".gitignore",
+)  # fmt: skip
 
 
 def unpack_release(commit: str, version: str, directory: Path) -> Path:
@@ -33,6 +43,25 @@ def unpack_release(commit: str, version: str, directory: Path) -> Path:
         f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n"
     )
     return directory
+
+
+def copy_checkout(directory: Path) -> Path:
+    """Copy the files of this checkout that an installation needs into a directory."""
+    ignored = shutil.ignore_patterns("web", "__pycache__")
+    for name in (*PACKAGES, "packaging", "helm"):
+        shutil.copytree(_REPOSITORY / name, directory / name, ignore=ignored)
+    for name in _BUILD_FILES:
+        shutil.copy(_REPOSITORY / name, directory)
+    return directory
+
+
+def create_environment(directory: Path) -> Path:
+    """Create a virtual environment with the tests' libraries, but no Skep; return its Python."""
+    subprocess.run([sys.executable, "-m", "venv", "--without-pip", directory], check=True)
+    (site,) = directory.glob("lib/*/site-packages")
+    # Python does not read the `.pth` files in there, so the link to this checkout is left out.
+    (site / "libraries.pth").write_text(str(Path(pytest.__file__).parents[1]))
+    return directory / "bin/python"
 
 
 @dataclass

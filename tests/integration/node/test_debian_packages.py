@@ -69,7 +69,7 @@ def test_package_has_the_libraries_that_read_compose_files(machine: SystemdMachi
 
 
 def test_package_has_the_dashboard(machine: SystemdMachine) -> None:
-    (folder,) = machine.root.glob("usr/lib/skep/lib/*/site-packages/dashboard")
+    (folder,) = machine.root.glob("usr/lib/skep/lib/*/site-packages/skep/dashboard")
 
     check_installed_dashboard(folder)
     machine.run("/usr/lib/skep/bin/python3", "-Ic", "import skep.client.dashboard.run")
@@ -231,7 +231,9 @@ def _run_node_on(host: Node) -> None:
     assert "hi\n" == inner.docker("run", "--rm", "-m=32m", "busybox", "echo", "hi").stdout
     inner.docker("swarm", "init", "--advertise-addr=eth0")
     assert "Leader" in inner.docker("node", "ls").stdout
-    host.docker("cp", "node:/usr/lib/skep/lib/python3.11/site-packages/dashboard", str(host.root))
+    host.docker(
+        "cp", "node:/usr/lib/skep/lib/python3.11/site-packages/skep/dashboard", str(host.root)
+    )
     check_installed_dashboard(host.root / "dashboard")
     host.docker("stop", "-t=60", "node")
     assert 0 == host.inspect("node")["State"]["ExitCode"]

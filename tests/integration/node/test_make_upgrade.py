@@ -1,42 +1,50 @@
-"""`make upgrade` in a clone whose node runs release 0.1.0."""
+"""`make upgrade` in a clone with an editable installation, whose node runs an earlier release."""
 
 from __future__ import annotations
-
-import json
-import os
-import shutil
-import signal
-import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-
-import pytest
-
 from skep.api.formats import CLUSTER_SCHEMA
+from skep.process.version import installed_version
+from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan
-from tests.integration.cluster.releases import FIRST_RELEASE, UpgradableHost, unpack_release
+from tests.integration.cluster.releases import OFFLINE_PIP
+from tests.integration.cluster.releases import RELEASES
+from tests.integration.cluster.releases import copy_checkout
+from tests.integration.cluster.releases import create_environment
+from tests.integration.cluster.releases import unpack_release
+from tests.integration.node.images import busybox_archive
 from tests.manual.pages import example
 from tests.support.certificates import make_certificates
 from tests.support.waiting import wait_until
+import json
+import os
+import pytest
+import shutil
+import signal
+import subprocess
 
 REPOSITORY = Path(__file__).parents[3]
-SOURCE = (
-    "agent", "api", "client", "engine", "manager", "pki", "process", "protos", "registry",
-    "signatures", "transport", "vault", "packaging",
-    "pyproject.toml",
-    "Makefile",
-)  # fmt: skip
+
+
+@dataclass
+class CloneHost(Host):
+    """A host whose daemon is the `skep` script of a clone, as after `make up`."""
+
+    @property
+    def daemon(self) -> list[str]:
+        arguments = super().daemon
+        arguments = arguments[arguments.index("daemon") :]
+        return ["env", "-C", "/", str(self.root / "clone/.venv/bin/skep"), *arguments]
 
 
 @dataclass
 class Clone:
-    """A repository with two commits, release 0.1.0 and this checkout, and the node that it runs."""
+    """A repository with two commits, a release and this checkout, and the node that it runs."""
 
     directory: Path
-    host: UpgradableHost
+    host: Host
 
     def git(self, *arguments: str) -> str:
         identity = ("-c", "user.name=test", "-c", "user.email=test@example.test")
@@ -44,9 +52,8 @@ class Clone:
         return subprocess.run(command, capture_output=True, text=True, check=True).stdout.strip()
 
     def commit(self, tag: str) -> None:
-        """Commit the files, with install scripts stubbed out: the tests' environment is used."""
-        for name in ("environment.sh", "system_packages.sh"):
-            (self.directory / "packaging" / name).write_text("#!/bin/sh\n")
+        """Commit the files, with the installation of system packages stubbed out."""
+        (self.directory / "packaging/system_packages.sh").write_text("#!/bin/sh\n")
         self.git("add", "--all")
         self.git("commit", "-qm", tag)
         self.git("tag", tag)
@@ -58,7 +65,7 @@ class Clone:
         result = subprocess.run(
             ["nsenter", netns_flag, "bash", "-ec", commands],
             cwd=self.directory,
-            env={**os.environ, **settings},
+            env={**os.environ, **OFFLINE_PIP, **settings},
             stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False,
         )  # fmt: skip
         return result.returncode, result.stdout
@@ -69,26 +76,23 @@ class Clone:
 
 
 @pytest.fixture
-def clone(tmp_path: Path) -> Iterator[Clone]:
-    directory = tmp_path / "clone"
-    (directory / ".venv/bin").mkdir(parents=True)
-    launcher = directory / ".venv/bin/skep"
-    launcher.write_text(f'#!/bin/sh\nexec {sys.executable} -m agent "$@"\n')
-    launcher.chmod(0o755)
-    unpack_release(FIRST_RELEASE, "0.1.0", directory)
-    for name in ("tests", "docs", "bench"):
-        shutil.rmtree(directory / name)
-    with hosts_on_a_lan(1, UpgradableHost) as (host,):
-        host.program = directory
-        clone = Clone(directory, host)
+def clone(request: pytest.FixtureRequest) -> Iterator[Clone]:
+    """Yield a clone in which the release `request.param` is checked out and installed."""
+    with hosts_on_a_lan(1, CloneHost) as (host,):
+        clone = Clone(host.root / "clone", host)
+        clone.directory.mkdir()
+        unpack_release(RELEASES[request.param], request.param, clone.directory)
+        for name in ("tests", "docs", "bench", *clone.directory.glob("*.dist-info")):
+            shutil.rmtree(clone.directory / name)
         clone.git("init", "-qb", "main")
-        clone.git("add", "--force", "skep-0.1.0.dist-info")
         clone.commit("old")
-        clone.git("rm", "-rq", "--ignore-unmatch", "skep-0.1.0.dist-info", *SOURCE)
-        subprocess.run(["cp", "-r", *SOURCE, str(directory)], cwd=REPOSITORY, check=True)
-        without_web = shutil.ignore_patterns("web")
-        shutil.copytree(REPOSITORY / "dashboard", directory / "dashboard", ignore=without_web)
+        clone.git("rm", "-rq", ".")
+        copy_checkout(clone.directory)
         clone.commit("new")
+        clone.git("checkout", "-q", "old")
+        create_environment(clone.directory / ".venv")
+        code, output = clone.run("packaging/environment.sh run")
+        assert code == 0, output
         try:
             yield clone
         finally:
@@ -96,6 +100,7 @@ def clone(tmp_path: Path) -> Iterator[Clone]:
                 os.kill(clone.pid, signal.SIGKILL)
 
 
+@pytest.mark.parametrize("clone", ["0.1.0"], indirect=True)
 @pytest.mark.timeout(600)  # five starts of a daemon, and five checks
 def test_upgrade_checks_the_configuration_and_refuses_an_unsafe_downgrade(clone: Clone) -> None:
     host = clone.host
@@ -110,7 +115,6 @@ def test_upgrade_checks_the_configuration_and_refuses_an_unsafe_downgrade(clone:
     configuration.write_text(json.dumps(keys))
     host.flags = (*host.flags, "--host", "tcp://127.0.0.1:2376")
     anonymous = ("curl", "-sk", "--noproxy", "*", "https://127.0.0.1:2376/_ping")
-    clone.git("checkout", "-q", "old")
     host.start()
     host.docker("swarm", "init", "--autolock")
     key = host.docker("swarm", "unlock-key", "-q").stdout.encode()
@@ -147,3 +151,46 @@ def test_upgrade_checks_the_configuration_and_refuses_an_unsafe_downgrade(clone:
     code, output = clone.run(example("swarm.md", "upgrade"))
     assert (code, clone.git("describe", "--tags")) == (0, "new"), output
     assert host.get("/version")["Version"] != "0.1.0"
+
+
+@pytest.mark.parametrize("clone", RELEASES, indirect=True)
+@pytest.mark.timeout(600)
+def test_container_keeps_running_through_an_upgrade_from_each_release(
+    clone: Clone, request: pytest.FixtureRequest
+) -> None:
+    host, release = clone.host, request.node.callspec.params["clone"]
+    host.start()
+    host.docker("load", stdin=busybox_archive())
+    host.docker("run", "-d", "--name", "web", "--stop-signal=KILL", "busybox", "sleep", "1000")
+    state = ("inspect", "-f", "{{.State.Status}} {{.State.Pid}}", "web")
+    before = host.docker(*state).stdout
+    if release != "0.1.0":  # it has no such command
+        _, output = clone.run(
+            f".venv/bin/skep upgrade --check -H {host.url} --release {REPOSITORY}"
+        )
+        assert "The daemon will start with its current configuration." in output
+
+    clone.git("checkout", "-q", "main")
+    code, output = clone.run("make upgrade")
+
+    assert code == 0, output
+    assert f"Restart the daemon to run Skep {installed_version()}." in output
+    assert host.docker(*state).stdout == before
+
+
+@pytest.mark.parametrize("clone", ["0.2.0", "0.3.0"], indirect=True)
+@pytest.mark.timeout(600)
+def test_script_of_a_release_upgrades_to_this_version_and_this_one_goes_back(clone: Clone) -> None:
+    def list_versions() -> set[str]:
+        return {component["Version"] for component in clone.host.get("/version")["Components"]}
+
+    clone.host.start()
+    old_versions = list_versions()
+
+    code, output = clone.run("make upgrade TO=new")
+    assert code == 0, output
+    assert installed_version() in list_versions()
+
+    code, output = clone.run("make upgrade TO=old")
+    assert code == 0, output
+    assert list_versions() == old_versions

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.cli.check_command import find_legacy_distribution, find_shadowed_packages
+from agent.cli.check_command import find_conflicting_distribution
 from agent.core.requirements import PROGRAMS
 from engine.adapters.runtime.container_files import INIT_BINARIES
 from skep.client.main import main
@@ -68,24 +68,20 @@ def test_nothing_is_done_without_a_yes(system: Path, capsys: pytest.CaptureFixtu
     assert "write /etc/systemd/system/skep.service" in capsys.readouterr().out
 
 
-def test_shadowed_package_is_found(tmp_path: Path) -> None:
-    assert [] == find_shadowed_packages(REPOSITORY)
-    assert any("module agent is" in line for line in find_shadowed_packages(tmp_path))
-
-
 def test_check_looks_for_the_init_programs_that_the_engine_uses() -> None:
     assert INIT_BINARIES in [each.any_of for each in PROGRAMS]
 
 
-def test_wheel_of_the_former_distribution_is_found(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("file", ["agent/daemon.py", "skep/__init__.py"])
+def test_distribution_called_skep_that_shares_files_is_found(
+    file: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     about = tmp_path / "skep-0.1.0.dist-info"
     about.mkdir()
     (about / "METADATA").write_text("Name: skep\nVersion: 0.1.0\n")
-    (about / "RECORD").write_text("agent/daemon.py,,\n")
+    (about / "RECORD").write_text(f"{file},,\n")
     monkeypatch.syspath_prepend(tmp_path)
 
-    (line,) = find_legacy_distribution()
+    (line,) = find_conflicting_distribution()
 
     assert "uninstall both" in line

@@ -61,7 +61,7 @@ def other_system() -> str:
         module
         for module, distributions in packages_distributions().items()
         if installed.isdisjoint(map(canonicalize_name, distributions))
-        and module not in ("api", "client", "dashboard", "process", *sys.stdlib_module_names)
+        and module not in ("skep", *sys.stdlib_module_names)
     ]
     return f"""
 import os, socket, sys
@@ -79,7 +79,7 @@ def test_other_systems_install_only_the_clients_libraries(platform: str) -> None
 
 
 def test_every_module_of_the_client_imports_on_another_system(other_system: str) -> None:
-    files = [file.relative_to(ROOT).with_suffix("") for file in ROOT.glob("client/**/*.py")]
+    files = [file.relative_to(ROOT).with_suffix("") for file in ROOT.glob("skep/client/**/*.py")]
 
     result = run_python(other_system + "".join(f"import {'.'.join(f.parts)}\n" for f in files))
 

@@ -73,6 +73,7 @@ def test_command_stays_on_an_old_node_whose_daemon_is_down(
     for name in files:
         (tmp_path / name).touch()
     monkeypatch.setattr(origin, "Settings", lambda: Settings(data_root=tmp_path))
+    monkeypatch.setattr(local_node, "DEFAULT_DATA_ROOT", str(tmp_path))
     monkeypatch.setattr(local_node.os, "geteuid", lambda: 0)
     args, socket = argparse.Namespace(host=None), str(tmp_path / "skep.sock")
 
