@@ -9,7 +9,7 @@ from tests.integration.cluster.releases import UpgradableHost, copy_checkout
 from tests.integration.cluster.services import create_service, wait_for_tasks
 from tests.integration.cluster.swarm import init_swarm
 from tests.integration.node.images import busybox_archive
-from tests.integration.node.node import wait_until
+from tests.support.waiting import wait_until
 
 _CANARY = (
     "--label=skep.rollout.strategy=canary",

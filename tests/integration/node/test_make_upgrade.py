@@ -1,29 +1,34 @@
 """`make upgrade` in a clone with an editable installation, whose node runs an earlier release."""
 
 from __future__ import annotations
+
+import json
+import os
+import shutil
+import signal
+import subprocess
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
+
+import pytest
+
 from skep.api.formats import CLUSTER_SCHEMA
 from skep.process.version import installed_version
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan
-from tests.integration.cluster.releases import OFFLINE_PIP
-from tests.integration.cluster.releases import RELEASES
-from tests.integration.cluster.releases import copy_checkout
-from tests.integration.cluster.releases import create_environment
-from tests.integration.cluster.releases import unpack_release
+from tests.integration.cluster.releases import (
+    OFFLINE_PIP,
+    RELEASES,
+    copy_checkout,
+    create_environment,
+    unpack_release,
+)
 from tests.integration.node.images import busybox_archive
 from tests.manual.pages import example
 from tests.support.certificates import make_certificates
 from tests.support.waiting import wait_until
-import json
-import os
-import pytest
-import shutil
-import signal
-import subprocess
 
 REPOSITORY = Path(__file__).parents[3]
 
@@ -164,7 +169,7 @@ def test_container_keeps_running_through_an_upgrade_from_each_release(
     host.docker("run", "-d", "--name", "web", "--stop-signal=KILL", "busybox", "sleep", "1000")
     state = ("inspect", "-f", "{{.State.Status}} {{.State.Pid}}", "web")
     before = host.docker(*state).stdout
-    if release != "0.1.0":  # it has no such command
+    if release == "0.3.0":  # the earlier ones have no such flag
         _, output = clone.run(
             f".venv/bin/skep upgrade --check -H {host.url} --release {REPOSITORY}"
         )
