@@ -8,17 +8,16 @@ from manager.orchestrator.claims.core.homes import has_claims
 from manager.orchestrator.claims.core.labels import is_stateful
 from manager.orchestrator.claims.core.overlap import starts_first_by_default, with_safe_order
 from manager.orchestrator.claims.core.placement import pin_to_claim
-from manager.orchestrator.core.anchors import describe_awaited_node, find_anchors
+from manager.orchestrator.core.anchors import find_anchors
 from manager.orchestrator.core.blocked_update import explain_blocked_update
 from manager.orchestrator.core.dependencies import LABEL as DEPENDS_ON_LABEL
-from manager.orchestrator.core.dependencies import describe_unmet_conditions
+from manager.orchestrator.core.dependencies import find_wait
 from manager.orchestrator.core.draft import slot_order
 from manager.orchestrator.core.immediate import is_rushed
 from manager.orchestrator.core.omitted_slots import OmittedSlots, SlotKey
 from manager.orchestrator.core.rebalance import AUTO, LABEL
 from manager.orchestrator.core.releases import (
     find_unrecorded_release,
-    has_started,
     list_unstarted_versions,
 )
 from manager.orchestrator.core.slots import is_global
@@ -67,9 +66,8 @@ def build_service_view(
         # The orchestrator, and not the scheduler, chooses the nodes of these tasks.
         nodes = {node.id: node for node in restrict_nodes(view, service, nodes.values())}
     has_dependencies = DEPENDS_ON_LABEL in service.spec.Labels and not service.is_removed
-    unmet = describe_unmet_conditions(view, service) if has_dependencies else ""
-    is_held = bool(unmet) and not has_started(view, service)
-    awaited_node = "" if is_held else describe_awaited_node(view, service)
+    wait = find_wait(view, service)
+    held_versions = list_unstarted_versions(view, service) if wait.has_unmet_conditions else ()
     is_of_new_stack = has_new_defaults(view, service.spec)
     is_guarded = is_of_new_stack or is_rushed(service)
     ports = service.spec.EndpointSpec.Ports if service.spec.EndpointSpec else ()
@@ -80,9 +78,9 @@ def build_service_view(
         log_driver=cluster.spec.TaskDefaults.LogDriver if cluster is not None else None,
         history_limit=get_history_limit(view),
         should_rebalance=is_rebalanced,
-        unmet_dependencies=unmet if is_held else awaited_node,
-        awaits_node=bool(awaited_node),
-        held_versions=list_unstarted_versions(view, service) if unmet else frozenset(),
+        unmet_dependencies=wait.reason,
+        awaits_node=wait.is_for_node,
+        held_versions=frozenset(held_versions),
         started_release=find_unrecorded_release(view, service) if has_dependencies else "",
         rollout=rollout,
         stable=find_stable_service(view, service),

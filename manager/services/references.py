@@ -23,6 +23,7 @@ from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from manager.state.queries.cluster_network import find_network
+from manager.state.queries.mounts import list_mounts
 from manager.state.queries.secret_names import get_original_name
 from manager.state.queries.specs_in_use import find_endpoint_users, specs_in_use
 from manager.state.refs import resolve
@@ -118,7 +119,7 @@ def list_mount_type_warnings(tx: Transaction, task: TaskSpec) -> list[str]:
     return [
         f"the mount at {mount.Target} uses a volume of each node, not the cluster volume "
         f"{mount.Source}: give the mount the type cluster"
-        for mount in (task.ContainerSpec.Mounts if task.ContainerSpec else ())
+        for mount in list_mounts(task)
         if mount.Type == "volume" and mount.Source and tx.volumes.find(name=mount.Source)
     ]
 

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from manager.orchestrator.core.dependencies import describe_unmet_dependencies
+from manager.orchestrator.core.dependencies import find_wait
 from manager.services.create import create_service
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.tasks import TaskState
@@ -64,9 +64,7 @@ def test_update_waits_for_the_node_and_then_completes(machine, kind):
     node_id = update_without_daemon(machine, kind)
 
     assert not has_updated_task(machine)
-    assert "to reconnect, since zz-db.1" in describe_unmet_dependencies(
-        cluster.view, cluster.services[0]
-    )
+    assert "to reconnect, since zz-db.1" in find_wait(cluster.view, cluster.services[0]).reason
     machine.check_all()
     cluster.reconnect(node_id)
     cluster.wait(10)

@@ -50,17 +50,20 @@ async def post_move(name: str, env: Cluster, query: Query) -> Response:
     """Bind a slot or a volume to another node."""
     if not (node := query.text("node")):
         raise InvalidArgument("the parameter node is missing")
-    return _respond(await move_claim(env, name, node))
+    return respond_with_warnings(await move_claim(env, name, node))
 
 
 @router.delete("/cluster/claims/{name}", openapi_extra=describe(None, status=204))
 async def delete_claim(name: str, env: Cluster) -> Response:
     """Release a claim, so that its tasks can start on any node."""
-    return _respond(await release_claim(env, name))
+    return respond_with_warnings(await release_claim(env, name))
 
 
-def _respond(warnings: list[str]) -> Response:
+def respond_with_warnings(warnings: list[str]) -> Response:
+    """Return an empty response, with the first warnings and the number of others in a header."""
     if not warnings:
         return EmptyResponse(204)
-    text = "\n".join(warnings[:_MAX_WARNINGS])
+    if (others := len(warnings) - _MAX_WARNINGS) > 0:
+        warnings = [*warnings[:_MAX_WARNINGS], f"further warnings, not shown: {others}"]
+    text = "\n".join(warnings)
     return Response(status_code=204, headers={WARNING_HEADER: quote(text)})

@@ -14,10 +14,10 @@ from manager.orchestrator.claims.core.homes import has_claims
 from manager.orchestrator.claims.core.labels import is_stateful
 from manager.orchestrator.core.dirty import needs_update
 from manager.orchestrator.core.immediate import is_rushed
-from manager.orchestrator.drain.core.lifecycle import is_healthy
 from manager.scheduler.core.pipeline import fits_any
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
+from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.compatibility import is_withheld
@@ -27,9 +27,9 @@ from manager.state.queries.node_status import (
     is_temporarily_down,
     may_get_traffic,
 )
+from manager.state.queries.targets import is_target
 from skep.api.compatibility import ABSENT_DAEMON_UPDATES
 from skep.api.types.nodes import NodeAvailability
-from skep.api.types.tasks import TaskState
 
 
 def find_anchors(view: View, tasks: Iterable[Task]) -> dict[str, Task]:
@@ -43,22 +43,35 @@ def find_anchors(view: View, tasks: Iterable[Task]) -> dict[str, Task]:
 
 def describe_awaited_node(view: View | Transaction, service: Service) -> str:
     """Describe the node that a service's update waits for; "" if there is none."""
-    if service.job is not None or is_rushed(service):
+    if service.job is not None or is_rushed(service) or not service.spec.TaskTemplate.Networks:
         return ""
+    nodes = [
+        node
+        for node in view.nodes.by(session="lost")
+        if may_get_traffic(node) and node.spec.Availability != NodeAvailability.DRAIN
+    ]
+    if not nodes or is_withheld(view, ABSENT_DAEMON_UPDATES):
+        return ""
+    # Both searches visit tasks, and this runs at every reconciliation. The shorter one goes first.
+    is_small = view.tasks.count(service=service.id) <= sum(
+        view.tasks.count(node=n.id) for n in nodes
+    )
+    if is_small and not _has_old_tasks(view, service):
+        return ""
+    reason = _describe_anchored_peer(view, service, nodes)
+    return reason if reason and (is_small or _has_old_tasks(view, service)) else ""
+
+
+def _describe_anchored_peer(view: View | Transaction, service: Service, nodes: list[Node]) -> str:
     network_ids = {network.Target for network in service.spec.TaskTemplate.Networks}
-    for node in view.nodes.by(session="lost") if network_ids else ():
-        if not may_get_traffic(node) or node.spec.Availability == NodeAvailability.DRAIN:
-            continue
+    for node in nodes:
         for task in _list_serving_tasks(view, node.id):
             is_peer = network_ids & _list_private_networks(view, task)
-            if not is_peer or task.service_id == service.id or not _cannot_leave(view, task):
-                continue
-            if is_withheld(view, ABSENT_DAEMON_UPDATES) or not _has_old_tasks(view, service):
-                return ""
-            return (
-                f"{node.display_name} to reconnect, since {task.service_name}.{task.slot} there "
-                "cannot answer new tasks until then"
-            )
+            if is_peer and task.service_id != service.id and _cannot_leave(view, task):
+                return (
+                    f"{node.display_name} to reconnect, since {task.service_name}.{task.slot} "
+                    "there cannot answer new tasks until then"
+                )
     return ""
 
 
@@ -66,18 +79,14 @@ def _has_old_tasks(view: View | Transaction, service: Service) -> bool:
     """Return whether a service has serving tasks that an update would replace."""
     tasks = ((task, view.nodes.get(task.node_id)) for task in view.tasks.by(service=service.id))
     return any(
-        _is_serving(task) and may_get_traffic(node) and needs_update(service, task, node)
+        is_target(task) and may_get_traffic(node) and needs_update(service, task, node)
         for task, node in tasks
     )
 
 
 def _list_serving_tasks(view: View | Transaction, node_id: str) -> list[Task]:
     tasks = sorted(view.tasks.by(node=node_id), key=lambda task: task.id)
-    return [task for task in tasks if task.slot and _is_serving(task)]
-
-
-def _is_serving(task: Task) -> bool:
-    return task.desired_state is TaskState.RUNNING and is_healthy(task)
+    return [task for task in tasks if task.slot and is_target(task)]
 
 
 def _find_anchors_on_node(view: View, node_id: str) -> dict[str, Task]:

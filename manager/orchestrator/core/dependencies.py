@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from enum import StrEnum
-from typing import Final
+from typing import Final, NamedTuple
 
 from msgspec import Struct
 
@@ -152,16 +152,28 @@ def check_cycles(tx: Transaction, service: Service) -> None:
                 raise InvalidSpec(f"label {LABEL}: these services depend on one another: {names}")
 
 
-def describe_unmet_dependencies(view: View | Transaction, service: Service) -> str:
-    """Describe the dependencies that a service's new tasks wait for; "" if there are none.
+class DependencyWait(NamedTuple):
+    """The reason why a service's new tasks wait; "" if they do not.
+
+    has_unmet_conditions:  a dependency is not ready, even if the current release ignores that.
+    """
+
+    reason: str
+    is_for_node: bool
+    has_unmet_conditions: bool
+
+
+def find_wait(view: View | Transaction, service: Service) -> DependencyWait:
+    """Return the dependencies, or else the node, that a service's new tasks wait for.
 
     Dependencies order deploys and updates. A release that has run never waits for them again.
     Any update also waits for a node whose tasks could not answer new ones.
     """
-    unmet = describe_unmet_conditions(view, service)
+    unmet = "" if service.is_removed else describe_unmet_conditions(view, service)
     if unmet and not has_started(view, service):
-        return unmet
-    return describe_awaited_node(view, service)
+        return DependencyWait(unmet, is_for_node=False, has_unmet_conditions=True)
+    node = describe_awaited_node(view, service)
+    return DependencyWait(node, is_for_node=bool(node), has_unmet_conditions=bool(unmet))
 
 
 def describe_unmet_conditions(view: View | Transaction, service: Service) -> str:

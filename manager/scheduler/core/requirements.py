@@ -9,6 +9,7 @@ from msgspec import Struct, UnsetType
 from manager.scheduler.core.constraint import Constraint, parse_constraints
 from manager.scheduler.core.resources import Reservation, get_reservation
 from manager.state.objects.task import Task
+from manager.state.queries.mounts import list_mounts
 from skep.api.labels.host_access import list_privileges
 from skep.api.labels.publish_address import list_host_mode_subnets
 from skep.api.labels.tasks import required_task_version
@@ -80,7 +81,7 @@ def build_requirements(task: Task, scope_constraints: tuple[Constraint, ...] = (
     """Return a task's requirements."""
     spec = task.spec
     placement = spec.Placement or _NO_PLACEMENT
-    mounts = spec.ContainerSpec.Mounts if spec.ContainerSpec is not None else []
+    mounts = list_mounts(spec)
     host_mode_subnets = list_host_mode_subnets(task.service_labels, task.endpoint.Spec.Ports)
     return Requirements(
         service_id=task.service_id if task.one_off is None else "",  # it counts as no replica

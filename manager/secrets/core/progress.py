@@ -10,7 +10,7 @@ from collections.abc import Collection
 from typing import Final
 
 from manager.orchestrator.core.defaults import update_policy
-from manager.orchestrator.core.dependencies import describe_unmet_dependencies
+from manager.orchestrator.core.dependencies import find_wait
 from manager.orchestrator.core.reload_progress import (
     get_reload_error,
     is_reloading,
@@ -151,6 +151,6 @@ def _find_obstacle(view: View, service: Service, tasks: list[Task]) -> str:
         task.consecutive_early_exits and task.status.State < TaskState.RUNNING for task in tasks
     ):
         return "its tasks keep failing"
-    if dependencies := describe_unmet_dependencies(view, service):
+    if dependencies := find_wait(view, service).reason:
         return f"waits for {dependencies}"
     return get_blocked_reason(service.update_status)

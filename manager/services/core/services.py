@@ -14,6 +14,7 @@ from manager.state.core.names import check_dns_name, quoted
 from manager.state.core.service_spec import REPLICA_LIMIT
 from manager.state.core.storable import check_storable
 from manager.state.objects.node import Node
+from manager.state.queries.mounts import list_mounts
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.container_templates import SAMPLE_CONTEXT
@@ -72,8 +73,7 @@ def _mount_warnings(spec: ServiceSpec, nodes: Iterable[Node]) -> list[str]:
 
     The warning assumes that Skep's data root is at its default path.
     """
-    container = spec.TaskTemplate.ContainerSpec
-    mounts = container.Mounts if container is not None else []
+    mounts = list_mounts(spec.TaskTemplate)
     sources = [mount.Source or "" for mount in mounts if mount.Type == "bind"]
     if any(map(has_counterpart, sources)) and _has_docker_paths_everywhere(nodes):
         sources = [source for source in sources if not has_counterpart(source)]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from manager.orchestrator.core.crash_loops import find_slow_loop, has_outlasted
-from manager.orchestrator.core.dependencies import describe_unmet_dependencies
+from manager.orchestrator.core.dependencies import find_wait
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
@@ -28,7 +28,7 @@ def find_new_crash_loop(
             and task.spec == service.spec.TaskTemplate
             and not has_outlasted(task, crashes, now_ns)
         ):
-            return None if describe_unmet_dependencies(view, service) else crashes
+            return None if find_wait(view, service).reason else crashes
     return None
 
 

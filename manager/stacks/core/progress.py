@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from manager.orchestrator.core.crash_loops import MAX_CRASHES
 from manager.orchestrator.core.defaults import update_policy
-from manager.orchestrator.core.dependencies import describe_unmet_dependencies
+from manager.orchestrator.core.dependencies import find_wait
 from manager.orchestrator.core.reload_progress import get_ready_ns, is_reloading
 from manager.orchestrator.core.restart import is_finished
 from manager.orchestrator.core.updater import is_update_paused, is_updating
@@ -282,7 +282,7 @@ def _find_obstacle(
         # A crash from before the last service became ready may have been for lack of that service.
         if earlier + 1 >= MAX_CRASHES and task.ended_ns > revision.progress_ns:
             return ServiceState.CRASHING, f"its tasks keep failing: {get_error(task)}"
-    if dependencies := describe_unmet_dependencies(view, service):
+    if dependencies := find_wait(view, service).reason:
         return ServiceState.WAITING, f"waits for {dependencies}"
     return None
 

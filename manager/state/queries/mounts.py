@@ -58,7 +58,7 @@ def list_mounts(template: TaskSpec) -> list[Mount]:
 
 def list_cluster_mounts(spec: TaskSpec) -> list[Mount]:
     """Return a task's mounts of cluster volumes."""
-    mounts = spec.ContainerSpec.Mounts if spec.ContainerSpec is not None else ()
+    mounts = list_mounts(spec)
     return [mount for mount in mounts if mount.Type == "cluster"] if mounts else []
 
 

@@ -18,6 +18,7 @@ from manager.scheduler.core.scopes import may_run_on
 from manager.state.core.query import View
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
+from manager.state.queries.mounts import list_mounts
 from manager.state.queries.scopes import get_access_policy
 from manager.state.queries.secret_names import is_older_version
 from manager.trust.core.checks import parse_image
@@ -29,7 +30,6 @@ from skep.api.access.scopes import ScopeIndex
 from skep.api.errors import PermissionDenied
 from skep.api.references import DEFAULT_DOMAIN
 from skep.api.types.access import AccessPolicy, AccessScope, Grant
-from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.containers import VolumeOptions
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskState
@@ -85,7 +85,7 @@ def _iter_effects(view: View, policy: AccessPolicy) -> Iterator[str]:
 
 def _iter_volume_effects(rights: Rights, scope: AccessScope, service: Service) -> Iterator[str]:
     """Describe the volumes that may be outside the scope. Only their nodes know for certain."""
-    for mount in (service.spec.TaskTemplate.ContainerSpec or ContainerSpec()).Mounts:
+    for mount in list_mounts(service.spec.TaskTemplate):
         if mount.Type != "volume" or not mount.Source:
             continue
         name, is_whole = get_fixed_prefix(mount.Source, service.spec.Name)

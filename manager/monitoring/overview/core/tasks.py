@@ -14,7 +14,7 @@ from manager.orchestrator.claims.core.placement import WAITS_FOR_DATA
 from manager.orchestrator.claims.core.serving import describe_serving, find_serving_task
 from manager.orchestrator.core.completion import has_completed
 from manager.orchestrator.core.crash_loops import CRASH_LOOP_EXITS, EARLY_EXIT_NS
-from manager.orchestrator.core.dependencies import describe_unmet_dependencies
+from manager.orchestrator.core.dependencies import find_wait
 from manager.orchestrator.core.replicated import get_replicas
 from manager.orchestrator.core.restart import is_finished
 from manager.orchestrator.core.slots import group_slot_histories, is_global, list_eligible_node_ids
@@ -106,7 +106,7 @@ def _check_slots(
     starting = _Cause("starting", "starting", Level.PROGRESS)
     cause = min(causes, key=lambda cause: _LEVELS.index(cause.level), default=starting)
     # Checked once, and not for each slot, because this visits all tasks of the dependencies.
-    dependencies = describe_unmet_dependencies(view, service)
+    dependencies = find_wait(view, service).reason
     if cause.level is Level.PROGRESS:
         if dependencies:
             cause = _Cause("dependency", f"waits for {dependencies}", Level.PROGRESS)

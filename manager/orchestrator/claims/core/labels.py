@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from manager.state.objects.task import Task
+from manager.state.queries.mounts import list_mounts
 from skep.api.container_templates import TemplateContext, expand_container
 from skep.api.labels.values import parse_boolean, unquote
 from skep.api.templates.limits import Budget
@@ -68,6 +69,6 @@ def list_slot_volumes(
         service_id=other, task_id=other, task_name=other,
         node_id=other, node_hostname=other, node_os=other, node_architecture=other,
     )  # fmt: skip
-    mounts = template.ContainerSpec.Mounts if template.ContainerSpec is not None else []
+    mounts = list_mounts(template)
     expanded = expand_container(ContainerSpec(Mounts=mounts), context, Budget(is_stored=True))
     return list_claimable_volumes(expanded.Mounts)

@@ -8,7 +8,7 @@ from typing import Final
 from manager.allocator.core.vips import get_network_attachments
 from manager.orchestrator.claims.core.labels import is_stateful
 from manager.state.core.names import quoted
-from manager.state.queries.mounts import list_cluster_mounts
+from manager.state.queries.mounts import list_cluster_mounts, list_mounts
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.values import unquote
 from skep.api.types.containers import Mount
@@ -85,8 +85,7 @@ def find_written_source(mount_type: str, *templates: TaskSpec) -> str:
 
     Any volume or directory may be shared between nodes, which the managers cannot see.
     """
-    containers = filter(None, (template.ContainerSpec for template in templates))
-    mounts = (mount for container in containers for mount in container.Mounts)
+    mounts = (mount for template in templates for mount in list_mounts(template))
     return next(
         (
             mount.Source or f"at {mount.Target}"
