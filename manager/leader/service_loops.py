@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from functools import partial
+from typing import Any
 
 from manager.access.logins.operations import remove_expired_credentials
 from manager.allocator.loop import AllocateLoop
@@ -27,10 +28,10 @@ from manager.rollouts.loop import RolloutLoop
 from manager.rollouts.metrics_store import RolloutMonitor
 from manager.rollouts.notifications.loop import NotificationLoop
 from manager.rollouts.result_loop import RolloutResultLoop
-from manager.rollouts.series import loop as series_loop
+from manager.rollouts.series.loop import SeriesLoop
 from manager.scheduler.loop import ScheduleLoop
 from manager.secrets.retention_loop import RetentionLoop
-from manager.stacks import loop as stack_loop
+from manager.stacks.loop import StackLoop
 from manager.state.core.tables import (
     CONFIGS,
     CREDENTIALS,
@@ -58,11 +59,16 @@ def create_service_loops(
     health: HealthReports,
 ) -> Mapping[str, Loop]:
     """Return the loops of one term, by name. `now_ns` returns the wall-clock time."""
-    reports, connections, check_results = (
-        monitor.reports,
-        monitor.connections,
-        monitor.check_results,
-    )
+
+    def on_demand(
+        table: Table[Any], run: Loop, needs: Callable[[Any], bool] = lambda _: True
+    ) -> Loop:
+        return partial(run_on_demand, store, table, needs, run)
+
+    def retain_versions(table: Table[T]) -> Loop:
+        return on_demand(table, RetentionLoop(store, clock, table).run, is_older_version)
+
+    reports, connections, results = monitor.reports, monitor.connections, monitor.check_results
     tracker = CutOffTracker()
     return {
         "cut-off nodes": partial(track_cut_off_nodes, store, clock, health, tracker),
@@ -73,45 +79,25 @@ def create_service_loops(
         "schedule": ScheduleLoop(store, clock, now_ns, CLAIM_HOOKS, lambda: tracker.confirmed).run,
         "reap": ReapLoop(store, clock).run,
         "enforce": ConstraintEnforcerLoop(store, clock).run,
-        "drains": partial(
-            run_on_demand, store, NODES, is_draining, DrainLoop(store, clock, now_ns).run
-        ),
+        "drains": on_demand(NODES, DrainLoop(store, clock, now_ns).run, is_draining),
         "orphans": OrphanLoop(store, clock, now_ns).run,
-        "timetables": partial(
-            run_on_demand,
-            store,
-            SERVICES,
-            lambda service: service.job is not None,
-            CronJobLoop(store, clock, now_ns).run,
+        "cron jobs": on_demand(
+            SERVICES, CronJobLoop(store, clock, now_ns).run, lambda s: s.job is not None
         ),
-        "rollouts": partial(
-            run_on_demand,
-            store,
-            ROLLOUTS,
-            lambda rollout: not rollout.is_finished,
-            RolloutLoop(store, clock, now_ns, reports).run,
+        "rollouts": on_demand(
+            ROLLOUTS, RolloutLoop(store, clock, now_ns, reports).run, lambda r: not r.is_finished
         ),
-        "secret_versions": partial(_remove_old_versions, store, clock, SECRETS),
-        "config_versions": partial(_remove_old_versions, store, clock, CONFIGS),
-        "stacks": partial(
-            run_on_demand,
-            store,
-            STACK_REVISIONS,
-            lambda _: True,
-            partial(_run_stacks, store, clock, now_ns, open_stream),
+        "secret_versions": retain_versions(SECRETS),
+        "config_versions": retain_versions(CONFIGS),
+        "stacks": on_demand(
+            STACK_REVISIONS, lambda: StackLoop(store, clock, now_ns, open_stream).run()
         ),
-        "credentials": partial(
-            run_on_demand,
-            store,
-            CREDENTIALS,
-            lambda _: True,
-            partial(_expire_credentials, store, clock),
-        ),
+        "credentials": on_demand(CREDENTIALS, partial(remove_expired_credentials, store, clock)),
         "requests": RequestAnalysisLoop(store, clock, reports).run,
-        "connections": ConnectionAnalysisLoop(store, clock, now_ns, connections, check_results).run,
+        "connections": ConnectionAnalysisLoop(store, clock, now_ns, connections, results).run,
         "results": RolloutResultLoop(store, clock, monitor).run,
         "rollout_series": partial(record_rollout_series, store, clock, now_ns, monitor),
-        "analysis": AnalysisLoop(store, clock, metrics_provider, connections, check_results).run,
+        "analysis": AnalysisLoop(store, clock, metrics_provider, connections, results).run,
         "notifications": NotificationLoop(store, clock, metrics_provider).run,
     }
 
@@ -122,18 +108,4 @@ async def record_rollout_series(
     """Wait for an active rollout, and record the traffic of rollouts from then on."""
     inherited = {(rollout.id, rollout.canary) for rollout in store.view().rollouts}
     await wait_for_object(store, ROLLOUTS, lambda rollout: not rollout.is_finished)
-    await series_loop.SeriesLoop(store, clock, now_ns, monitor, inherited).run()
-
-
-async def _run_stacks(
-    store: ReplicatedStore, clock: Clock, now_ns: Callable[[], int], open_stream: OpenStream
-) -> None:
-    await stack_loop.StackLoop(store, clock, now_ns, open_stream).run()
-
-
-async def _expire_credentials(store: ReplicatedStore, clock: Clock) -> None:
-    await remove_expired_credentials(store, clock)
-
-
-async def _remove_old_versions(store: ReplicatedStore, clock: Clock, table: Table[T]) -> None:
-    await run_on_demand(store, table, is_older_version, RetentionLoop(store, clock, table).run)
+    await SeriesLoop(store, clock, now_ns, monitor, inherited).run()

@@ -49,8 +49,8 @@ from manager.trust.admission import run_verifier_standby
 from manager.tunnel.broker import NodeBroker
 from manager.tunnel.tunnels import OpenStream
 from manager.upgrades.raise_schema import SchemaLoop
-from manager.volumes import loop as volume_loop
-from manager.volumes import plugin as csi_plugin
+from manager.volumes.loop import VolumeLoop
+from manager.volumes.plugin import connect_controller
 from skep.process.clock import Clock
 
 T = TypeVar("T")
@@ -155,20 +155,13 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
         secret_clients=secret_clients,
         loops={
             "sessions": sessions.run,
-            "overload": partial(announce_overload, env.node_id, store, env.load.meter, clock),
-            "roles": RoleLoop(env.node_id, store, env.members).run,
-            "rotation": RootRotationLoop(store, env.issuer).run,
-            "join tokens": JoinTokenLoop(store, clock, env.issuer).run,
-            "schema": SchemaLoop(store, env.members, env.statuses, clock).run,
+            **_create_cluster_loops(env),
             "access feed": access_feed.run,
             "dispatch": dispatch.run,
-            "volumes": partial(_run_volumes, store, clock),
             "stats": StatsLoop(store, clock, sessions.stats).run,
             "logs": log_broker.run,
             "overlays": overlays.run,
             "network keys": network_keys.run,
-            "signing keys": SigningKeyLoop(store, clock, partial(check_key, store)).run,
-            "verifier": partial(run_verifier_standby, store, env.keep_verifier_ready),
             "autoscale": autoscaling.run,
             "one-off tasks": one_offs.run,
             "certificates": certificates.run,
@@ -186,8 +179,20 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
     )
 
 
-async def _run_volumes(store: ReplicatedStore, clock: Clock) -> None:
-    async def run() -> None:
-        await volume_loop.VolumeLoop(store, clock, csi_plugin.connect_controller).run()
+def _create_cluster_loops(env: LeaderEnv) -> dict[str, Loop]:
+    """Return the loops that share no component with gRPC methods and routes."""
+    store, clock = env.store, env.clock
 
-    await run_on_demand(store, VOLUMES, lambda _: True, run)
+    async def run_volumes() -> None:
+        await VolumeLoop(store, clock, connect_controller).run()
+
+    return {
+        "overload": partial(announce_overload, env.node_id, store, env.load.meter, clock),
+        "roles": RoleLoop(env.node_id, store, env.members).run,
+        "rotation": RootRotationLoop(store, env.issuer).run,
+        "join tokens": JoinTokenLoop(store, clock, env.issuer).run,
+        "schema": SchemaLoop(store, env.members, env.statuses, clock).run,
+        "volumes": partial(run_on_demand, store, VOLUMES, lambda _: True, run_volumes),
+        "signing keys": SigningKeyLoop(store, clock, partial(check_key, store)).run,
+        "verifier": partial(run_verifier_standby, store, env.keep_verifier_ready),
+    }

@@ -17,9 +17,9 @@ from manager.server.listeners import (
     listen_on_socket,
     serve_http,
 )
-from manager.standalone import api as standalone_api
 from manager.standalone import bootstrap as standalone_bootstrap
 from manager.standalone import unlock as standalone_unlock
+from manager.standalone.api import DockerApiApp, HealthOnlyApp, create_bootstrap_app
 from manager.startup.autolock import Unlocker
 from manager.startup.options import InitConfig, ManagerOptions
 from manager.state.directory import StateDirectory
@@ -64,19 +64,14 @@ async def run_process(
     Errors:  SkepError if it cannot start, after removing everything it created; LogFailed and
              others if it cannot continue; RemovedFromCluster.
     """
-    has_daemon = not options.peers
     unlocker = Unlocker(state.keys, access)
-    api = SwitchableApp(
-        standalone_api.create_bootstrap_app(access) if options.health else unlocker.app
-    )
+    api = SwitchableApp(create_bootstrap_app(access) if options.health else unlocker.app)
     async with AsyncExitStack() as stack:
         stack.callback(state.roll_back)
         # The health port opens first: liveness probes must pass while a manager waits to join.
         if options.health:
-            health_server = serve_http(
-                standalone_api.HealthOnlyApp(api), listen_on_health_port(options.health)
-            )
-            await stack.enter_async_context(health_server)
+            health_port = listen_on_health_port(options.health)
+            await stack.enter_async_context(serve_http(HealthOnlyApp(api), health_port))
         if options.peers:
             start_settings = await wait_first(
                 _prepare_standalone(options, state, clock), _wait_stop(stop)
@@ -88,15 +83,7 @@ async def run_process(
 
         async def open_listeners(node_id: str) -> None:
             state.commit()
-            socket = listen_on_socket(options.socket)
-            await stack.enter_async_context(serve_http(api, socket, is_behind_daemon=has_daemon))
-            if options.hosts:
-                docker_api = _create_network_app(
-                    options, api, lambda: api.app is unlocker.app, access, get_authority
-                )
-                listeners = listen(options.hosts, ListenerAccess(tls=options.tls))
-                server = serve_http(docker_api, listeners, get_authority=get_authority)
-                await stack.enter_async_context(server)
+            await _start_http_servers(stack, options, api, unlocker, access, get_authority)
             on_ready(ReadyNotice(node_id, is_locked))
 
         # A locked manager listens before it opens its state, to receive the unlock key.
@@ -124,18 +111,30 @@ async def run_process(
             await manager.run(serve_api, stop)
 
 
-def _create_network_app(
+async def _start_http_servers(
+    stack: AsyncExitStack,
     options: ManagerOptions,
-    api: ASGIApp,
-    is_locked: Callable[[], bool],
+    api: SwitchableApp,
+    unlocker: Unlocker,
     access: AccessControl,
     get_authority: GetAuthority,
-) -> ASGIApp:
-    """Return the application of the TCP ports: the Docker API, and the dashboard if it is on."""
-    app = standalone_api.DockerApiApp(api, is_locked, access)
-    if not options.has_dashboard:
-        return app
-    return HostedDashboard(app, has_policy=lambda: get_authority() is not None, is_locked=is_locked)
+) -> None:
+    """Listen on the unix socket, and on TCP ports with the Docker API and the dashboard."""
+
+    def is_locked() -> bool:
+        return api.app is unlocker.app
+
+    socket = listen_on_socket(options.socket)
+    await stack.enter_async_context(serve_http(api, socket, is_behind_daemon=not options.peers))
+    if not options.hosts:
+        return
+    app: ASGIApp = DockerApiApp(api, is_locked, access)
+    if options.has_dashboard:
+        app = HostedDashboard(
+            app, has_policy=lambda: get_authority() is not None, is_locked=is_locked
+        )
+    listeners = listen(options.hosts, ListenerAccess(tls=options.tls))
+    await stack.enter_async_context(serve_http(app, listeners, get_authority=get_authority))
 
 
 async def _prepare_standalone(

@@ -77,6 +77,28 @@ def parse_options(arguments: Sequence[str]) -> ManagerOptions:
         prog="skep manager",
         description="Run a swarm manager: the replicated cluster state, its API and gRPC.",
     )
+    _add_address_flags(parser)
+    _add_start_flags(parser)
+    _add_standalone_flags(parser)
+    _add_listener_flags(parser)
+    _add_log_flags(parser)
+    values = vars(parser.parse_args(arguments))
+    values["join"] = tuple(values["join"] or ())
+    values["hosts"] = tuple(values.pop("host") or ())
+    values["advertise"] = values["advertise"] or values["listen"]
+    values["health"] = values["health"] or ""
+    values["peers"] = tuple(values.pop("peer") or ())
+    if values["peers"] and values["advertise"] not in values["peers"]:
+        parser.error(f"--peer must name this manager too, as {values['advertise']}")
+    values["tls"] = _parse_tls_files(
+        parser, [values.pop(name) for name in ("tlscert", "tlskey", "tlscacert")]
+    )
+    if values["has_dashboard"] and not (values["hosts"] and values["tls"]):
+        parser.error("--dashboard needs a TLS port: add --host, --tlscert and --tlskey")
+    return ManagerOptions(**values)
+
+
+def _add_address_flags(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--state-dir",
         type=Path,
@@ -104,6 +126,9 @@ def parse_options(arguments: Sequence[str]) -> ManagerOptions:
         metavar="ADDR:PORT",
         help="address at which other nodes reach this manager (default: --listen)",
     )
+
+
+def _add_start_flags(parser: argparse.ArgumentParser) -> None:
     start_mode = parser.add_mutually_exclusive_group()
     start_mode.add_argument(
         "--init", action="store_true", help="create a cluster; its settings are read from stdin"
@@ -143,8 +168,9 @@ def parse_options(arguments: Sequence[str]) -> ManagerOptions:
         metavar="DIR",
         help="directory for the audit log (default: audit in the state directory)",
     )
-    _add_standalone_flags(parser)
-    _add_listener_flags(parser)
+
+
+def _add_log_flags(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--log-level",
         choices=("debug", "info", "warn", "error", "fatal"),
@@ -157,20 +183,6 @@ def parse_options(arguments: Sequence[str]) -> ManagerOptions:
         default="text",
         help="format of log messages (default: text)",
     )
-    values = vars(parser.parse_args(arguments))
-    values["join"] = tuple(values["join"] or ())
-    values["hosts"] = tuple(values.pop("host") or ())
-    values["advertise"] = values["advertise"] or values["listen"]
-    values["health"] = values["health"] or ""
-    values["peers"] = tuple(values.pop("peer") or ())
-    if values["peers"] and values["advertise"] not in values["peers"]:
-        parser.error(f"--peer must name this manager too, as {values['advertise']}")
-    values["tls"] = _parse_tls_files(
-        parser, [values.pop(name) for name in ("tlscert", "tlskey", "tlscacert")]
-    )
-    if values["has_dashboard"] and not (values["hosts"] and values["tls"]):
-        parser.error("--dashboard needs a TLS port: add --host, --tlscert and --tlskey")
-    return ManagerOptions(**values)
 
 
 def _add_standalone_flags(parser: argparse.ArgumentParser) -> None:

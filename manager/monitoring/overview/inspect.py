@@ -53,23 +53,16 @@ async def inspect_cluster(
     monitor, health = env.rollout_monitor(), env.health()
     policy = get_access_policy(env.store.view())
     providers = [] if policy is None else policy.Providers
+    members = [(member.Hostname or member.NodeID, member) for member in status.Members]
     observed = Observations(
         has_leader=status.HasQuorum and not is_stale,
         leader_id=next((m.NodeID for m in status.Members if m.IsLeader), ""),
         cut_off_message=cut_off,
-        voters=[
-            Voter(m.Hostname or m.NodeID, m.IsReachable, m.Address)
-            for m in status.Members
-            if m.IsVoter
-        ],
-        overload_lags_s={
-            m.Hostname or m.NodeID: m.LagSeconds for m in status.Members if m.IsOverloaded
-        },
+        voters=[Voter(name, m.IsReachable, m.Address) for name, m in members if m.IsVoter],
+        overload_lags_s={name: m.LagSeconds for name, m in members if m.IsOverloaded},
         manager_links=[
-            ManagerLink(
-                m.Hostname or m.NodeID, m.RoundTripSeconds, m.IsLinkSaturated, m.DeposedSecondsAgo
-            )
-            for m in status.Members
+            ManagerLink(name, m.RoundTripSeconds, m.IsLinkSaturated, m.DeposedSecondsAgo)
+            for name, m in members
         ],
         gateway_reports=None if monitor is None else dict(monitor.reports.latest),
         health_reports={} if health is None else dict(health.latest),
