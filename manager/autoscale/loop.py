@@ -17,8 +17,7 @@ from manager.autoscale.core.reading import Reading
 from manager.autoscale.core.request_rates import Gateways, RequestMeter, find_gateways
 from manager.autoscale.core.resources import collect_usage, iter_task_targets, read_resource
 from manager.autoscale.queries import QueryPoller
-from manager.loops.controller import NEVER, run_controller
-from manager.loops.isolation import isolate
+from manager.loops.controller import NEVER, isolate, run_controller
 from manager.orchestrator.core.replicated import get_replicas
 from manager.outbound.metrics_provider import MetricsProvider
 from manager.reporting.stats_store import StatsStore

@@ -19,8 +19,11 @@ from manager.dispatcher.core.session_info import (
 from manager.dispatcher.core.sessions import compute_lost_grace_s
 from manager.dispatcher.failure_detector import FailureDetector, change_nodes
 from manager.health.core.reports import HealthReports, LinkMtus
-from manager.overload.core.cluster_size import get_min_heartbeat_period_s, get_reconnect_window_s
-from manager.overload.core.retry_hints import MAX_RETRY_AFTER_S
+from manager.overload.core.cluster_size import (
+    MAX_RETRY_AFTER_S,
+    get_min_heartbeat_period_s,
+    get_reconnect_window_s,
+)
 from manager.overload.monitor import LoadMonitor
 from manager.raft.outcomes import NotLeader
 from manager.reporting.stats_store import StatsStore

@@ -9,8 +9,7 @@ from dataclasses import dataclass
 from manager.logs.core.selection import LogSelector
 from manager.logs.interface import ClusterLogs
 from manager.routing.env import ClusterEnv
-from manager.state.refs import resolve_service
-from manager.tasks.refs import resolve_task
+from manager.state.refs import resolve_service, resolve_task
 from skep.api.errors import InvalidArgument
 from skep.api.types.logs import LogOptions
 from skep.api.types.tasks import TaskSpec

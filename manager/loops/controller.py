@@ -1,15 +1,15 @@
 """Run a control loop on the store: resync first, then process each change.
 
-A loop can start on demand, so that an unused feature does no work.
 A controller keeps only state that it can read from the store again. It resyncs when it starts on
-another manager, or when its watch has fallen behind.
+another manager, or when its watch has fallen behind. A failure on one object must not stop it
+(`isolate`). It can start on demand, so that an unused feature does no work.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
 from typing import Any, Protocol
 
 import structlog
@@ -20,9 +20,13 @@ from manager.state.core.query import View
 from manager.state.core.tables import T, Table
 from manager.state.core.watch import WatchFilter
 from manager.state.replicated_store import ReplicatedStore, StoreWatch
+from skep.api.errors import Unavailable
 from skep.process.clock import Clock
 from skep.process.tasks import wait_first
 from skep.process.time_slice import TimeSlice, wait_for_turn
+
+RETRY_S = 10.0
+
 
 log = structlog.get_logger(__name__)
 
@@ -97,6 +101,24 @@ async def wait_for_object(
     while not any(map(is_relevant, store.view().rows(table).scan())):
         with suppress(LaggedBehind), store.watch(WatchFilter(table, where=is_relevant)) as changes:
             await anext(changes)
+
+
+@contextmanager
+def isolate(
+    kind: str, object_id: str, retry: Callable[[str], None] | None = None
+) -> Iterator[None]:
+    """Catch and log an exception in the block, then call `retry` with the object's id.
+
+    Errors:  Unavailable is re-raised, since it affects all objects.
+    """
+    try:
+        yield
+    except Unavailable:
+        raise
+    except Exception:
+        log.exception("loop.object_failed", kind=kind, object_id=object_id)
+        if retry is not None:
+            retry(object_id)
 
 
 async def _pass_events(controller: Controller, changes: StoreWatch, clock: Clock) -> None:

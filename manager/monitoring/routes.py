@@ -10,7 +10,7 @@ from starlette.responses import Response
 from manager.access.store import restrict
 from manager.monitoring.env import MonitoringEnv
 from manager.monitoring.metrics import render_metrics
-from manager.monitoring.stats.metrics import render_usage_metrics
+from manager.monitoring.stats.listing import render_usage_metrics
 from manager.monitoring.stats.routes import find_stats
 from manager.reporting.metrics import MEDIA_TYPE
 from manager.routing.dependencies import Manager, get_cluster_env

@@ -7,11 +7,11 @@ from contextlib import suppress
 from ipaddress import ip_network
 from itertools import chain
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from manager.allocator.core.vips import group_vip_addresses
 from manager.dispatcher.core.member_names import get_primary_names
-from manager.networks.render import to_api
 from manager.routing.env import ClusterEnv
 from manager.state.core.query import View
 from manager.state.core.tables import NETWORKS
@@ -26,6 +26,9 @@ from skep.api.errors import SkepError
 from skep.api.paging import WHOLE_LIST, Page, PageRequest
 from skep.api.types.cluster_networks import Endpoint
 from skep.api.types.networks import (
+    IPAM,
+    ConfigReference,
+    IPAMConfig,
     IPAMStatus,
     Network,
     NetworkStatus,
@@ -34,6 +37,7 @@ from skep.api.types.networks import (
     ServiceInfo,
 )
 from skep.api.types.tasks import TaskState
+from skep.process.times import to_api_time
 
 _MAX_INLINE_ADDRESSES = 200  # about 5 ms; a network with more is described in a thread
 
@@ -53,13 +57,45 @@ async def inspect_network(env: ClusterEnv, ref: str, *, is_verbose: bool) -> Net
 async def list_networks(env: ClusterEnv, request: PageRequest = WHOLE_LIST) -> Page[Network]:
     """Return the swarm-scoped networks. The agent adds its local networks, and applies filters."""
     page = await select_rows(env.store.view(), NETWORKS, lambda _: True, request)
-    return page.render(to_api)
+    return page.render(_to_api)
+
+
+def _to_api(network: StoredNetwork) -> Network:
+    """Return a network in its API form, without the `Containers` field."""
+    spec, ipam = network.spec, network.ipam or network.spec.IPAMOptions
+    driver = ipam.Driver if ipam is not None else None
+    return Network(
+        Name=spec.Name,
+        Id=network.id,
+        Created=to_api_time(network.meta.created_ns),
+        Scope=spec.Scope if spec.Scope == "local" else "swarm",
+        Driver=network.driver_state.Name or "overlay",
+        EnableIPv6=spec.IPv6Enabled,
+        IPAM=IPAM(
+            Driver=(driver.Name if driver is not None else "") or "default",
+            Options=(driver.Options if driver is not None else None) or None,
+            Config=[
+                IPAMConfig(
+                    Subnet=pool.Subnet or UNSET,
+                    IPRange=pool.Range or UNSET,
+                    Gateway=pool.Gateway or UNSET,
+                )
+                for pool in (ipam.Configs if ipam is not None else [])
+            ],
+        ),
+        Internal=spec.Internal,
+        Attachable=spec.Attachable,
+        Ingress=spec.Ingress,
+        ConfigFrom=spec.ConfigFrom or ConfigReference(),
+        Options=network.driver_state.Options,
+        Labels=spec.Labels,
+    )
 
 
 def _describe(view: View, network: StoredNetwork, *, is_verbose: bool) -> Network:
     tasks = [task for task in view.tasks.by(network=network.id) if _is_attached(task)]
     response = replace(
-        to_api(network), Peers=_list_peers(view, tasks), Status=_compute_status(view, network)
+        _to_api(network), Peers=_list_peers(view, tasks), Status=_compute_status(view, network)
     )
     if not is_verbose:
         return response

@@ -4,23 +4,54 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from manager.nodes.filters import NodeFilters
 from manager.nodes.render import members_by_node_id, to_api
 from manager.orchestrator.drain.core.status import describe_drain
 from manager.routing.env import ClusterEnv
 from manager.state.core.tables import NODES
+from manager.state.object_filters import has_labels, has_prefix, parse_label_filters
+from manager.state.objects.node import Node as StoredNode
 from manager.state.paging import select_rows
 from manager.state.refs import resolve
+from skep.api.errors import InvalidArgument
 from skep.api.filters import Filters
 from skep.api.paging import WHOLE_LIST, Page, PageRequest
-from skep.api.types.nodes import Node
+from skep.api.types.nodes import Node, NodeRole
+
+_SUPPORTED_FILTERS = frozenset({"id", "label", "membership", "name", "node.label", "role"})
+_MEMBERSHIPS = frozenset({"accepted", "pending"})
+
+
+class _NodeFilters:
+    """The filters of GET /nodes. Errors: InvalidArgument for filters unknown to Docker."""
+
+    def __init__(self, filters: Filters) -> None:
+        filters.check(_SUPPORTED_FILTERS)
+        self._ids = filters.get("id", ())
+        self._names = filters.get("name", ())
+        self._roles = _validate_values("role", filters.get("role", ()), frozenset(NodeRole))
+        self._memberships = _validate_values(
+            "membership", filters.get("membership", ()), _MEMBERSHIPS
+        )
+        self._engine_labels = parse_label_filters(filters.get("label", ()))
+        self._node_labels = parse_label_filters(filters.get("node.label", ()))
+
+    def matches(self, node: StoredNode) -> bool:
+        """Return whether a node matches. The membership of every node is "accepted"."""
+        return (
+            has_prefix(node.id, self._ids)
+            and has_prefix(node.description.Hostname, self._names)
+            and (not self._roles or node.spec.Role in self._roles)
+            and (not self._memberships or "accepted" in self._memberships)
+            and has_labels(node.description.Engine.Labels, self._engine_labels)
+            and has_labels(node.spec.Labels, self._node_labels)
+        )
 
 
 async def list_nodes(
     env: ClusterEnv, filters: Filters, request: PageRequest = WHOLE_LIST
 ) -> Page[Node]:
     """Return the nodes that match the filters. Errors: InvalidArgument."""
-    node_filters = NodeFilters(filters)
+    node_filters = _NodeFilters(filters)
     members = members_by_node_id(await env.members.list_from_leader())
     page = await select_rows(env.store.view(), NODES, node_filters.matches, request)
     return page.render(lambda node: to_api(node, members))
@@ -37,3 +68,11 @@ async def inspect_node(env: ClusterEnv, ref: str) -> Node:
     if drain.Tasks and not status.Message:  # `docker node inspect` omits the field Drain
         status = replace(status, Message=drain.Message)
     return replace(rendered, Status=status, Drain=drain)
+
+
+def _validate_values(key: str, values: tuple[str, ...], allowed: frozenset[str]) -> tuple[str, ...]:
+    """Return the values in lower case. Errors: InvalidArgument for an unknown value."""
+    for value in values:
+        if value.lower() not in allowed:
+            raise InvalidArgument(f"invalid {key} filter: '{value}'")
+    return tuple(value.lower() for value in values)

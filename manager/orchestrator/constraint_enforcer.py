@@ -7,9 +7,8 @@ from functools import partial
 
 import structlog
 
-from manager.loops.controller import run_controller
+from manager.loops.controller import isolate, run_controller
 from manager.loops.delay_queue import DelayQueue
-from manager.loops.isolation import isolate
 from manager.orchestrator.core.actions import RejectTask
 from manager.orchestrator.core.apply_actions import apply_action
 from manager.orchestrator.core.enforcer import enforce_constraints

@@ -7,9 +7,8 @@ from collections.abc import Callable
 import structlog
 from msgspec.structs import replace
 
-from manager.loops.controller import NEVER, run_controller
+from manager.loops.controller import NEVER, RETRY_S, isolate, run_controller
 from manager.loops.delay_queue import DelayQueue
-from manager.loops.isolation import RETRY_S, isolate
 from manager.orchestrator.core.cron_schedule import (
     CronSchedule,
     apply_overlap_policy,

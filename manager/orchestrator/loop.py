@@ -12,9 +12,8 @@ from functools import partial
 import structlog
 from msgspec.structs import replace
 
-from manager.loops.controller import run_controller
+from manager.loops.controller import RETRY_S, isolate, run_controller
 from manager.loops.delay_queue import DelayQueue
-from manager.loops.isolation import RETRY_S, isolate
 from manager.orchestrator.claims.core.homes import list_claim_services
 from manager.orchestrator.core.actions import Action
 from manager.orchestrator.core.apply_actions import apply_actions

@@ -7,8 +7,7 @@ from collections.abc import Callable
 import structlog
 from msgspec.structs import replace
 
-from manager.loops.controller import NEVER, run_controller
-from manager.loops.isolation import RETRY_S, isolate
+from manager.loops.controller import NEVER, RETRY_S, isolate, run_controller
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action
 from manager.state.core.query import View

@@ -7,9 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from manager.loops.controller import run_controller
+from manager.loops.controller import RETRY_S, isolate, run_controller
 from manager.loops.delay_queue import DelayQueue
-from manager.loops.isolation import RETRY_S, isolate
 from manager.orchestrator.core.actions import DeleteTask
 from manager.orchestrator.core.apply_actions import apply_action
 from manager.orchestrator.core.draft import get_slot_key

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from dataclasses import dataclass
 
-from manager.overload.core.retry_hints import RetryHints
+from manager.overload.core.cluster_size import RetryHints
 from skep.api.errors import Overloaded
 from skep.process.clock import Clock
 from skep.process.time_slice import TimeSlice

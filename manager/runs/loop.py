@@ -6,8 +6,7 @@ from functools import partial
 
 import structlog
 
-from manager.loops.controller import NEVER, run_controller
-from manager.loops.isolation import isolate
+from manager.loops.controller import NEVER, isolate, run_controller
 from manager.runs.core.cleanup import clean_up
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View

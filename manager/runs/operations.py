@@ -15,8 +15,7 @@ from manager.runs.core.placement import choose_position
 from manager.state.core.query import Rows
 from manager.state.core.transaction import Transaction
 from manager.state.objects.task import Task
-from manager.state.refs import resolve_service
-from manager.tasks.refs import resolve_task
+from manager.state.refs import resolve_service, resolve_task
 from skep.api.errors import Conflict, InvalidArgument, Unavailable
 from skep.api.ids import new_object_id
 from skep.api.types.runs import JobRunResponse, JobRunStatus, OneOffRequest, RunTask

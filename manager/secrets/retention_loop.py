@@ -7,9 +7,8 @@ from typing import Any, Final, Generic
 
 import structlog
 
-from manager.loops.controller import run_controller
+from manager.loops.controller import RETRY_S, isolate, run_controller
 from manager.loops.delay_queue import DelayQueue
-from manager.loops.isolation import RETRY_S, isolate
 from manager.secrets.core.keep_label import KEEP_LABEL
 from manager.secrets.core.retention import split_surplus
 from manager.secrets.core.versions import RECORDS_SCHEMA, remove_version

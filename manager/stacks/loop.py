@@ -8,9 +8,8 @@ from typing import Final
 
 import structlog
 
-from manager.loops.controller import run_controller
+from manager.loops.controller import RETRY_S, isolate, run_controller
 from manager.loops.delay_queue import DelayQueue
-from manager.loops.isolation import RETRY_S, isolate
 from manager.stacks.core.failed_tasks import is_failure, select_failed_tasks
 from manager.stacks.core.machine import advance
 from manager.stacks.core.progress import assess_deploy

@@ -5,10 +5,11 @@ from __future__ import annotations
 from typing import TypeVar
 
 from manager.state.core.query import Rows
-from manager.state.core.tables import SERVICES, Table
+from manager.state.core.tables import SERVICES, TASKS, Table
 from manager.state.objects.cluster import Cluster
 from manager.state.objects.meta import StoredObject
 from manager.state.objects.service import Service
+from manager.state.objects.task import Task
 from skep.api.cluster_errors import AmbiguousRef, NoSuchService
 from skep.api.swarm_errors import ManagerNotReady
 
@@ -41,3 +42,13 @@ def get_cluster(rows: Rows[Cluster]) -> Cluster:
     for cluster in rows:
         return cluster
     raise ManagerNotReady
+
+
+def resolve_task(rows: Rows[Task], ref: str) -> Task:
+    """Return the task with this id, full name (as `docker ps` shows it) or id prefix.
+
+    Errors:  NoSuchTask, AmbiguousRef.
+    """
+    # A full name has the form `service.slot.id`, so it ends with the task id.
+    task = rows.get(ref.rpartition(".")[2])
+    return task if task is not None and task.name == ref else resolve(TASKS, rows, ref)

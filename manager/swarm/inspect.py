@@ -1,12 +1,14 @@
-"""Inspect the swarm, and build the swarm section of `docker info`."""
+"""Inspect the swarm and its unlock key, and build the swarm section of `docker info`."""
 
 from __future__ import annotations
 
-from functools import lru_cache
+from collections.abc import Awaitable, Callable
+from functools import lru_cache, partial
 
 from msgspec import UNSET, UnsetType
 from msgspec.structs import asdict, replace
 
+from manager.ca.issue import CaEnv
 from manager.routing.env import ClusterEnv
 from manager.services.core.ignored import list_ignored_swarm_fields
 from manager.state.objects.cluster import Cluster
@@ -14,8 +16,17 @@ from manager.state.refs import get_cluster
 from skep.api.swarm_errors import NoLeader
 from skep.api.types.nodes import TLSInfo
 from skep.api.types.objects import ObjectVersion
-from skep.api.types.swarm import ClusterInfo, JoinTokens, PeerNode, Swarm, SwarmInfo, SwarmSpec
+from skep.api.types.swarm import (
+    ClusterInfo,
+    JoinTokens,
+    PeerNode,
+    Swarm,
+    SwarmInfo,
+    SwarmSpec,
+    UnlockKeyResponse,
+)
 from skep.pki.certificates import tls_info
+from skep.pki.tokens import format_unlock_key
 from skep.process.times import to_api_time
 
 _FRAGILE_MANAGER_COUNT = 2
@@ -57,6 +68,20 @@ async def describe_swarm(env: ClusterEnv, *, has_leader: bool = True) -> SwarmIn
         Cluster=cluster,
         Warnings=warnings or UNSET,
     )
+
+
+def reveal_unlock_key(
+    env: CaEnv,
+) -> tuple[UnlockKeyResponse, Callable[[], Awaitable[None]] | None]:
+    """Return the unlock key, which is "" if autolock is off.
+
+    If the key is new, also return the function that locks the managers with it. Call that after the
+    key is sent to the client.
+    """
+    key = get_cluster(env.store.view().clusters).unlock_key
+    response = UnlockKeyResponse(UnlockKey=format_unlock_key(key) if key else "")
+    is_new = bool(key) and not env.autolock.is_adopted(key)
+    return response, partial(env.autolock.adopt, key) if is_new else None
 
 
 def _to_info(cluster: Cluster) -> ClusterInfo:

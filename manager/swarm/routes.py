@@ -11,9 +11,8 @@ from starlette.responses import Response
 from manager.ca.issue import CaEnv
 from manager.routing.dependencies import LocalApi, Manager, Query, body, get_cluster_env
 from manager.routing.object_version import parse_object_version
-from manager.swarm.inspect import describe_swarm, inspect_swarm
+from manager.swarm.inspect import describe_swarm, inspect_swarm, reveal_unlock_key
 from manager.swarm.leave import leave
-from manager.swarm.unlock_key import reveal_unlock_key
 from manager.swarm.update import RotationFlags, update_swarm
 from skep.api.http.bodies import EmptyResponse, JsonResponse, StreamResponse
 from skep.api.swarm_errors import SwarmNotLocked

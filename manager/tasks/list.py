@@ -10,8 +10,8 @@ from manager.gateway.core.serving import list_serving_tasks
 from manager.orchestrator.core.reload_progress import is_reloading
 from manager.routing.env import ClusterEnv
 from manager.state.objects.task import Task as StoredTask
+from manager.state.refs import resolve_task
 from manager.tasks.filters import TaskFilters
-from manager.tasks.refs import resolve_task
 from manager.tasks.render import to_api
 from skep.api.filters import Filters
 from skep.api.paging import WHOLE_LIST, Page, PageRequest

@@ -9,10 +9,9 @@ from msgspec.structs import replace
 
 from manager.access.admission.core.contents import admit_content
 from manager.access.admission.core.networks import admit_cluster, admit_network
-from manager.access.admission.core.one_offs import admit_one_off
 from manager.access.admission.core.quota import check_quotas
 from manager.access.admission.core.review import Review
-from manager.access.admission.core.services import admit_service, choose_confinement
+from manager.access.admission.core.services import admit_one_off, admit_service, choose_confinement
 from manager.orchestrator.claims.core.homes import list_claim_services
 from manager.scheduler.core.scopes import may_run_on
 from manager.state.core.transaction import Transaction

@@ -2,7 +2,7 @@
 
     heartbeat ─► reporting/stats_store.py ◄─ loop.py sums each service's tasks, and forgets old ones
                      │
-                     ├─► listing.py, metrics.py ─► routes.py
+                     ├─► listing.py ─► routes.py
                      └─► the autoscaler
 
 Invariants:

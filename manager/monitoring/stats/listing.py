@@ -1,4 +1,4 @@
-"""List the statistics of nodes, services and tasks."""
+"""List the resource usage of nodes, services and tasks, for the API and for Prometheus."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from operator import itemgetter
 
 from msgspec.structs import replace
 
+from manager.monitoring.stats.core.exposition import Exposition
 from manager.monitoring.stats.core.query import StatsQuery
 from manager.monitoring.stats.core.render import (
     StatsView,
@@ -99,6 +100,18 @@ async def sum_tasks(view: StatsView, time_slice: TimeSlice, **keys: str) -> Task
             total.add(task, sample)
         await time_slice.yield_if_over()
     return total
+
+
+async def render_usage_metrics(view: StatsView) -> bytes:
+    """Return the metrics in Prometheus' text format."""
+    exposition, query = Exposition(), StatsQuery()
+    async for node in scan_nodes(view, query):
+        exposition.add_node(node, view.stats.nodes.get_totals(node.ID))
+    async for service in scan_services(view, query):
+        exposition.add_service(service)
+    async for task in scan_tasks(view, query):
+        exposition.add_task(task, view.stats.tasks.get_totals(task.ID))
+    return exposition.render()
 
 
 def _select_services(cluster: View, filters: Filters) -> Iterator[Service]:

@@ -12,8 +12,13 @@ from starlette.responses import Response
 from manager.monitoring.env import MonitoringEnv
 from manager.monitoring.stats.core.query import StatsQuery
 from manager.monitoring.stats.core.render import StatsView
-from manager.monitoring.stats.listing import build_page, scan_nodes, scan_services, scan_tasks
-from manager.monitoring.stats.metrics import render_usage_metrics
+from manager.monitoring.stats.listing import (
+    build_page,
+    render_usage_metrics,
+    scan_nodes,
+    scan_services,
+    scan_tasks,
+)
 from manager.raft.outcomes import NotLeader
 from manager.reporting.metrics import MEDIA_TYPE
 from manager.routing.dependencies import Manager, Query, get_cluster_env

@@ -23,10 +23,9 @@ from manager.state.core.tables import NODES
 from manager.state.objects.owners import get_owner
 from manager.state.objects.task import Task
 from manager.state.queries.rollouts import active_rollout, stable_service
-from manager.state.refs import resolve
+from manager.state.refs import resolve, resolve_task
 from manager.tasks.core.index_entry import TaskEntry, get_recency_key
 from manager.tasks.index_cache import TaskIndexCache
-from manager.tasks.refs import resolve_task
 from manager.tasks.render import get_displayed_status
 from skep.api.types.summaries import SummaryPage, TaskSelection, TaskSummary
 from skep.process.times import ZERO_TIME, to_api_time

@@ -16,8 +16,11 @@ from manager.orchestrator.claims.core.homes import (
     list_task_claims,
 )
 from manager.orchestrator.claims.core.labels import is_stateful
-from manager.orchestrator.claims.core.placement import get_hostname
-from manager.orchestrator.claims.core.serving import describe_serving, find_serving_task
+from manager.orchestrator.claims.core.placement import (
+    describe_serving,
+    find_serving_task,
+    get_hostname,
+)
 from manager.orchestrator.core.actions import SetDesiredState
 from manager.orchestrator.core.apply_actions import apply_action
 from manager.orchestrator.core.replicated import get_replicas

@@ -1,16 +1,43 @@
-"""Intervals that grow with the cluster, so that the leader's work per second stays bounded.
+"""Intervals and retry delays that keep the leader's work per second bounded in a large cluster.
 
-They change only when the number of nodes doubles, since all agents must be told.
+The intervals change only when the number of nodes doubles, since all agents must learn them.
+Refused callers get delays that make them return at the rate at which they are served.
 """
 
 from __future__ import annotations
 
+import math
 from typing import Final
 
 _HEARTBEATS_PER_S: Final = 500
 _REGISTRATIONS_PER_S: Final = 400
 _RETURN_WINDOWS: Final = 3
 _MIN_LARGE_NODE_COUNT: Final = 128
+MAX_RETRY_AFTER_S: Final = 30
+_SMOOTHING: Final = 0.02
+
+
+class RetryHints:
+    """Gives each refused caller the next free turn, at the pace at which the queue has moved.
+
+    Units:   now_s is seconds of a monotonic clock.
+    """
+
+    def __init__(self) -> None:
+        self._interval_s = 0.01
+        self._last_admission_s = self._last_turn_s = float("-inf")
+
+    def record_admission(self, arrived_s: float, now_s: float) -> None:
+        """Record that a caller has left the head of the queue."""
+        interval_s = now_s - max(arrived_s, self._last_admission_s)
+        self._interval_s += (interval_s - self._interval_s) * _SMOOTHING
+        self._last_admission_s = now_s
+
+    def reserve_turn_s(self, now_s: float) -> int:
+        """Return the seconds until the next free turn, at least 1."""
+        turn_s = max(self._last_turn_s, now_s) + self._interval_s
+        self._last_turn_s = min(turn_s, now_s + MAX_RETRY_AFTER_S)
+        return min(max(math.ceil(turn_s - now_s), 1), MAX_RETRY_AFTER_S)
 
 
 def get_min_heartbeat_period_s(node_count: int) -> float:

@@ -10,8 +10,7 @@ from typing import Final
 import structlog
 from msgspec.structs import replace
 
-from manager.loops.controller import NEVER, run_controller
-from manager.loops.isolation import isolate
+from manager.loops.controller import NEVER, isolate, run_controller
 from manager.secrets.core.versions import make_current
 from manager.secrets.distribute import distribute_version
 from manager.secrets.expiry.core.label import inherit_labels

@@ -11,8 +11,7 @@ from typing import Final
 
 import structlog
 
-from manager.loops.controller import NEVER, run_controller
-from manager.loops.isolation import isolate
+from manager.loops.controller import NEVER, isolate, run_controller
 from manager.secrets.core.sync_problems import format_problem_id
 from manager.secrets.vault.core.groups import (
     SyncGroup,

@@ -1,4 +1,4 @@
-"""Validate specs of services: name, tasks, mode, updates, endpoint."""
+"""Validate specs of services: name, tasks, mode, updates, endpoint, plugin."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ from msgspec.structs import replace
 
 from manager.services.core.ignored import list_ignored_service_fields
 from manager.services.core.labels import check_service_labels
-from manager.services.core.plugins import check_plugin_service
 from manager.services.core.tasks import check_task_spec
 from manager.state.core.names import check_dns_name, quoted
 from manager.state.core.service_spec import REPLICA_LIMIT
@@ -20,6 +19,7 @@ from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.container_templates import SAMPLE_CONTEXT
 from skep.api.data_root import DOCKER_PATHS_PLUGIN, data_root_hint, has_counterpart
 from skep.api.errors import InvalidArgument
+from skep.api.references import InvalidReference, Reference, parse_normalized
 from skep.api.templates.limits import Budget
 from skep.api.types.cluster_networks import EndpointSpec, PortConfig, PublishMode, ResolutionMode
 from skep.api.types.nodes import PluginDescription
@@ -66,6 +66,31 @@ def check_service_spec(
         *_mount_warnings(spec, nodes),
         *list_ignored_service_fields(spec),
     ]
+
+
+def check_plugin_service(spec: ServiceSpec) -> None:
+    """Validate a service's PluginSpec, if it has one. Errors: InvalidArgument."""
+    template, plugin = spec.TaskTemplate, spec.TaskTemplate.PluginSpec
+    if plugin is None:
+        return
+    if spec.Mode.Global is None:
+        raise InvalidArgument("plugins must use global mode")
+    _parse_reference("Remote", plugin.remote)
+    if plugin.name and _parse_reference("Name", plugin.name).digest:
+        raise InvalidSpec("PluginSpec: Name cannot have a digest")
+    if any(entry.find("=") < 1 or "\0" in entry for entry in plugin.env):
+        raise InvalidSpec("PluginSpec: each entry of Env must have the form NAME=value")
+    limits = template.Resources.Limits if template.Resources else None
+    container_settings = {
+        "networks": template.Networks or spec.Networks,
+        "published ports": spec.EndpointSpec and spec.EndpointSpec.Ports,
+        "a log driver": template.LogDriver and template.LogDriver.Name,
+        "resource limits": limits and (limits.NanoCPUs or limits.MemoryBytes or limits.Pids),
+        **{f"the label {key}": key.startswith("skep.") for key in spec.Labels},
+    }
+    for setting, is_set in container_settings.items():
+        if is_set:
+            raise InvalidSpec(f"PluginSpec: a plugin service cannot have {setting}")
 
 
 def _mount_warnings(spec: ServiceSpec, nodes: Iterable[Node]) -> list[str]:
@@ -151,3 +176,10 @@ def _check_port(port: PortConfig) -> None:
         raise InvalidSpec(f"EndpointSpec: invalid target port {port.TargetPort}")
     if port.PublishedPort > MAX_PORT:
         raise InvalidSpec(f"EndpointSpec: invalid published port {port.PublishedPort}")
+
+
+def _parse_reference(field: str, text: str) -> Reference:
+    try:
+        return parse_normalized(text)
+    except InvalidReference as error:
+        raise InvalidSpec(f"PluginSpec: {field} is not a valid reference: {error}") from error

@@ -1,21 +1,23 @@
-"""Validate the spec of tasks, including its references to secrets and configs."""
+"""Validate the spec of tasks: resources, restarts, placement, and its secrets and configs."""
 
 from __future__ import annotations
 
 from manager.scheduler.core.constraint import parse_constraints
 from manager.scheduler.core.requirements import PREFERENCE_LIMIT
 from manager.services.core.containers import check_container
-from manager.services.core.resources import check_resources
 from manager.state.core.names import quoted
 from skep.api.cluster_errors import InvalidSpec, Unimplemented
 from skep.api.container_templates import SAMPLE_CONTEXT, TemplateContext
 from skep.api.errors import InvalidArgument
 from skep.api.templates.limits import Budget
 from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.resources import GenericResource, ResourceRequirements
 from skep.api.types.secrets import FileTarget
 from skep.api.types.tasks import Placement, RestartCondition, RestartPolicy, RuntimeType, TaskSpec
 
 _CONSTRAINT_LIMIT = 5000
+_MIN_NANO_CPUS = 10**6
+_MIN_MEMORY_BYTES = 4 << 20
 
 
 class _TargetFiles:
@@ -50,7 +52,7 @@ def check_task_spec(
     spec: TaskSpec, context: TemplateContext = SAMPLE_CONTEXT, budget: Budget | None = None
 ) -> None:
     """Reject tasks that could never run. Errors: InvalidArgument, Unimplemented."""
-    check_resources(spec.Resources)
+    _check_resources(spec.Resources)
     if spec.RestartPolicy is not None:
         _check_restart(spec.RestartPolicy)
     if spec.Placement is not None:
@@ -107,3 +109,56 @@ def _check_placement(placement: Placement) -> None:
         if count > limit:
             raise InvalidSpec(f"Placement: {count} {noun}, the limit is {limit}")
     parse_constraints(placement.Constraints)
+
+
+def _check_resources(resources: ResourceRequirements | None) -> None:
+    """Reject resources with which no container could run. Errors: InvalidSpec."""
+    if resources is None:
+        return
+    for part in (resources.Limits, resources.Reservations):
+        if part is not None:
+            _check_amounts(part.NanoCPUs, part.MemoryBytes)
+    if resources.Limits is not None and resources.Limits.Pids < 0:
+        raise InvalidSpec(f"invalid pids limit {resources.Limits.Pids}: Must not be negative")
+    if resources.Reservations is not None:
+        for resource in resources.Reservations.GenericResources:
+            _check_generic(resource)
+    _check_swap(resources)
+
+
+def _check_amounts(nano_cpus: int, memory_bytes: int) -> None:
+    if nano_cpus and nano_cpus < _MIN_NANO_CPUS:
+        raise InvalidSpec(
+            f"invalid cpu value {_format_number(nano_cpus / 10**9)}: "
+            f"Must be at least {_format_number(_MIN_NANO_CPUS / 10**9)}"
+        )
+    if memory_bytes and memory_bytes < _MIN_MEMORY_BYTES:
+        raise InvalidSpec(f"invalid memory value {memory_bytes}: Must be at least 4MiB")
+
+
+def _format_number(number: float) -> str:
+    return repr(number).removesuffix(".0")
+
+
+def _check_swap(resources: ResourceRequirements) -> None:
+    if resources.SwapBytes is not None:
+        if resources.SwapBytes < -1:
+            raise InvalidSpec(f"invalid swap value {resources.SwapBytes}: Must be at least -1")
+        if resources.Limits is None or not resources.Limits.MemoryBytes:
+            raise InvalidSpec("a swap limit can only be used together with a memory limit")
+    swappiness = resources.MemorySwappiness
+    if swappiness is not None and not -1 <= swappiness <= 100:
+        raise InvalidSpec(f"invalid memory swappiness {swappiness}: Must be from -1 to 100")
+
+
+def _check_generic(resource: GenericResource) -> None:
+    named = resource.NamedResourceSpec
+    if named is not None:
+        if not named.Kind or not named.Value:
+            raise InvalidSpec("a generic resource by name needs a kind and a name")
+        return
+    discrete = resource.DiscreteResourceSpec
+    if discrete is None or not discrete.Kind:
+        raise InvalidSpec("a generic resource needs a kind and a number")
+    if discrete.Value <= 0:
+        raise InvalidSpec(f"generic resource {discrete.Kind}: the number must be positive")

@@ -1,4 +1,4 @@
-"""The state machine of a deploy.
+"""The state machine of a deploy. Each new state is also an event.
 
     DEPLOYING ◄──► PAUSED          a rollout waits for a user; no deadline runs
       │  └─ all ready ─► DEPLOYED
@@ -25,7 +25,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from manager.reporting.object_events import ObjectEvent
 from manager.stacks.core.progress import ServiceProgress
+from manager.state.core.apply import StoreEvent
 from manager.state.objects.stack import DeployStep, StackRevision
 from skep.api.types.stacks import DeployState, ServiceState
 
@@ -77,6 +79,25 @@ def without_next_steps(revision: StackRevision) -> StackRevision:
     """Return a revision that writes and pulls nothing more, and keeps only its step's name."""
     step = revision.step and DeployStep(revision.step.phase, [])
     return replace(revision, step=step, next_steps=[])
+
+
+def to_stack_event(event: StoreEvent) -> ObjectEvent | None:
+    """Return the event for a change of a revision, with its state as the action, or None."""
+    revision: StackRevision = event.object
+    # A revision that is created in a final state records the changes of other commands.
+    is_unchanged = (
+        revision.state.is_final if event.old is None else event.old.state is revision.state
+    )
+    if is_unchanged:
+        return None
+    attributes = {
+        "name": revision.stack,
+        "revision": str(revision.number),
+        "author": revision.author,
+        "reason": revision.reason,
+    }
+    non_empty = {key: value for key, value in attributes.items() if value}
+    return ObjectEvent("stack", revision.state.value, revision.stack, non_empty)
 
 
 def _has_step_ended(revision: StackRevision, unready: Sequence[ServiceProgress]) -> bool:

@@ -1,4 +1,4 @@
-"""The rule for services."""
+"""Admission of services and of their one-off tasks."""
 
 from __future__ import annotations
 
@@ -9,6 +9,12 @@ from msgspec.structs import replace
 from manager.access.admission.core.fields import list_service_requirements
 from manager.access.admission.core.limits import check_hosts, list_new_port_requirements
 from manager.access.admission.core.owners import check_owner_kept, choose_new_owner, store_owner
+from manager.access.admission.core.quota import (
+    compute_scope_usage,
+    iter_excesses,
+    iter_missing_limits,
+    parse_quota,
+)
 from manager.access.admission.core.references import check_references
 from manager.access.admission.core.review import Review
 from manager.state.core.service_spec import with_defaults
@@ -16,6 +22,7 @@ from manager.state.core.tables import ROLLOUTS, SERVICES
 from manager.state.objects.owners import get_owner
 from manager.state.objects.rollout import RolloutState
 from manager.state.objects.service import Service
+from manager.state.objects.task import Task
 from manager.state.queries.image_registry import get_registry
 from manager.state.queries.rollouts import stable_service
 from manager.state.queries.scopes import get_access_policy
@@ -27,6 +34,7 @@ from skep.api.labels.values import unquote
 from skep.api.types.assignments import Confinement
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.services import ServiceMode, ServiceSpec
+from skep.api.types.tasks import TaskState
 from skep.registry.core.auth import MalformedAuth, auth_from_header
 
 
@@ -128,6 +136,29 @@ def choose_confinement(review: Review, stack: str) -> Confinement:
     if review.rights.get_scope(stack) is None:
         return Confinement.CLUSTER
     return Confinement.STACK if get_access_policy(review.tx) is None else Confinement.NONE
+
+
+def admit_one_off(review: Review, task: Task, *, is_new: bool) -> None:
+    """Judge the creation, start or removal of a one-off task. Errors: PermissionDenied.
+
+    A one-off task exposes as much as `exec` in a task of its service, and needs the same right.
+    """
+    service = review.tx.services.get(task.service_id)
+    stack = get_owner(service)
+    review.rights.require("exec", "container", stack, task.name)
+    if service is None or task.desired_state > TaskState.COMPLETE:
+        return
+    scope, spec = review.rights.get_scope(stack), replace(service.spec, TaskTemplate=task.spec)
+    requirements = list_service_requirements(spec, stack, scope)
+    review.require_entitlements(stack, f"service {spec.Name}", requirements)
+    if not is_new or scope is None or scope.Quota is None:
+        return
+    for key in iter_missing_limits(scope, spec):
+        raise PermissionDenied(
+            f"the scope {scope.Name} has a quota of {key}, so service {spec.Name} needs a limit"
+        )
+    for excess in iter_excesses(compute_scope_usage(review.tx, scope), parse_quota(scope)):
+        raise PermissionDenied(f"with a one-off task, the scope {scope.Name} would use {excess}")
 
 
 def _store_confinement(review: Review, stack: str, service: Service) -> Service:

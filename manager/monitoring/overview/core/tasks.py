@@ -10,8 +10,11 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from manager.monitoring.overview.core.crash_loops import check_crash_loop, list_looping_tasks
-from manager.orchestrator.claims.core.placement import WAITS_FOR_DATA
-from manager.orchestrator.claims.core.serving import describe_serving, find_serving_task
+from manager.orchestrator.claims.core.placement import (
+    WAITS_FOR_DATA,
+    describe_serving,
+    find_serving_task,
+)
 from manager.orchestrator.core.completion import has_completed
 from manager.orchestrator.core.crash_loops import CRASH_LOOP_EXITS, EARLY_EXIT_NS
 from manager.orchestrator.core.dependencies import find_wait

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from msgspec import Struct, field
@@ -20,13 +20,12 @@ from manager.orchestrator.claims.core.homes import (
     may_have_claims,
 )
 from manager.orchestrator.claims.core.mounts import describe_data
-from manager.orchestrator.claims.core.serving import describe_serving, find_serving_task
 from manager.scheduler.core.place import NO_NODE
 from manager.state.objects.claim import Claim
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
-from manager.state.queries.node_status import is_disconnected, is_lost
-from manager.state.queries.targets import is_member
+from manager.state.queries.node_status import is_disconnected, is_down_but_serving, is_lost
+from manager.state.queries.targets import is_member, is_target
 from skep.api.types.nodes import NodeAvailability, NodeState
 from skep.api.types.tasks import TaskState
 
@@ -158,6 +157,24 @@ def get_hostname(state: State, claim: Claim) -> str:
     """Return the name of a claim's node, also after the node was removed."""
     node = state.nodes.get(claim.node_id)
     return claim.hostname if node is None else node.description.Hostname
+
+
+def find_serving_task(state: State, tasks: Iterable[Task]) -> Task | None:
+    """Return the first of these tasks that keeps its traffic on a down node."""
+    serving = (
+        task
+        for task in tasks
+        if task.slot and is_target(task) and is_down_but_serving(state.nodes.get(task.node_id))
+    )
+    return next(serving, None)
+
+
+def describe_serving(task: Task) -> str:
+    """Return the state and the remedy, to follow a clause which says that the node is down."""
+    return (
+        f"but {task.slot_name} still serves there: "
+        "start that node's daemon, or let it reach the managers"
+    )
 
 
 def _explain_no_node(state: State, user: VolumeUser) -> str:

@@ -2,7 +2,7 @@
 
 from collections import Counter
 
-from manager.overload.core.retry_hints import MAX_RETRY_AFTER_S, RetryHints
+from manager.overload.core.cluster_size import MAX_RETRY_AFTER_S, RetryHints
 
 
 def test_callers_are_spread_at_the_pace_of_the_queue() -> None:
