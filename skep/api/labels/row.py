@@ -35,6 +35,17 @@ class LabelScope(StrEnum):
     SWARM = "the swarm (skep cluster label)"
 
 
+class Access(StrEnum):
+    """Who may set a label under an access policy."""
+
+    ADMIN = "administrators"
+    USER = "all who may change the object"
+    """Hosts, ports, Vault paths, secrets and services that the value names are checked apart."""
+    REQUESTS = "users with the entitlement daemon-requests"
+    """The managers call this address, or send this secret there."""
+    PRIVILEGE = "users with the entitlement or the role that the value asks for"
+
+
 class Topic(Struct, frozen=True):
     """The feature that a label belongs to.
 
@@ -83,6 +94,7 @@ class Label(Struct, Generic[T], frozen=True, kw_only=True, eq=False, dict=True):
     since: Release
     help: str
     scopes: tuple[LabelScope, ...] = (LabelScope.SERVICE,)
+    access: Access = Access.ADMIN
     default: str = ""
     default_note: str = ""
     needs: tuple[Need, ...] = ()

@@ -8,7 +8,7 @@ from typing import Any, Final
 from msgspec import Struct
 
 from skep.api.go_text import parse_size
-from skep.api.labels.row import Label, Need, Topic, needs_label
+from skep.api.labels.row import Access, Label, Need, Topic, needs_label
 from skep.api.labels.value_types import (
     BOOLEAN,
     MAX_COUNT,
@@ -96,6 +96,7 @@ AUTOSCALE_MAX: Final = Label(
     type=integer(1, MAX_COUNT, "a number of replicas of at least 1"),
     topic=AUTOSCALING,
     since="0.3.0",
+    access=Access.USER,
     needs=(
         Need(
             "a target: skep.autoscale.cpu, .memory, .requests or .query",
@@ -117,6 +118,7 @@ AUTOSCALE_MIN: Final = Label(
     type=_REPLICAS,
     topic=AUTOSCALING,
     since="0.3.0",
+    access=Access.USER,
     default="1",
     needs=(_NEEDS_MAX,),
     max_length=_MAX_LENGTH,
@@ -127,6 +129,7 @@ AUTOSCALE_CPU: Final = Label[ResourceTarget | None](
     type=ValueType("quantity", "70% of the reservation, 0.5 cores or 500m", _parse_cpu, None),
     topic=AUTOSCALING,
     since="0.3.0",
+    access=Access.USER,
     needs=(_NEEDS_MAX,),
     max_length=_MAX_LENGTH,
     help="The target for a task's CPU usage.",
@@ -136,6 +139,7 @@ AUTOSCALE_MEMORY: Final = Label[ResourceTarget | None](
     type=ValueType("quantity", "80% of the reservation, or 512M", _parse_memory, None),
     topic=AUTOSCALING,
     since="0.3.0",
+    access=Access.USER,
     needs=(_NEEDS_MAX,),
     max_length=_MAX_LENGTH,
     help="The target for a task's memory usage.",
@@ -145,6 +149,7 @@ AUTOSCALE_REQUESTS: Final = Label(
     type=ValueType("rate", "a rate for one task, such as 100/s or 30/m", _parse_rate, 0.0),
     topic=AUTOSCALING,
     since="0.3.0",
+    access=Access.USER,
     needs=(_NEEDS_MAX,),
     max_length=_MAX_LENGTH,
     help="The target for a task's rate of requests through the gateway.",
@@ -158,6 +163,7 @@ AUTOSCALE_PROMETHEUS: Final = Label(
     type=URL,
     topic=AUTOSCALING,
     since="0.3.0",
+    access=Access.REQUESTS,
     needs=(_NEEDS_MAX, _NEEDS_QUERY),
     max_length=_MAX_LENGTH,
     is_sensitive=True,
@@ -169,6 +175,7 @@ AUTOSCALE_PROMETHEUS_SECRET: Final = Label(
     type=SECRET_NAME,
     topic=AUTOSCALING,
     since="0.3.0",
+    access=Access.REQUESTS,
     needs=(_NEEDS_MAX, _NEEDS_PROMETHEUS),
     max_length=_MAX_LENGTH,
     help="A secret with credentials or a CA for the Prometheus server.",
@@ -178,6 +185,7 @@ AUTOSCALE_QUERY_TARGET: Final = Label(
     type=ValueType("number", "a positive number", _parse_positive, 0.0),
     topic=AUTOSCALING,
     since="0.3.0",
+    access=Access.USER,
     needs=(_NEEDS_MAX, _NEEDS_QUERY),
     max_length=_MAX_LENGTH,
     help="The part of the query's result that one task can handle.",
@@ -187,6 +195,7 @@ AUTOSCALE_QUERY: Final[Label[str]] = Label(
     type=text("a PromQL query", "(?s).+"),
     topic=AUTOSCALING,
     since="0.3.0",
+    access=Access.USER,
     needs=(
         _NEEDS_MAX,
         _NEEDS_PROMETHEUS,
@@ -208,6 +217,7 @@ AUTOSCALE_TOLERANCE: Final = Label(
     ),
     topic=AUTOSCALING,
     since="0.3.0",
+    access=Access.USER,
     default="10%",
     needs=(_NEEDS_MAX,),
     max_length=_MAX_LENGTH,
@@ -218,6 +228,7 @@ AUTOSCALE_UP_WINDOW: Final = Label(
     type=_WINDOW,
     topic=AUTOSCALING,
     since="0.3.0",
+    access=Access.USER,
     default="0",
     needs=(_NEEDS_MAX,),
     max_length=_MAX_LENGTH,
@@ -228,6 +239,7 @@ AUTOSCALE_DOWN_WINDOW: Final = Label(
     type=_WINDOW,
     topic=AUTOSCALING,
     since="0.3.0",
+    access=Access.USER,
     default="5m",
     needs=(_NEEDS_MAX,),
     max_length=_MAX_LENGTH,
@@ -238,6 +250,7 @@ AUTOSCALE_WARM_UP: Final = Label(
     type=_WINDOW,
     topic=AUTOSCALING,
     since="0.3.0",
+    access=Access.USER,
     default="10s",
     needs=(
         _NEEDS_MAX,
@@ -255,6 +268,7 @@ AUTOSCALE_FALLBACK: Final = Label(
     type=_REPLICAS,
     topic=AUTOSCALING,
     since="0.3.0",
+    access=Access.USER,
     default="1",
     needs=(_NEEDS_MAX,),
     max_length=_MAX_LENGTH,
@@ -265,6 +279,7 @@ AUTOSCALE_PAUSED: Final = Label(
     type=BOOLEAN,
     topic=AUTOSCALING,
     since="0.3.0",
+    access=Access.USER,
     default="false",
     needs=(_NEEDS_MAX,),
     max_length=_MAX_LENGTH,

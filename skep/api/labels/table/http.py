@@ -10,7 +10,7 @@ from typing import Final, TypeVar
 
 from msgspec.structs import replace
 
-from skep.api.labels.row import Label, Need, Topic, needs_label
+from skep.api.labels.row import Access, Label, Need, Topic, needs_label
 from skep.api.labels.value_types import (
     CONTENT_NAME,
     MAX_PORT,
@@ -99,6 +99,7 @@ HTTP_TARGET_PORT: Final = Label(
     type=replace(_PORT, parse=lambda text: _PORT.parse(text.lower().removesuffix("/tcp"))),
     topic=HTTP,
     since="0.3.0",
+    access=Access.USER,
     max_length=_MAX_LENGTH,
     help="The port on which the tasks speak HTTP/1.1, HTTP/2, gRPC or WebSocket, without TLS.",
 )
@@ -108,6 +109,7 @@ HTTP_HOST: Final = Label(
     type=_list_of(_parse_host_rule, "host names, each with an optional path"),
     topic=HTTP,
     since="0.3.0",
+    access=Access.USER,
     needs=(_NEEDS_PORT,),
     max_length=_MAX_LENGTH,
     help="The host names under which every node serves the service, on ports 80 and 443.",
@@ -117,6 +119,7 @@ HTTP_PREVIEW_HOST: Final = Label(
     type=_list_of(partial(_parse_host_rule, is_preview=True), "host names with optional paths"),
     topic=HTTP,
     since="0.3.0",
+    access=Access.USER,
     needs=(_NEEDS_PORT,),
     max_length=_MAX_LENGTH,
     help="Host names that lead to the new tasks during a rollout, and otherwise to the service.",
@@ -132,6 +135,7 @@ HTTP_CERTIFICATE: Final = Label(
     ),
     topic=HTTP,
     since="0.3.0",
+    access=Access.USER,
     default_note="no HTTPS",
     needs=(
         _NEEDS_PORT,
@@ -149,6 +153,7 @@ HTTP_PROTOCOL: Final = Label(
     type=choice(TaskProtocol),
     topic=HTTP,
     since="0.3.0",
+    access=Access.USER,
     default="auto",
     needs=(_NEEDS_PORT,),
     max_length=_MAX_LENGTH,
@@ -159,6 +164,7 @@ HTTP_TRUSTED_PROXIES: Final = Label(
     type=_list_of(_parse_subnet, "addresses and subnets"),
     topic=HTTP,
     since="0.3.0",
+    access=Access.USER,
     needs=(_NEEDS_PORT,),
     max_length=_MAX_LENGTH,
     help="The load balancers whose forwarding headers the gateway keeps.",
@@ -168,6 +174,7 @@ HTTP_DRAIN: Final = Label(
     type=duration(maximum="1h"),
     topic=HTTP,
     since="0.3.0",
+    access=Access.USER,
     default="30s",
     needs=(_NEEDS_PORT,),
     max_length=_MAX_LENGTH,
@@ -178,6 +185,7 @@ HTTP_RETRY: Final = Label(
     type=choice(("idempotent", "never")),
     topic=HTTP,
     since="0.4.0",
+    access=Access.USER,
     default_note="`idempotent` from the compatibility level 0.4.0, and `never` below it",
     needs=(_NEEDS_PORT,),
     max_length=_MAX_LENGTH,

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from skep.api.addresses import parse_cidr
-from skep.api.labels.row import Label, LabelScope, Need, Topic
+from skep.api.labels.row import Access, Label, LabelScope, Need, Topic
 from skep.api.labels.value_types import (
     AUTO,
     MAX_PORT,
@@ -92,6 +92,7 @@ INGRESS_POLICY: Final = Label(
     type=choice(("cluster", "local"), ignores_case=False),
     topic=PUBLISHED_PORTS,
     since="0.1.0",
+    access=Access.USER,
     default="cluster",
     needs=(_NEEDS_INGRESS_PORT,),
     may_be_empty=True,
@@ -104,6 +105,7 @@ INGRESS_HEALTH_PORT: Final = Label(
     type=replace(_PORT, respell=lambda text: text.removesuffix("/tcp")),
     topic=PUBLISHED_PORTS,
     since="0.1.0",
+    access=Access.USER,
     may_be_empty=True,
     is_raw=True,
     help="A port on which every node tells load balancers over HTTP whether it can take the "
@@ -114,6 +116,7 @@ PUBLISH_ADDRESS: Final = Label(
     type=sequence("a list of ADDRESS[:PORT[/PROTOCOL]]", _parse_addresses),
     topic=PUBLISHED_PORTS,
     since="0.3.0",
+    access=Access.USER,
     default_note="all addresses",
     needs=(
         Need(
@@ -131,6 +134,7 @@ EARLY_NAMES: Final = Label(
     type=AUTO,
     topic=NAMES,
     since="0.4.0",
+    access=Access.USER,
     default="off",
     is_raw=True,
     help="The service's names reach its tasks before they are healthy, as under Compose.",

@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from skep.api.labels.row import Label, Topic, needs_label
+from skep.api.labels.row import Access, Label, Topic, needs_label
 from skep.api.labels.value_types import BOOLEAN, ValueType, duration, sequence, text
 
 PRIVILEGES: Final = Topic("privileges of services", "privileges.md", "skep.host.")
@@ -58,6 +58,7 @@ HOST_PRIVILEGED: Final = Label(
     type=BOOLEAN,
     topic=PRIVILEGES,
     since="0.3.0",
+    access=Access.PRIVILEGE,
     default="false",
     replaces_tasks=True,
     may_be_empty=True,
@@ -72,6 +73,7 @@ HOST_DEVICES: Final = Label(
     ),
     topic=PRIVILEGES,
     since="0.3.0",
+    access=Access.PRIVILEGE,
     replaces_tasks=True,
     help="The node's devices that the tasks get, as with `docker run --device`.",
 )
@@ -83,6 +85,7 @@ HOST_DEVICE_RULES: Final = Label(
     ),
     topic=PRIVILEGES,
     since="0.3.0",
+    access=Access.PRIVILEGE,
     replaces_tasks=True,
     help="The devices that the tasks may open, as with `docker run --device-cgroup-rule`.",
 )
@@ -94,6 +97,7 @@ HOST_GPUS: Final = Label(
     ),
     topic=PRIVILEGES,
     since="0.3.0",
+    access=Access.PRIVILEGE,
     replaces_tasks=True,
     may_be_empty=True,
     help="The node's GPUs that the tasks get, as with `docker run --gpus`.",
@@ -107,6 +111,7 @@ HOST_NAMESPACES: Final = Label(
     ),
     topic=PRIVILEGES,
     since="0.3.0",
+    access=Access.PRIVILEGE,
     replaces_tasks=True,
     help="The namespaces that the tasks share with their node, as with `docker run --pid=host`.",
 )
@@ -121,6 +126,7 @@ HOST_SECURITY_OPTIONS: Final = Label(
     ),
     topic=PRIVILEGES,
     since="0.3.0",
+    access=Access.PRIVILEGE,
     replaces_tasks=True,
     help="The tasks' security options, as with `docker run --security-opt`.",
 )
@@ -130,6 +136,7 @@ SOCKET_ROLE: Final = Label(
     type=text("the name of a role, such as viewer", _NAME),
     topic=SOCKETS,
     since="0.3.0",
+    access=Access.PRIVILEGE,
     replaces_tasks=True,
     may_be_empty=True,
     help="Gives the tasks an API socket with this role: a built-in one, or one of the policy.",
@@ -139,6 +146,7 @@ SOCKET_SCOPE: Final = Label(
     type=text("the name of a scope, or * for the whole cluster", rf"\*|{_NAME}"),
     topic=SOCKETS,
     since="0.3.0",
+    access=Access.PRIVILEGE,
     default_note="the scope of the service's stack",
     needs=(needs_label(SOCKET_ROLE),),
     replaces_tasks=True,
@@ -154,6 +162,7 @@ SOCKET_PATH: Final = Label(
     ),
     topic=SOCKETS,
     since="0.3.0",
+    access=Access.PRIVILEGE,
     default="/var/run/docker.sock",
     needs=(needs_label(SOCKET_ROLE),),
     replaces_tasks=True,
@@ -166,6 +175,7 @@ IDENTITY_AUDIENCE: Final = Label(
     type=replace(_AUDIENCE, parse=_parse_audience),
     topic=IDENTITY,
     since="0.3.0",
+    access=Access.USER,
     replaces_tasks=True,
     may_be_empty=True,
     help="Gives each task a JWT whose claim `aud` names the one party that should accept it.",
@@ -178,6 +188,7 @@ IDENTITY_FILE: Final = Label(
     ),
     topic=IDENTITY,
     since="0.3.0",
+    access=Access.USER,
     default="token",
     needs=(needs_label(IDENTITY_AUDIENCE),),
     replaces_tasks=True,
@@ -189,6 +200,7 @@ IDENTITY_LIFETIME: Final = Label(
     type=duration("10s", "24h", "15m"),
     topic=IDENTITY,
     since="0.3.0",
+    access=Access.USER,
     default="1h",
     needs=(needs_label(IDENTITY_AUDIENCE),),
     replaces_tasks=True,

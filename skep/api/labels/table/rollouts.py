@@ -15,7 +15,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from skep.api.labels.row import Label, LabelScope, Need, Topic, needs_label
+from skep.api.labels.row import Access, Label, LabelScope, Need, Topic, needs_label
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.labels.value_types import (
     MAX_COUNT,
@@ -168,6 +168,7 @@ ROLLOUT_STRATEGY: Final = Label(
     type=choice(Strategy, ignores=_SEPARATORS),
     topic=ROLLOUTS,
     since="0.2.0",
+    access=Access.USER,
     default="rolling",
     help="How an update replaces the tasks. `rolling` is Docker's rolling update; setting it "
     "switches the other labels of rollouts off.",
@@ -183,6 +184,7 @@ ROLLOUT_STEPS: Final = Label(
     type=sequence("steps such as 10:5m,50:pause,100", _parse_steps),
     topic=ROLLOUTS,
     since="0.2.0",
+    access=Access.USER,
     default="10:5m,50:5m,100",
     default_note="for blue-green `100`",
     needs=(_NEEDS_STRATEGY,),
@@ -196,6 +198,7 @@ ROLLOUT_REPLICAS: Final = Label(
     ),
     topic=ROLLOUTS,
     since="0.2.0",
+    access=Access.USER,
     default="match",
     default_note="for blue-green `full`",
     needs=(_NEEDS_STRATEGY,),
@@ -206,6 +209,7 @@ ROLLOUT_BAKE: Final = Label(
     type=duration(),
     topic=ROLLOUTS,
     since="0.2.0",
+    access=Access.USER,
     default="10m",
     default_note="for blue-green `30m`",
     needs=(_NEEDS_STRATEGY,),
@@ -216,6 +220,7 @@ ROLLOUT_DEADLINE: Final = Label(
     type=duration(),
     topic=ROLLOUTS,
     since="0.2.0",
+    access=Access.USER,
     default="1h",
     needs=(_NEEDS_STRATEGY,),
     help="How long a step's tasks may take to become ready, and a smoke test to complete.",
@@ -225,6 +230,7 @@ ROLLOUT_ON_FAIL: Final = Label(
     type=choice(("abort", "pause"), ignores=_SEPARATORS),
     topic=ROLLOUTS,
     since="0.2.0",
+    access=Access.USER,
     default="abort",
     needs=(_NEEDS_STRATEGY,),
     help="The response to a failure. `pause` keeps the new tasks, without traffic, for inspection.",
@@ -234,6 +240,7 @@ ROLLOUT_HEADER: Final = Label[RequestField | None](
     type=ValueType("text", _FIELD_HINT, _parse_request_field, None),
     topic=ROLLOUTS,
     since="0.3.0",
+    access=Access.USER,
     needs=_NEEDS_ROUTED_ROLLOUT,
     help="Requests with this header go to the new tasks. `NAME` alone matches any value.",
 )
@@ -242,6 +249,7 @@ ROLLOUT_COOKIE: Final = Label[RequestField | None](
     type=ValueType("text", _FIELD_HINT, partial(_parse_request_field, is_cookie=True), None),
     topic=ROLLOUTS,
     since="0.3.0",
+    access=Access.USER,
     needs=_NEEDS_ROUTED_ROLLOUT,
     help="Requests with this cookie go to the new tasks. `NAME` alone matches any value.",
 )
@@ -257,6 +265,7 @@ ROLLOUT_STICKY: Final = Label(
     ),
     topic=ROLLOUTS,
     since="0.3.0",
+    access=Access.USER,
     default="false",
     needs=_NEEDS_ROUTED_ROLLOUT,
     help="Keeps each user on one version, by a cookie of Skep or by your own cookie or header.",
@@ -266,6 +275,7 @@ ROLLOUT_COMPARE: Final = Label(
     type=replace(or_off(_COMPARED, frozenset[str](), _OFF), respell=respell_switch("on", "off")),
     topic=ROLLOUTS,
     since="0.3.0",
+    access=Access.USER,
     default="errors,latency,statuses",
     needs=_NEEDS_ROUTED_ROLLOUT,
     help="The metrics on which the new tasks are compared with the old ones.",
@@ -277,6 +287,7 @@ ROLLOUT_MAX_ERRORS: Final = Label(
     ),
     topic=ROLLOUTS,
     since="0.3.0",
+    access=Access.USER,
     needs=_NEEDS_ROUTED_ROLLOUT,
     help="The percentage of requests to the new tasks that may fail.",
 )
@@ -289,6 +300,7 @@ ROLLOUT_MAX_LATENCY: Final = Label[tuple[LatencyLimit, ...]](
     ),
     topic=ROLLOUTS,
     since="0.3.0",
+    access=Access.USER,
     needs=_NEEDS_ROUTED_ROLLOUT,
     help="Limits on percentiles of the new tasks' latency, such as `p50:100ms,p99:1s`.",
 )
@@ -297,6 +309,7 @@ ROLLOUT_MIN_REQUESTS: Final = Label(
     type=or_off(integer(0, MAX_COUNT, "a number such as 100"), 0, _OFF),
     topic=ROLLOUTS,
     since="0.3.0",
+    access=Access.USER,
     default="20",
     needs=_NEEDS_ROUTED_ROLLOUT,
     help="How many requests the new tasks need before a timed step or the bake time ends.",
@@ -306,6 +319,7 @@ ROLLOUT_WARM_UP: Final = Label(
     type=or_off(duration(), 0, _OFF),
     topic=ROLLOUTS,
     since="0.3.0",
+    access=Access.USER,
     default="10s",
     needs=(
         *_NEEDS_ROUTED_ROLLOUT,
@@ -329,6 +343,7 @@ ROLLOUT_MAX_FAILED_CONNECTIONS: Final = Label(
     ),
     topic=ROLLOUTS,
     since="0.2.0",
+    access=Access.USER,
     default="5%:20",
     needs=(_NEEDS_STRATEGY,),
     help="The percentage of connections to the new tasks that may fail, and after a colon the "
@@ -339,6 +354,7 @@ ROLLOUT_PROMETHEUS: Final = Label(
     type=URL,
     topic=ROLLOUTS,
     since="0.2.0",
+    access=Access.REQUESTS,
     needs=(
         _NEEDS_STRATEGY,
         Need(
@@ -356,6 +372,7 @@ ROLLOUT_PROMETHEUS_SECRET: Final = Label(
     type=SECRET_NAME,
     topic=ROLLOUTS,
     since="0.3.0",
+    access=Access.REQUESTS,
     needs=(_NEEDS_STRATEGY, _NEEDS_PROMETHEUS),
     help="A secret with credentials or a CA for the Prometheus server.",
 )
@@ -364,6 +381,7 @@ ROLLOUT_CHECK: Final[Label[str]] = Label(
     type=text("a comparison in PromQL"),
     topic=ROLLOUTS,
     since="0.2.0",
+    access=Access.USER,
     needs=(_NEEDS_STRATEGY, _NEEDS_PROMETHEUS),
     help="A comparison in PromQL that must be true. `$canary` and `$stable` match the task names.",
 )
@@ -372,6 +390,7 @@ ROLLOUT_WEBHOOK: Final = Label(
     type=URL,
     topic=ROLLOUTS,
     since="0.2.0",
+    access=Access.REQUESTS,
     needs=(_NEEDS_STRATEGY,),
     is_sensitive=True,
     help="An address that approves or refuses the rollout.",
@@ -381,6 +400,7 @@ ROLLOUT_WEBHOOK_SECRET: Final = Label(
     type=SECRET_NAME,
     topic=ROLLOUTS,
     since="0.3.0",
+    access=Access.REQUESTS,
     needs=(_NEEDS_STRATEGY, needs_label(ROLLOUT_WEBHOOK, "the server's address")),
     help="A secret with credentials or a CA for the webhook.",
 )
@@ -389,6 +409,7 @@ ROLLOUT_MAX_FAILED_CHECKS: Final = Label(
     type=integer(0, 1000),
     topic=ROLLOUTS,
     since="0.3.0",
+    access=Access.USER,
     default="0",
     needs=(
         _NEEDS_STRATEGY,
@@ -405,6 +426,7 @@ ROLLOUT_INTERVAL: Final = Label(
     type=duration(minimum="1s"),
     topic=ROLLOUTS,
     since="0.2.0",
+    access=Access.USER,
     default="30s",
     needs=(_NEEDS_STRATEGY,),
     help="The time between checks, and how long a new task may take to open its ports.",
@@ -414,6 +436,7 @@ ROLLOUT_RESUME: Final = Label(
     type=switch("auto", "manual", lambda value: _RESUME.parse(value) == "auto"),
     topic=ROLLOUTS,
     since="0.3.0",
+    access=Access.USER,
     default="manual",
     needs=(_NEEDS_STRATEGY,),
     help="Whether a rollout that has paused for missing data resumes when the data returns.",
@@ -423,6 +446,7 @@ ROLLOUT_SMOKE: Final = Label(
     type=text("the name of the service whose job is the test", "(?s).+"),
     topic=ROLLOUTS,
     since="0.2.0",
+    access=Access.USER,
     needs=(_NEEDS_STRATEGY,),
     help="A job that must complete before the new tasks get traffic.",
 )
@@ -434,6 +458,7 @@ NOTIFY: Final = Label(
     topic=NOTIFICATIONS,
     since="0.3.0",
     scopes=(LabelScope.SERVICE, LabelScope.SWARM),
+    access=Access.REQUESTS,
     default_note="on a service, the swarm's",
     max_length=4096,
     may_be_empty=True,
@@ -446,6 +471,7 @@ NOTIFY_SECRET: Final = Label(
     topic=NOTIFICATIONS,
     since="0.3.0",
     scopes=(LabelScope.SERVICE, LabelScope.SWARM),
+    access=Access.REQUESTS,
     may_be_empty=True,
     help="A secret with the address, credentials or a CA for notifications.",
 )
@@ -455,6 +481,7 @@ NOTIFY_FORMAT: Final = Label(
     topic=NOTIFICATIONS,
     since="0.3.0",
     scopes=(LabelScope.SERVICE, LabelScope.SWARM),
+    access=Access.USER,
     default="json",
     default_note="for Slack's host `slack`",
     needs=(

@@ -11,7 +11,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from skep.api.errors import InvalidArgument
-from skep.api.labels.row import Label, LabelScope, Need, Topic
+from skep.api.labels.row import Access, Label, LabelScope, Need, Topic
 from skep.api.labels.value_types import AUTO, ValueType, choice, integer, or_off, sequence, text
 from skep.api.labels.values import parse_duration
 from skep.api.signals import parse_signal
@@ -92,6 +92,7 @@ ROTATE: Final = Label(
     topic=VERSIONS,
     since="0.2.0",
     scopes=(LabelScope.SECRET,),
+    access=Access.USER,
     default_note="`auto` in `skep stack deploy`, and `off` in an update through Docker's API",
     is_raw=True,
     help="Whether an update with new data creates a new version.",
@@ -107,6 +108,7 @@ KEEP_VERSIONS: Final = Label(
     topic=VERSIONS,
     since="0.3.0",
     scopes=(LabelScope.SECRET, LabelScope.SWARM),
+    access=Access.USER,
     default_note="on a secret or config, the swarm's",
     help="How many versions are kept. Versions that are in use are never removed.",
 )
@@ -135,6 +137,7 @@ EXPIRES: Final = Label(
     topic=EXPIRY,
     since="0.3.0",
     scopes=(LabelScope.SECRET,),
+    access=Access.USER,
     default_note="the end of a certificate in the content",
     help="When a version expires: at a date, or some time after its creation.",
 )
@@ -145,6 +148,7 @@ GENERATE_FORMAT: Final = Label(
     topic=GENERATED,
     since="0.3.0",
     scopes=(LabelScope.SECRET,),
+    access=Access.USER,
     default="password",
     may_be_empty=True,
     help="The format of the value that the driver `generate` creates.",
@@ -155,6 +159,7 @@ GENERATE_LENGTH: Final = Label(
     topic=GENERATED,
     since="0.3.0",
     scopes=(LabelScope.SECRET,),
+    access=Access.USER,
     default="32",
     help="The characters of a password, or the random bytes of another format. A UUID has none.",
 )
@@ -165,6 +170,7 @@ GENERATE_RENEW: Final = Label(
     topic=GENERATED,
     since="0.3.0",
     scopes=(LabelScope.SECRET,),
+    access=Access.USER,
     default="never",
     help="When the cluster generates a new version.",
 )
@@ -174,6 +180,7 @@ GENERATE_TIMEZONE: Final = Label(
     topic=GENERATED,
     since="0.3.0",
     scopes=(LabelScope.SECRET,),
+    access=Access.USER,
     default="UTC",
     help=f"The time zone of a cron expression in `{GENERATE_RENEW}`.",
 )
@@ -183,6 +190,7 @@ CHANGE_MODE: Final = Label(
     type=choice(ChangeMode),
     topic=RELOADS,
     since="0.3.0",
+    access=Access.USER,
     default="restart",
     needs=(
         Need("a secret or a config", is_met_by_service=_has_secret_or_config, is_required=False),
@@ -202,6 +210,7 @@ CHANGE_SIGNAL: Final = Label(
     ),
     topic=RELOADS,
     since="0.3.0",
+    access=Access.USER,
     default="SIGHUP",
     needs=(
         Need(f"{CHANGE_MODE}=signal", lambda labels: CHANGE_MODE.read(labels) is ChangeMode.SIGNAL),
@@ -214,6 +223,7 @@ SECRET_VARIABLE: Final = Label(
     type=text("the target of one of the service's secrets or configs"),
     topic=VARIABLES,
     since="0.3.0",
+    access=Access.USER,
     replaces_tasks=True,
     is_sensitive=True,  # a user may write the value there
     help="Sets the environment variable NAME to the content of a secret or config.",
@@ -226,6 +236,7 @@ SECRET_ENV_FILES: Final = Label(
     ),
     topic=VARIABLES,
     since="0.4.0",
+    access=Access.USER,
     replaces_tasks=True,
     is_sensitive=True,
     help="Secrets or configs in the form of a `.env` file, whose lines become variables.",

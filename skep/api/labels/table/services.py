@@ -8,7 +8,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from skep.api.labels.row import Label, LabelScope, Need, Topic, needs_label
+from skep.api.labels.row import Access, Label, LabelScope, Need, Topic, needs_label
 from skep.api.labels.value_types import (
     AUTO,
     BOOLEAN,
@@ -113,6 +113,7 @@ SCHEDULE: Final = Label(
     type=text("minute, hour, day, month and weekday, such as 0 3 * * *", kind="cron"),
     topic=SCHEDULES,
     since="0.2.0",
+    access=Access.USER,
     needs=(
         Need(
             "a job: only jobs have one (--mode replicated-job)",
@@ -126,6 +127,7 @@ SCHEDULE_TIMEZONE: Final = Label(
     type=text("a time zone, such as Europe/Berlin"),
     topic=SCHEDULES,
     since="0.2.0",
+    access=Access.USER,
     default="UTC",
     needs=(needs_label(SCHEDULE),),
     help="The time zone of the schedule.",
@@ -135,6 +137,7 @@ SCHEDULE_OVERLAP: Final = Label(
     type=choice(OverlapPolicy),
     topic=SCHEDULES,
     since="0.2.0",
+    access=Access.USER,
     default="skip",
     needs=(needs_label(SCHEDULE),),
     help="The policy for a run that is due while the previous run is still active.",
@@ -144,6 +147,7 @@ SCHEDULE_MISSED: Final = Label(
     type=choice(("run", "skip")),
     topic=SCHEDULES,
     since="0.2.0",
+    access=Access.USER,
     default="run",
     needs=(needs_label(SCHEDULE),),
     help="Whether one run starts late if runs were due while the cluster had no leader.",
@@ -153,6 +157,7 @@ DEPENDS_ON: Final = Label(
     type=sequence("dependencies such as db:healthy,setup:complete", _parse_dependencies),
     topic=DEPENDENCIES,
     since="0.2.0",
+    access=Access.USER,
     max_length=_MAX_DEPENDENCIES_LENGTH,
     is_raw=True,
     help="The services that must be `started`, `healthy` (the default) or `complete` before new "
@@ -163,6 +168,7 @@ MAY_EXIT: Final = Label(
     type=AUTO,
     topic=LIFE_CYCLE,
     since="0.4.0",
+    access=Access.USER,
     default="off",
     is_raw=True,
     help="A task that exits with 0, and that its restart policy does not restart, has done its "
@@ -173,6 +179,7 @@ STOP_DELAY: Final = Label(
     type=duration(maximum="1h", example="20s or 0"),
     topic=STOP_DELAYS,
     since="0.3.0",
+    access=Access.USER,
     default="0",
     default_note="`18s` if Traefik routes to the tasks",
     max_length=100,
@@ -186,6 +193,7 @@ MAX_UNAVAILABLE: Final = Label(
     ),
     topic=MAINTENANCE,
     since="0.3.0",
+    access=Access.USER,
     default_note="`25%` in a drain, and no limit in an update",
     needs=(_needs_replicated("only replicated services have a budget"),),
     help="How many replicas a drain or a stop-first update may leave without a healthy task.",
@@ -195,6 +203,7 @@ DRAIN_ORDER: Final = Label(
     type=choice((UpdateOrder.START_FIRST, UpdateOrder.STOP_FIRST)),
     topic=MAINTENANCE,
     since="0.3.0",
+    access=Access.USER,
     default_note="by the service's update order, ports and mounts",
     needs=(_needs_replicated("a drain moves only the tasks of replicated services"),),
     help="Whether a drain starts a task's replacement first, or stops the task first.",
@@ -204,6 +213,7 @@ STATEFUL: Final = Label(
     type=BOOLEAN,
     topic=DATA,
     since="0.3.0",
+    access=Access.USER,
     default_note="by the service's mounts",
     help="`true` binds each replica to its node and its volumes. With `false`, the service runs "
     "anywhere, whatever it mounts.",
@@ -235,6 +245,7 @@ REBALANCE: Final = Label(
     topic=REBALANCING,
     since="0.1.0",
     scopes=(LabelScope.SERVICE, LabelScope.SWARM),
+    access=Access.USER,
     default="off",
     default_note="on a service, the swarm's",
     needs=(

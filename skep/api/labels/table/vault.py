@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from skep.api.labels.row import Label, LabelScope, Topic, needs_label
+from skep.api.labels.row import Access, Label, LabelScope, Topic, needs_label
 from skep.api.labels.value_types import CONTENT_NAME, choice, duration, text
 
 VAULT: Final = Topic("secrets from Vault", "vault.md", "skep.vault.")
@@ -81,6 +81,7 @@ VAULT_ROLE: Final = Label(
     topic=VAULT,
     since="0.3.0",
     scopes=(LabelScope.SECRET, LabelScope.SWARM),
+    access=Access.USER,
     default_note="on the swarm `skep-task`; on a secret, the swarm's",
     may_be_empty=True,
     help="On the swarm, the role in which tasks log in for leased secrets. On a secret, its own.",
@@ -94,6 +95,7 @@ VAULT_PATH: Final = Label(
     topic=VAULT,
     since="0.3.0",
     scopes=(LabelScope.SECRET,),
+    access=Access.USER,
     may_be_empty=True,
     is_sensitive=True,
     help="The value's path in Vault's API. `?version=3` at its end pins a version of KV.",
@@ -104,6 +106,7 @@ VAULT_MODE: Final = Label(
     topic=VAULT,
     since="0.3.0",
     scopes=(LabelScope.SECRET,),
+    access=Access.USER,
     default="synced",
     may_be_empty=True,
     help="The leader copies a synced secret; a node fetches a leased secret for each task.",
@@ -114,6 +117,7 @@ VAULT_FIELD: Final = Label(
     topic=VAULT,
     since="0.3.0",
     scopes=(LabelScope.SECRET,),
+    access=Access.USER,
     default_note="all fields, as JSON",
     may_be_empty=True,
     is_sensitive=True,
@@ -125,6 +129,7 @@ VAULT_TEMPLATE: Final = Label(
     topic=VAULT,
     since="0.3.0",
     scopes=(LabelScope.SECRET,),
+    access=Access.USER,
     max_length=_MAX_VALUE_LENGTH,
     may_be_empty=True,
     is_raw=True,
@@ -136,6 +141,7 @@ VAULT_INTERVAL: Final = Label(
     topic=VAULT,
     since="0.3.0",
     scopes=(LabelScope.SECRET,),
+    access=Access.USER,
     default="1m",
     default_note="for a leased secret none",
     may_be_empty=True,
@@ -147,6 +153,7 @@ VAULT_GRACE: Final = Label(
     topic=VAULT,
     since="0.3.0",
     scopes=(LabelScope.SECRET,),
+    access=Access.USER,
     default="30s",
     may_be_empty=True,
     help="How long the old lease of a leased secret stays valid after its replacement.",
@@ -157,6 +164,7 @@ VAULT_PARAM: Final = Label(
     topic=VAULT,
     since="0.3.0",
     scopes=(LabelScope.SECRET,),
+    access=Access.USER,
     max_length=_MAX_VALUE_LENGTH,
     is_raw=True,
     is_sensitive=True,
