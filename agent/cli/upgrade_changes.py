@@ -18,7 +18,7 @@ from skep.api.compatibility import (
     BehaviorChange,
     CompatibilityLevel,
 )
-from skep.api.labels.check import check_labels
+from skep.api.labels.check import check_names
 from skep.api.labels.row import LabelScope
 from skep.api.types.services import Service, ServiceSpec
 
@@ -60,8 +60,8 @@ def _has_mistyped_label(spec: ServiceSpec) -> bool:
     container = spec.TaskTemplate.ContainerSpec
     container_labels = {} if container is None else container.Labels
     return bool(
-        check_labels(spec.Labels, LabelScope.SERVICE, [spec.Labels])
-        or check_labels(container_labels, LabelScope.CONTAINER, [container_labels, spec.Labels])
+        check_names(spec.Labels, LabelScope.SERVICE, [spec.Labels])
+        or check_names(container_labels, LabelScope.CONTAINER, [container_labels, spec.Labels])
     )
 
 

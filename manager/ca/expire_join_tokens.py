@@ -17,7 +17,8 @@ from manager.state.core.transaction import Transaction
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.cluster import RootCA
 from manager.state.replicated_store import ReplicatedStore
-from manager.upgrades.core.features import EXPIRING_JOIN_TOKENS
+from manager.upgrades.core.features import get_schema
+from skep.api.labels.table.cluster import JOIN_TOKEN_TTL
 from skep.process.clock import Clock
 
 # The wall clock may jump while the loop sleeps.
@@ -48,7 +49,7 @@ class JoinTokenLoop:
         cluster = next(iter(view.clusters), None)
         if cluster is None or (get_ttl_ns(cluster) is None and not cluster.root.expiring_tokens):
             return NEVER
-        if view.schema < EXPIRING_JOIN_TOKENS.schema:
+        if view.schema < get_schema(JOIN_TOKEN_TTL):
             return _MAX_SLEEP_S
         root, ttl_ns = await self._store.update(partial(self._renew, cluster_id=cluster.id))
         if ttl_ns is None:

@@ -19,6 +19,7 @@ from skep.api.http.bodies import EmptyResponse, JsonResponse
 from skep.api.http.lists import PageResponse, describe_list, parse_page
 from skep.api.http.openapi import describe
 from skep.api.http.principals import get_principal
+from skep.api.labels.check import normalize_labels
 from skep.api.labels.log import check_and_log_labels
 from skep.api.labels.row import LabelScope
 from skep.api.types.configs import Config
@@ -45,6 +46,7 @@ def _add_routes(kind: SecretOrConfigKind[Any], item_type: type[Any]) -> None:
     @router.post(f"{prefix}/create")
     async def post(env: Cluster, request: Request, spec: Any = spec_body) -> JsonResponse:
         """Create an object: 409 if its name is taken."""
+        spec = normalize_labels(spec)
         check_and_log_labels(spec.Labels, LabelScope.SECRET, level=get_level(env.store.view()))
         if spec.Templating is not None and get_api_version(request) < _TEMPLATING_SINCE:
             raise InvalidArgument(
@@ -71,7 +73,8 @@ def _add_routes(kind: SecretOrConfigKind[Any], item_type: type[Any]) -> None:
     ) -> EmptyResponse:
         """Update the labels. With automatic rotation enabled, new data creates a new version."""
         version = parse_object_version(resource, query)
-        stored_labels = [old.spec.Labels for old in env.store.view().rows(kind.table).lookup(ref)]
+        stored = [old.spec for old in env.store.view().rows(kind.table).lookup(ref)]
+        spec, stored_labels = normalize_labels(spec, stored), [old.Labels for old in stored]
         check_and_log_labels(
             spec.Labels, LabelScope.SECRET, stored_labels, level=get_level(env.store.view())
         )

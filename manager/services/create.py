@@ -29,6 +29,7 @@ from manager.state.queries.secret_versions import describe_older_versions
 from manager.trust.admission import ImageChange, TrustEnv
 from skep.api.access.principal import SYSTEM, Principal
 from skep.api.ids import new_object_id
+from skep.api.labels.check import normalize_labels
 from skep.api.types.services import ServiceCreateResponse, ServiceSpec
 
 _GENERATED_NAME_ID_LENGTH = 10
@@ -47,7 +48,7 @@ async def create_service(
              UntrustedImage.
     """
     service_id = new_object_id()
-    sent = spec
+    sent = spec = normalize_labels(spec)
     spec = normalize_spec(
         replace(spec, Name=spec.Name or f"service-{service_id[:_GENERATED_NAME_ID_LENGTH]}")
     )

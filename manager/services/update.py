@@ -63,6 +63,7 @@ from skep.api.cluster_errors import (
     ServiceRename,
     StaleVersion,
 )
+from skep.api.labels.check import normalize_labels
 from skep.api.labels.tasks import has_same_tasks
 from skep.api.types.services import (
     ServiceMode,
@@ -102,8 +103,10 @@ async def update_service(
     if has_new_defaults(env.store.view(), spec):
         spec = keep_unset_order(spec, sent)
     matches = env.store.view().services.lookup(ref)
+    stored = _list_stored_specs(matches)
+    spec = normalize_labels(spec, stored)
     warnings = check_service_spec(
-        spec, _list_stored_specs(matches), env.store.view().nodes, level=get_level(env.store.view())
+        spec, stored, env.store.view().nodes, level=get_level(env.store.view())
     )
     is_found = len(matches) == 1 and not matches[0].is_removed
     current = matches[0] if is_found else await find_current_service(env, ref)

@@ -29,7 +29,7 @@ from manager.state.queries.secret_versions import (
 from skep.api.errors import Conflict
 from skep.api.field_changes import diff_values
 from skep.api.ids import new_object_id
-from skep.api.labels.check import check_labels
+from skep.api.labels.check import check_labels, normalize_labels
 from skep.api.labels.row import LabelScope
 from skep.api.types.contents import Cause
 from skep.api.types.secrets import SecretSpec
@@ -48,6 +48,7 @@ def put_content(changeset: Changeset, kind: SecretOrConfigKind[Any], spec: Spec)
     rows = changeset.tx.rows(kind.table)
     current = rows.find(name=spec.Name)
     spec = replace(spec, Labels=changeset.with_namespace(spec.Labels))
+    spec = normalize_labels(spec, [] if current is None else [current.spec])
     if isinstance(current, Secret) and isinstance(spec, SecretSpec) and keeps_value(current, spec):
         spec = replace(spec, Data=current.spec.Data)
     elif isinstance(current, Secret) and isinstance(spec, SecretSpec):

@@ -34,6 +34,7 @@ from manager.upgrades.core.features import FeatureUnavailable, WriteRequest, fin
 from skep.api.cluster_errors import ReferencesMissing
 from skep.api.errors import Conflict
 from skep.api.ids import new_object_id
+from skep.api.labels.check import normalize_labels
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import FieldChange, StackDefaults
 from skep.api.types.tasks import Placement
@@ -51,6 +52,7 @@ def put_service(changeset: Changeset, saved: SavedService) -> None:
     if changeset.defaults is StackDefaults.V0_4:
         spec = keep_unset_order(spec, saved.spec)
     stored = [] if service is None else [*filter(None, (service.spec, service.previous_spec))]
+    spec = normalize_labels(spec, stored)
     changeset.warn(
         "service", spec.Name, check_service_spec(spec, stored, tx.nodes, level=get_level(tx))
     )

@@ -12,7 +12,6 @@ from manager.ca.issuer import Issuer
 from manager.inventory.core.changes import forget_node
 from manager.nodes.core.validate import check_availability
 from manager.nodes.remove import latest_expiry_ns
-from manager.rollouts.notifications.core.labels import check_notify_labels
 from manager.state.core.swarm_spec import DEFAULTS, merge_spec
 from manager.state.core.transaction import Transaction
 from manager.state.objects.cluster import Cluster
@@ -23,6 +22,7 @@ from manager.swarm.core.validate import (
     check_data_path_port,
     check_swarm_spec,
 )
+from skep.api.labels.check import normalize_labels
 from skep.api.labels.log import check_and_log_labels
 from skep.api.labels.row import LabelScope
 from skep.api.types.nodes import (
@@ -44,14 +44,13 @@ def new_cluster(cluster_id: str, request: SwarmInitRequest, issuer: Issuer) -> C
 
     Errors:  InvalidArgument, before anything is created.
     """
-    spec = merge_spec(request.Spec, DEFAULTS)
+    spec = normalize_labels(merge_spec(request.Spec, DEFAULTS))
     is_autolocked = spec.EncryptionConfig.AutoLockManagers or request.AutoLockManagers
     spec = replace(
         spec, EncryptionConfig=replace(spec.EncryptionConfig, AutoLockManagers=is_autolocked)
     )
     check_swarm_spec(spec)
     check_and_log_labels(spec.Labels, LabelScope.SWARM)
-    check_notify_labels(spec.Labels)
     check_address_pools(request.DefaultAddrPool, request.SubnetSize)
     check_data_path_port(request.DataPathPort)
     return Cluster(

@@ -1,23 +1,16 @@
 """Update the swarm: its spec, join tokens, unlock key, root CA and compatibility level."""
 
 from __future__ import annotations
-
-from msgspec import Struct
-from msgspec.structs import replace
-
-from manager.ca.change import (
-    apply_ca_config,
-    normalise_ca_config,
-    with_new_tokens,
-    without_signing_key,
-)
+from manager.ca.change import apply_ca_config
+from manager.ca.change import normalise_ca_config
+from manager.ca.change import with_new_tokens
+from manager.ca.change import without_signing_key
 from manager.ca.core.token_expiry import check_ttl_label
 from manager.ca.issue import CaEnv
 from manager.gateway.core.acme_settings import check_acme_labels
 from manager.identity.core.settings import check_identity_labels
 from manager.identity.core.vault_settings import check_vault_labels
 from manager.rollouts.core.changes import refresh_update_states
-from manager.rollouts.notifications.core import labels as notify_labels
 from manager.routing.env import ClusterEnv
 from manager.secrets.core.label_references import check_named_secrets
 from manager.state.core.swarm_spec import merge_spec
@@ -26,9 +19,12 @@ from manager.state.objects.cluster import Cluster
 from manager.state.queries.compatibility import get_level
 from manager.state.refs import get_cluster
 from manager.swarm.core.validate import check_swarm_spec
-from manager.upgrades.core.features import COMPATIBILITY_LEVELS, NOTIFICATIONS, FeatureUnavailable
+from manager.upgrades.core.features import COMPATIBILITY_LEVELS, FeatureUnavailable
+from msgspec import Struct
+from msgspec.structs import replace
 from skep.api.cluster_errors import StaleVersion
 from skep.api.compatibility import CompatibilityLevel
+from skep.api.labels.check import normalize_labels
 from skep.api.labels.log import check_and_log_labels
 from skep.api.labels.row import LabelScope
 from skep.api.types.swarm import SwarmSpec
@@ -51,7 +47,7 @@ async def update_swarm(env: CaEnv, version: int, spec: SwarmSpec, rotations: Rot
     cluster = get_cluster(env.store.view().clusters)
     if cluster.meta.version_index != version:
         raise StaleVersion
-    new_spec = merge_spec(spec, cluster.spec)
+    new_spec = normalize_labels(merge_spec(spec, cluster.spec), [cluster.spec])
     check_swarm_spec(new_spec)
     check_and_log_labels(
         new_spec.Labels, LabelScope.SWARM, [cluster.spec.Labels], level=get_level(env.store.view())
@@ -72,7 +68,7 @@ async def update_swarm(env: CaEnv, version: int, spec: SwarmSpec, rotations: Rot
     )
 
     def change(tx: Transaction) -> None:
-        _check_notifications(tx, new_spec, cluster.spec)
+        check_named_secrets(tx, new_spec.Labels, cluster.spec.Labels)
         tx.clusters.update(updated)
 
     await env.store.update(change)
@@ -90,17 +86,6 @@ async def set_level(env: ClusterEnv, level: CompatibilityLevel) -> None:
         refresh_update_states(tx)
 
     await env.store.update(change)
-
-
-def _check_notifications(tx: Transaction, new_spec: SwarmSpec, old_spec: SwarmSpec) -> None:
-    """Reject changed notification labels if they are invalid, or if a manager is too old."""
-    values = [new_spec.Labels.get(label) for label in notify_labels.LABELS]
-    if values == [old_spec.Labels.get(label) for label in notify_labels.LABELS]:
-        return
-    if any(values) and tx.schema < NOTIFICATIONS.schema:
-        raise FeatureUnavailable(NOTIFICATIONS)
-    notify_labels.check_notify_labels(new_spec.Labels)
-    check_named_secrets(tx, new_spec.Labels, old_spec.Labels)
 
 
 def _choose_unlock_key(cluster: Cluster, new_spec: SwarmSpec, rotations: RotationFlags) -> bytes:

@@ -14,11 +14,11 @@ from manager.server.leader_proxy import READ_METHODS
 from manager.state.core.query import View
 from manager.state.replicated_store import ReplicatedStore
 from manager.upgrades.core.features import (
-    FEATURES,
     FeatureUnavailable,
     WriteRequest,
     find_missing_feature,
 )
+from skep.api.formats import CLUSTER_SCHEMA
 from skep.api.http.bodies import build_json_decoder, read_body, replay_body
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.contents import ContentVersion
@@ -49,7 +49,7 @@ class FeatureGate:
         self._app = app
         self._store = store
         self._leadership = leadership
-        self._max_feature_schema = max(feature.schema for feature in FEATURES)
+        self._max_feature_schema = CLUSTER_SCHEMA
 
     def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
         """Serve one request. Errors: FeatureUnavailable, InvalidArgument, Unavailable."""

@@ -3,30 +3,33 @@
 An older leader ignores labels that it does not know, so the manager that receives a request must
 reject it. The schema version of the cluster's state is raised once all managers support it.
 
-To add a feature, increment `CLUSTER_SCHEMA` (once per release) and add an entry to `FEATURES`. A
-test fails if a new label or a new write route has no entry.
+A label is gated by the release in its row. To gate anything else, add an entry to `FEATURES`; a
+test fails if a new write route has none. Increment `CLUSTER_SCHEMA` once per release.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from fnmatch import fnmatchcase
-from typing import Final, TypeAlias
+from typing import Any, Final
 
 from msgspec import Struct
 
 from manager.orchestrator.core import cron_schedule, dependencies
-from manager.rollouts.analysis.core import criteria
 from manager.rollouts.core import policy
 from skep.api.errors import Conflict
-from skep.api.types.claims import VOLUME_LABEL, has_volume_label
-from skep.api.types.configs import ConfigSpec
+from skep.api.formats import MIN_RELEASE_BY_SCHEMA
+from skep.api.labels.check import SCOPE_BY_SPEC_TYPE, Spec, normalize_labels
+from skep.api.labels.registry import LABELS
+from skep.api.labels.row import Label, LabelScope
+from skep.api.labels.table.rollouts import ROLLOUT_COMPARE, ROLLOUT_STRATEGY, ROLLOUTS, STATUSES
+from skep.api.labels.table.services import DEPENDS_ON, SCHEDULE, VOLUME_USE
+from skep.api.labels.table.vault import VAULT
+from skep.api.types.claims import has_volume_label
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec
 from skep.api.types.swarm import SwarmSpec
 from skep.vault.core.sources import uses_newer_settings
-
-Spec: TypeAlias = ServiceSpec | SecretSpec | ConfigSpec | SwarmSpec
 
 
 class WriteRequest(Struct, frozen=True):
@@ -49,7 +52,7 @@ class Feature(Struct, frozen=True, kw_only=True):
     """A gated feature, the schema version that it needs, and how to detect it in a request.
 
     routes:   patterns of paths, with `*` for a variable part.
-    label:    the label, or label prefix, that enables the feature on specs of `spec_types`.
+    label:    the label, or label prefix, that enables the feature on objects of `scopes`.
     driver:   the secret driver that also enables the feature; `*` for any.
     is_used:  if set, decides whether a service spec uses the feature, instead of the label.
     is_used_by_secret:  the same for a secret's spec.
@@ -60,7 +63,7 @@ class Feature(Struct, frozen=True, kw_only=True):
     schema: int
     routes: tuple[str, ...] = ()
     label: str = ""
-    spec_types: tuple[type[Spec], ...] = (ServiceSpec,)
+    scopes: tuple[LabelScope, ...] = ()
     driver: str = ""
     is_used: Callable[[ServiceSpec], bool] | None = None
     is_used_by_secret: Callable[[SecretSpec], bool] | None = None
@@ -72,19 +75,13 @@ class Feature(Struct, frozen=True, kw_only=True):
 
     def has_label(self, key: str) -> bool:
         """Return whether a label belongs to the feature."""
-        return bool(self.label) and (key == self.label or key.startswith(f"{self.label}."))
+        return bool(self.label) and f"{key}.".startswith(f"{self.label.rstrip('.')}.")
 
 
-NOTIFICATIONS: Final = Feature(name="notifications", schema=3, label="skep.rollout.notify")
 IDENTITY: Final = Feature(
     name="identity tokens",
     schema=3,
-    label="skep.identity",
-    spec_types=(ServiceSpec, SwarmSpec),
     routes=("/cluster/identity/*",),
-)
-EXPIRING_JOIN_TOKENS: Final = Feature(
-    name="join tokens that expire", schema=3, label="skep.join-token", spec_types=(SwarmSpec,)
 )
 NODE_LOCAL_DRIVERS: Final = Feature(name="swarm networks other than overlays", schema=3)
 COMPATIBILITY_LEVELS: Final = Feature(
@@ -100,35 +97,32 @@ IMMEDIATE_ROLLBACKS: Final = Feature(
 )
 _ROTATION_BY_SOURCE: Final = Feature(name="rotations without a file", schema=3)
 _KEPT_SECRETS: Final = Feature(name="rollbacks of services that keep secrets", schema=4)
+_NEWER_SPELLINGS: Final = Feature(name="newer spellings of switches and durations", schema=4)
 
 FEATURES: Final = (
-    Feature(name="rollouts", schema=2, label="skep.rollout", routes=("/services/*/rollout/*",)),
+    Feature(name="rollouts", schema=2, routes=("/services/*/rollout/*",)),
     Feature(name="rollbacks to a revision", schema=2, routes=("/services/*/revisions/*",)),
-    Feature(name="scheduled jobs", schema=2, label="skep.schedule"),
-    Feature(name="dependencies between services", schema=2, label="skep.depends_on"),
     Feature(
         name="new versions of secrets and configs",
         schema=2,
-        label="skep.rotate",
-        spec_types=(SecretSpec, ConfigSpec),
         routes=("/secrets/*/rotate", "/configs/*/rotate"),
     ),
     Feature(
         name="newer spellings of schedules",
         schema=3,
-        label="skep.schedule",
+        label=SCHEDULE.name,
         is_used=cron_schedule.uses_new_syntax,
     ),
     Feature(
         name="newer spellings of dependencies",
         schema=3,
-        label="skep.depends_on",
+        label=DEPENDS_ON.name,
         is_used=dependencies.uses_new_syntax,
     ),
     Feature(
         name="newer spellings of rollouts",
         schema=3,
-        label="skep.rollout",
+        label=ROLLOUTS.prefix,
         is_used=policy.uses_new_syntax,
     ),
     Feature(
@@ -137,83 +131,40 @@ FEATURES: Final = (
         routes=("/secrets/*/rollback", "/configs/*/rollback", "/secrets/*/plan", "/configs/*/plan"),
     ),
     _ROTATION_BY_SOURCE,
-    Feature(
-        name="limits on kept versions",
-        schema=3,
-        label="skep.keep-versions",
-        spec_types=(SecretSpec, ConfigSpec, SwarmSpec),
-    ),
-    Feature(name="autoscaling policies", schema=3, label="skep.autoscale"),
     Feature(name="stack plans and deploys", schema=3, routes=("/stacks/*",)),
     Feature(
         name="generated secrets",
         schema=3,
-        label="skep.generate",
-        spec_types=(SecretSpec,),
         driver="generate",
     ),
-    Feature(
-        name="expiry dates", schema=3, label="skep.expires", spec_types=(SecretSpec, ConfigSpec)
-    ),
-    Feature(name="changes without a restart", schema=3, label="skep.secrets.change-mode"),
-    Feature(name="signals after a change", schema=3, label="skep.secrets.change-signal"),
     Feature(name="access policies", schema=3, routes=("/cluster/access", "/cluster/access/*")),
-    EXPIRING_JOIN_TOKENS,
     Feature(name="trust policies", schema=3, routes=("/cluster/trust",)),
-    Feature(name="delayed stops", schema=3, label="skep.stop-delay"),
-    Feature(
-        name="stateful services", schema=3, label="skep.stateful", routes=("/cluster/claims/*",)
-    ),
+    Feature(name="stateful services", schema=3, routes=("/cluster/claims/*",)),
     Feature(name="drains with a deadline", schema=3, routes=("/nodes/*/drain",)),
     Feature(name="cluster volumes", schema=3, routes=("/volumes/*",)),
-    Feature(name="drain orders", schema=3, label="skep.drain.order"),
-    Feature(name="disruption budgets", schema=3, label="skep.max-unavailable"),
-    Feature(name="ports on one address", schema=3, label="skep.publish.address"),
-    Feature(name="privileges of services", schema=3, label="skep.host"),
     NODE_LOCAL_DRIVERS,
-    Feature(name="limited sockets", schema=3, label="skep.socket"),
-    Feature(name="HTTP routes", schema=3, label="skep.http"),
-    Feature(name="ACME settings", schema=3, label="skep.acme", spec_types=(SwarmSpec,)),
-    Feature(name="secret variables", schema=3, label="skep.secrets.env"),
-    Feature(name="secrets as files of variables", schema=4, label="skep.secrets.env-file"),
     Feature(
         name="secrets from Vault",
         schema=3,
-        label="skep.vault",
-        spec_types=(SecretSpec, SwarmSpec),
         driver="vault",
     ),
     Feature(
         name="newer settings of secrets from Vault",
         schema=4,
-        label="skep.vault",
-        spec_types=(SecretSpec,),
+        label=VAULT.prefix,
         is_used_by_secret=uses_newer_settings,
     ),
-    Feature(name="secret drivers", schema=3, spec_types=(SecretSpec,), driver="*"),
+    Feature(name="secret drivers", schema=3, driver="*"),
     Feature(
         name="plugin services",
         schema=3,
         is_used=lambda spec: spec.TaskTemplate.PluginSpec is not None,
     ),
     IDENTITY,
-    Feature(name="canaries by header", schema=3, label="skep.rollout.header"),
-    Feature(name="canaries by cookie", schema=3, label="skep.rollout.cookie"),
-    Feature(name="sticky canaries", schema=3, label="skep.rollout.sticky"),
-    Feature(name="comparisons of requests", schema=3, label="skep.rollout.compare"),
-    Feature(name="limits on errors", schema=3, label="skep.rollout.max-errors"),
-    Feature(name="limits on latency", schema=3, label="skep.rollout.max-latency"),
-    Feature(name="minimums of requests", schema=3, label="skep.rollout.min-requests"),
-    Feature(name="warm-up times", schema=3, label="skep.rollout.warm-up"),
-    Feature(name="credentials for Prometheus", schema=3, label="skep.rollout.prometheus.secret"),
-    Feature(name="credentials for webhooks", schema=3, label="skep.rollout.webhook.secret"),
-    Feature(name="tolerated failures of checks", schema=3, label="skep.rollout.max-failed-checks"),
-    Feature(name="rollouts that resume themselves", schema=3, label="skep.rollout.resume"),
-    NOTIFICATIONS,
     Feature(
         name="rollouts of global services",
         schema=3,
-        label="skep.rollout.strategy",
+        label=ROLLOUT_STRATEGY.name,
         is_used=policy.is_global_rollout,
     ),
     COMPATIBILITY_LEVELS,
@@ -222,10 +173,11 @@ FEATURES: Final = (
     Feature(
         name="comparisons of statuses",
         schema=4,
-        label=criteria.COMPARE,
-        is_used=criteria.names_statuses,
+        label=ROLLOUT_COMPARE.name,
+        is_used=lambda spec: STATUSES in spec.Labels.get(ROLLOUT_COMPARE.name, "").lower(),
     ),
     _KEPT_SECRETS,
+    _NEWER_SPELLINGS,
     Feature(name="plans of rollbacks", schema=4, routes=("/stacks/*/rollback/plan",)),
     REVISION_NOTES,
     HOTFIXES,
@@ -234,19 +186,39 @@ FEATURES: Final = (
         schema=4,
         routes=("/services/*/one-off", "/services/*/job-run", "/tasks/*/*"),
     ),
-    Feature(name="names of starting tasks", schema=4, label="skep.dns.early"),
-    Feature(name="services that may end", schema=4, label="skep.may-exit"),
-    Feature(name="retries of HTTP requests", schema=4, label="skep.http.retry"),
     Feature(name="adopted volumes", schema=4, routes=("/cluster/claims/adopt",)),
-    Feature(name="uses of volumes", schema=4, label=VOLUME_LABEL, is_used=has_volume_label),
+    Feature(name="uses of volumes", schema=4, label=VOLUME_USE.name, is_used=has_volume_label),
 )
+
+
+def _list_label_features() -> Iterator[Feature]:
+    """Yield a gate for each label, and one for the unknown labels under each reserved prefix."""
+    labels = [label for label in LABELS.values() if not label.is_internal]
+    for label in labels:
+        yield Feature(
+            name=label.topic.name, schema=get_schema(label), label=label.prefix, scopes=label.scopes
+        )
+    for topic in dict.fromkeys(label.topic for label in labels if label.topic.prefix):
+        rows = [label for label in labels if label.topic.prefix == topic.prefix]
+        scopes = tuple({scope for label in rows for scope in label.scopes})
+        yield Feature(
+            name=topic.name, schema=min(map(get_schema, rows)), label=topic.prefix, scopes=scopes
+        )
+
+
+def get_schema(label: Label[Any]) -> int:
+    """Return the schema from which all managers read a label."""
+    return next(s for s, release in MIN_RELEASE_BY_SCHEMA.items() if release == label.since)
+
+
+LABEL_FEATURES: Final = tuple(_list_label_features())
 
 
 class FeatureUnavailable(Conflict):
     """A manager of the cluster is too old for a feature."""
 
     def __init__(self, feature: Feature) -> None:
-        label = f" (label {feature.label})" if feature.label else ""
+        label = f" (label {feature.label.rstrip('.')})" if feature.label else ""
         super().__init__(
             f"{feature.name}{label} need a newer version of Skep on all managers: upgrade the "
             "managers that run an older version first (docker node ls shows their versions)"
@@ -254,7 +226,7 @@ class FeatureUnavailable(Conflict):
 
 
 def find_missing_feature(
-    request: WriteRequest, schema: int, features: Iterable[Feature] = FEATURES
+    request: WriteRequest, schema: int, features: Iterable[Feature] = (*FEATURES, *LABEL_FEATURES)
 ) -> Feature | None:
     """Return a feature that the request uses but this schema does not support, if any."""
     return next(
@@ -275,6 +247,8 @@ def _uses_feature(request: WriteRequest, feature: Feature) -> bool:
     if not request.stack_fields.isdisjoint(feature.stack_fields):
         return True
     spec, stored = request.spec, request.stored
+    if feature is _NEWER_SPELLINGS:  # an older leader would store them as they are
+        return spec is not None and normalize_labels(spec, [stored] if stored else []) is not spec
     if spec is None or not _is_in_spec(feature, spec):
         return False
     # An older release may have stored the labels. Such a service must remain scalable.
@@ -297,7 +271,10 @@ def _is_in_spec(feature: Feature, spec: Spec) -> bool:
         and fnmatchcase(spec.Driver.Name, feature.driver)
     ):
         return True
-    return isinstance(spec, feature.spec_types) and bool(_labels(feature, spec))
+    values = [*_labels(feature, spec).values()]
+    # The swarm's labels cannot be removed, only emptied.
+    is_set = any(values) if isinstance(spec, SwarmSpec) else bool(values)
+    return is_set and SCOPE_BY_SPEC_TYPE[type(spec)] in feature.scopes
 
 
 def _labels(feature: Feature, spec: Spec) -> dict[str, str]:

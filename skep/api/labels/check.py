@@ -1,4 +1,4 @@
-"""The registry of `skep.*` labels and their scopes, and detection of mistyped labels."""
+"""Validate an object's labels against the table: their names, places, values and needs."""
 
 from __future__ import annotations
 
@@ -6,172 +6,45 @@ import difflib
 import json
 import re
 from collections.abc import Mapping, Sequence
-from typing import Final
+from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
 
-from msgspec import Struct
+from msgspec.structs import replace
 
+from skep.api.cluster_errors import InvalidSpec
 from skep.api.compatibility import MISTYPED_LABELS, NEWEST_LEVEL, CompatibilityLevel
 from skep.api.errors import InvalidArgument
-from skep.api.labels.row import LabelScope
+from skep.api.labels.registry import LABELS, find_label
+from skep.api.labels.row import PREFIX, Label, Labels, LabelScope, Need
+from skep.api.labels.table.rollouts import ROLLOUT_CHECK, ROLLOUT_STRATEGY
+from skep.api.labels.value_types import AUTO
+from skep.api.types.configs import ConfigSpec
 from skep.api.types.networks import NetworkCreateRequest
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.swarm import SwarmSpec
 
+Spec: TypeAlias = ServiceSpec | SecretSpec | ConfigSpec | SwarmSpec
+SpecT = TypeVar("SpecT", bound=Spec)
 
-class Label(Struct, frozen=True):
-    """A label that Skep reads.
-
-    is_switch: the label is either `auto` (enabled) or `off`.
-    is_internal: Skep sets the label itself.
-    """
-
-    scopes: tuple[LabelScope, ...] = (LabelScope.SERVICE,)
-    is_switch: bool = False
-    is_internal: bool = False
-
-
-_CHECK_PREFIX: Final = "skep.rollout.check."
-# The labels under these prefixes end with a name that the user chooses.
-_NAME_PREFIXES: Final = (_CHECK_PREFIX, "skep.secrets.env.", "skep.vault.param.")
-
-LABELS: Final[Mapping[str, Label]] = {
-    "skep.acme.ca": Label((LabelScope.SWARM,)),
-    "skep.acme.directory": Label((LabelScope.SWARM,)),
-    "skep.acme.email": Label((LabelScope.SWARM,)),
-    "skep.claim": Label((LabelScope.VOLUME,), is_internal=True),
-    "skep.autoscale.cpu": Label(),
-    "skep.autoscale.down-window": Label(),
-    "skep.autoscale.fallback": Label(),
-    "skep.autoscale.max": Label(),
-    "skep.autoscale.memory": Label(),
-    "skep.autoscale.min": Label(),
-    "skep.autoscale.paused": Label(),
-    "skep.autoscale.prometheus": Label(),
-    "skep.autoscale.prometheus.secret": Label(),
-    "skep.autoscale.query": Label(),
-    "skep.autoscale.query.target": Label(),
-    "skep.autoscale.requests": Label(),
-    "skep.autoscale.tolerance": Label(),
-    "skep.autoscale.up-window": Label(),
-    "skep.autoscale.warm-up": Label(),
-    "skep.depends_on": Label(),
-    "skep.dns.early": Label(is_switch=True),
-    "skep.drain.order": Label(),
-    "skep.expires": Label((LabelScope.SECRET,)),
-    "skep.generate": Label((LabelScope.SECRET,)),
-    "skep.generate.length": Label((LabelScope.SECRET,)),
-    "skep.generate.renew": Label((LabelScope.SECRET,)),
-    "skep.generate.timezone": Label((LabelScope.SECRET,)),
-    "skep.host.device-cgroup-rules": Label(),
-    "skep.host.devices": Label(),
-    "skep.host.gpus": Label(),
-    "skep.host.namespaces": Label(),
-    "skep.host.privileged": Label(),
-    "skep.host.security-opt": Label(),
-    "skep.http.certificate": Label(),
-    "skep.http.drain": Label(),
-    "skep.http.host": Label(),
-    "skep.http.port": Label(),
-    "skep.http.preview-host": Label(),
-    "skep.http.protocol": Label(),
-    "skep.http.retry": Label(),
-    "skep.http.trusted-proxies": Label(),
-    "skep.identity.audience": Label(),
-    "skep.identity.file": Label(),
-    "skep.identity.lifetime": Label(),
-    "skep.identity.issuer": Label((LabelScope.SWARM,)),
-    "skep.identity.key-rotation": Label((LabelScope.SWARM,)),
-    "skep.ingress.health-port": Label(),
-    "skep.ingress.policy": Label(),
-    "skep.keep-versions": Label((LabelScope.SECRET, LabelScope.SWARM)),
-    "skep.max-unavailable": Label(),
-    "skep.may-exit": Label(is_switch=True),
-    "skep.overlay.key-rotation": Label((LabelScope.SWARM,)),
-    "skep.overlay.port": Label((LabelScope.NETWORK_OPTIONS,)),
-    "skep.publish.address": Label(),
-    "skep.join-token.ttl": Label((LabelScope.SWARM,)),
-    "skep.rebalance": Label((LabelScope.SERVICE, LabelScope.SWARM), is_switch=True),
-    "skep.replaced-at": Label((LabelScope.NODE,), is_internal=True),
-    "skep.rollout.bake": Label(),
-    f"{_CHECK_PREFIX}NAME": Label(),
-    "skep.rollout.compare": Label(),
-    "skep.rollout.cookie": Label(),
-    "skep.rollout.deadline": Label(),
-    "skep.rollout.header": Label(),
-    "skep.rollout.interval": Label(),
-    "skep.rollout.max-errors": Label(),
-    "skep.rollout.max-failed-checks": Label(),
-    "skep.rollout.max-failed-connections": Label(),
-    "skep.rollout.max-latency": Label(),
-    "skep.rollout.min-requests": Label(),
-    "skep.rollout.notify": Label((LabelScope.SERVICE, LabelScope.SWARM)),
-    "skep.rollout.notify.format": Label((LabelScope.SERVICE, LabelScope.SWARM)),
-    "skep.rollout.notify.secret": Label((LabelScope.SERVICE, LabelScope.SWARM)),
-    "skep.rollout.on-fail": Label(),
-    "skep.rollout.prometheus": Label(),
-    "skep.rollout.prometheus.secret": Label(),
-    "skep.rollout.replicas": Label(),
-    "skep.rollout.resume": Label(),
-    "skep.rollout.smoke": Label(),
-    "skep.rollout.steps": Label(),
-    "skep.rollout.sticky": Label(),
-    "skep.rollout.strategy": Label(),
-    "skep.rollout.warm-up": Label(),
-    "skep.rollout.webhook": Label(),
-    "skep.rollout.webhook.secret": Label(),
-    "skep.rotate": Label((LabelScope.SECRET,), is_switch=True),
-    "skep.schedule": Label(),
-    "skep.schedule.missed": Label(),
-    "skep.schedule.overlap": Label(),
-    "skep.schedule.timezone": Label(),
-    "skep.secrets.change-mode": Label(),
-    "skep.secrets.change-signal": Label(),
-    "skep.secrets.env.NAME": Label(),
-    "skep.secrets.env-file": Label(),
-    "skep.socket.path": Label(),
-    "skep.socket.role": Label(),
-    "skep.socket.scope": Label(),
-    "skep.stateful": Label(),
-    "skep.stop-delay": Label(),
-    "skep.vault.address": Label((LabelScope.SWARM,)),
-    "skep.vault.auth-path": Label((LabelScope.SWARM,)),
-    "skep.vault.ca": Label((LabelScope.SWARM,)),
-    "skep.vault.field": Label((LabelScope.SECRET,)),
-    "skep.vault.grace": Label((LabelScope.SECRET,)),
-    "skep.vault.interval": Label((LabelScope.SECRET,)),
-    "skep.vault.mode": Label((LabelScope.SECRET,)),
-    "skep.vault.namespace": Label((LabelScope.SWARM,)),
-    "skep.vault.param.NAME": Label((LabelScope.SECRET,)),
-    "skep.vault.path": Label((LabelScope.SECRET,)),
-    "skep.vault.role": Label((LabelScope.SECRET, LabelScope.SWARM)),
-    "skep.vault.sync-role": Label((LabelScope.SWARM,)),
-    "skep.vault.template": Label((LabelScope.SECRET,)),
-    "skep.volume": Label((LabelScope.VOLUME,)),
-    "skep.version-of": Label((LabelScope.SECRET,), is_internal=True),
+SCOPE_BY_SPEC_TYPE: Final[Mapping[type[Spec], LabelScope]] = {
+    ServiceSpec: LabelScope.SERVICE,
+    SecretSpec: LabelScope.SECRET,
+    ConfigSpec: LabelScope.SECRET,
+    SwarmSpec: LabelScope.SWARM,
 }
-
 # An unknown label under one of these prefixes is always rejected.
-_RESERVED_PREFIXES: Final = (
-    "skep.acme.",
-    "skep.autoscale.",
-    "skep.generate.",
-    "skep.host.",
-    "skep.http.",
-    "skep.rollout.",
-    "skep.schedule.",
-    "skep.secrets.",
-    "skep.socket.",
-    "skep.vault.",
-)
-_OFF_VALUES: Final = frozenset(
-    {"off", "false", "no", "0", "never", "none", "manual", "disabled", ""}
-)
+_RESERVED_PREFIXES: Final = sorted({label.topic.prefix for label in LABELS.values()} - {""})
 _PREFIX: Final = re.compile(r"""[\s"']{0,8}skep(?P<separator>[._-])""", re.IGNORECASE)
 _SEPARATORS: Final = re.compile(r"""[\s"'._-]+""")
 # Managers index all labels of an object without yielding to the event loop, so limit their number.
 COUNT_LIMIT: Final = 5000
 _UNINDEXED_SCOPES: Final = (LabelScope.CONTAINER, LabelScope.VOLUME, LabelScope.NETWORK_OPTIONS)
+# All releases accept any value on the other objects, so an invalid one only causes a warning.
+_STRICT_SCOPES: Final = (LabelScope.SERVICE, LabelScope.SECRET, LabelScope.SWARM)
 _MAX_QUOTED_LENGTH: Final = 100
 _MAX_COMPARED_LENGTH: Final = 48
 _MAX_WARNINGS: Final = 20
+_MAX_GUESSES: Final = 3
 _TYPO_SIMILARITY: Final = 0.85
 _HINT_SIMILARITY: Final = 0.7
 
@@ -180,10 +53,63 @@ class MistypedLabel(InvalidArgument):
     """A label is clearly intended for Skep, but would have no effect."""
 
 
+class _Labelled(NamedTuple):
+    """The labels of an object, and its spec if it is a service."""
+
+    labels: Labels
+    service: ServiceSpec | None = None
+
+    def meets(self, need: Need) -> bool:
+        return bool(
+            need.is_met(self.labels) and (not self.service or need.is_met_by_service(self.service))
+        )
+
+
+def normalize_labels(spec: SpecT, stored: Sequence[SpecT] = ()) -> SpecT:
+    """Return a spec whose new label values have a spelling that every release reads.
+
+    A value that is `stored` already stays as it is, so that it keeps its meaning.
+    """
+    changes = {
+        key: normalized
+        for key, text in spec.Labels.items()
+        if (label := LABELS.get(key))
+        and SCOPE_BY_SPEC_TYPE[type(spec)] in label.scopes
+        and all(old.Labels.get(key) != text for old in stored)
+        and (normalized := label.normalize(text)) != text
+    }
+    return replace(spec, Labels=spec.Labels | changes) if changes else spec
+
+
 def check_labels(
-    labels: Mapping[str, str],
+    labels: Labels,
     scope: LabelScope,
-    stored: Sequence[Mapping[str, str]] = (),
+    stored: Sequence[Labels] = (),
+    *,
+    level: CompatibilityLevel = NEWEST_LEVEL,
+) -> list[str]:
+    """Validate an object's normalized labels; return a warning for each that has no effect.
+
+    stored: the object's current and earlier labels. Their faults are warnings, to allow updates.
+    Errors:  those of `check_names`; InvalidSpec for an invalid value or an unmet requirement.
+    """
+    warnings = check_names(labels, scope, stored, level=level)
+    return warnings + _check_values(_Labelled(labels), scope, [*map(_Labelled, stored)])
+
+
+def check_service(
+    spec: ServiceSpec, stored: Sequence[ServiceSpec], level: CompatibilityLevel = NEWEST_LEVEL
+) -> list[str]:
+    """Like `check_labels`, but also check what the labels need from the rest of a service."""
+    scope, old = LabelScope.SERVICE, [_Labelled(old.Labels, old) for old in stored]
+    warnings = check_names(spec.Labels, scope, [labels for labels, _ in old], level=level)
+    return warnings + _check_values(_Labelled(spec.Labels, spec), scope, old)
+
+
+def check_names(
+    labels: Labels,
+    scope: LabelScope,
+    stored: Sequence[Labels] = (),
     *,
     level: CompatibilityLevel = NEWEST_LEVEL,
 ) -> list[str]:
@@ -204,7 +130,7 @@ def check_labels(
     warnings = []
     for key in suspects[:_MAX_WARNINGS]:
         hint, is_mistake = _diagnose(key, scope)
-        message = f"label {json.dumps(key[:_MAX_QUOTED_LENGTH])} has no effect: {hint}"
+        message = _describe_no_effect(key, hint)
         if is_mistake and key not in unchanged and not MISTYPED_LABELS.is_withheld_at(level):
             raise MistypedLabel(message)
         if hint:
@@ -223,21 +149,61 @@ def check_network_labels(
     return "; ".join(warnings)
 
 
-def to_registry_key(key: str) -> str:
-    """Return a label's key in `LABELS`, which has NAME for a part that the user chooses."""
-    return next((f"{prefix}NAME" for prefix in _NAME_PREFIXES if key.startswith(prefix)), key)
+def _check_values(new: _Labelled, scope: LabelScope, stored: Sequence[_Labelled]) -> list[str]:
+    warnings = []
+    for key in new.labels:
+        row = find_label(key) if key.startswith(PREFIX) else None
+        if row is not None and _has_effect(key, new.labels[key], scope):
+            try:
+                warnings.append(_check_value(row.bind(key), new, stored))
+            except InvalidSpec as error:
+                if scope in _STRICT_SCOPES:
+                    raise
+                warnings.append(error.reason)
+    return [*filter(None, warnings)]
+
+
+def _check_value(label: Label[Any], new: _Labelled, stored: Sequence[_Labelled]) -> str:
+    """Return the warning about one label, or "". Errors: InvalidSpec."""
+    if not label.is_set(new.labels):
+        return ""
+    text = new.labels[label.name]
+    is_unchanged = any(old.labels.get(label.name) == text for old in stored)
+    try:
+        value = label.parse_text(text)
+    except InvalidSpec as error:
+        if not is_unchanged:
+            raise
+        return error.reason
+    for need in label.needs:
+        if new.meets(need):
+            continue
+        if need.is_required:
+            fault = label.error(f"it needs {need.text}")
+            was_unmet = any(label.is_set(old.labels) and not old.meets(need) for old in stored)
+            if not was_unmet and not (need.may_lapse and is_unchanged):
+                raise fault
+            return fault.reason
+        if value is not None and value is not False:  # a label that is off needs nothing
+            return _describe_no_effect(label.name, f"it needs {need.text}")
+    return ""
+
+
+def _describe_no_effect(key: str, reason: str) -> str:
+    return f"label {json.dumps(key[:_MAX_QUOTED_LENGTH])} has no effect: {reason}"
 
 
 def _has_effect(key: str, value: str, scope: LabelScope) -> bool:
-    label = LABELS.get(to_registry_key(key))
+    """Return whether Skep reads a label here. An `AUTO` switch with another value is a typo."""
+    label = find_label(key)
     if label is None or scope not in label.scopes:
         return False
-    return not label.is_switch or value == "auto" or value.lower() in _OFF_VALUES
+    return label.type is not AUTO or label.find({key: value}) is not None
 
 
 def _diagnose(key: str, scope: LabelScope) -> tuple[str, bool]:
     """Return a hint for an ineffective label ("" for none), and whether to reject the label."""
-    if label := LABELS.get(to_registry_key(key)):
+    if label := find_label(key):
         if scope in label.scopes:
             return "write the value auto or off", True
         return f"Skep reads it only on {' or '.join(label.scopes)}", not label.is_internal
@@ -252,16 +218,29 @@ def _diagnose_unknown(key: str, scope: LabelScope) -> tuple[str, bool]:
         return f"write {name}{scope_hint}", True
     for reserved_prefix in _RESERVED_PREFIXES:
         if key.lower().startswith(reserved_prefix):
-            valid_labels = ", ".join(label for label in LABELS if label.startswith(reserved_prefix))
+            valid_labels = ", ".join(sorted(n for n in LABELS if n.startswith(reserved_prefix)))
             return f"the labels of this kind are {valid_labels}", True
     prefix = _PREFIX.match(key)
     if prefix is None or prefix["separator"] != ".":
         return "", False  # a label such as `skep-demo` is not meant for Skep
-    if similarity >= _HINT_SIMILARITY:
-        # Clients show no warnings for secrets or the swarm, so reject the label instead.
-        is_rejected = scope in scopes and scope is not LabelScope.SERVICE
-        return f"Skep has no such label; did you mean {name}{scope_hint}?", is_rejected
-    return "Skep has no such label", False
+    is_similar = similarity >= _HINT_SIMILARITY
+    guess = _guess_labels(key, scope) or (f"{name}{scope_hint}" if is_similar else "")
+    # Clients show no warnings for secrets or the swarm, so reject the label instead.
+    is_rejected = is_similar and scope in scopes and scope is not LabelScope.SERVICE
+    return "Skep has no such label" + (f"; did you mean {guess}?" if guess else ""), is_rejected
+
+
+def _guess_labels(key: str, scope: LabelScope) -> str:
+    """Name the labels that have a key's last word as theirs, or as a strategy; "" if none do."""
+    word = key.lower().rpartition(".")[2].replace("_", "-")
+    if scope is LabelScope.SERVICE and word in ROLLOUT_STRATEGY.type.words:
+        return f"{ROLLOUT_STRATEGY}={word}"
+    names = [
+        name
+        for name, label in LABELS.items()
+        if name.endswith(f".{word}") and scope in label.scopes and not label.is_internal
+    ]
+    return " or ".join(names[:_MAX_GUESSES])
 
 
 def _find_closest_label(key: str) -> tuple[str, float]:
@@ -269,7 +248,7 @@ def _find_closest_label(key: str) -> tuple[str, float]:
     key_parts = _SEPARATORS.split(key.lower().strip(" \t\"'"))[1:]
 
     def similarity(name: str) -> float:
-        is_check = name.startswith(_CHECK_PREFIX)
+        is_check = name.startswith(ROLLOUT_CHECK.prefix)
         if is_check and "check" not in "".join(key_parts[1:2]):
             return 0.0
         name_parts = _SEPARATORS.split(name)[1:]
@@ -278,6 +257,6 @@ def _find_closest_label(key: str) -> tuple[str, float]:
             None, "".join(key_parts[:count]), "".join(name_parts[:count])
         ).ratio()
 
-    scores = {name: similarity(name) for name, label in LABELS.items() if not label.is_internal}
+    scores = {name: similarity(name) for name in sorted(LABELS) if not LABELS[name].is_internal}
     closest = max(scores, key=scores.__getitem__)
     return closest, scores[closest]

@@ -20,6 +20,6 @@ def check_and_log_labels(
     *,
     level: CompatibilityLevel = NEWEST_LEVEL,
 ) -> None:
-    """Log the warnings of `check_labels`. Errors: MistypedLabel."""
+    """Log the warnings of `check_labels`. Errors: InvalidArgument."""
     for warning in check_labels(labels, scope, stored, level=level):
         log.warning("label.without_effect", reason=warning)

@@ -8,6 +8,7 @@ from functools import cached_property
 from typing import Any, Final, Generic, Literal, TypeAlias, TypeVar
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.value_types import ValueType
@@ -66,12 +67,14 @@ class Need(Struct, frozen=True):
     is_met:             tests the labels of the same object.
     is_met_by_service:  tests the rest of a service's spec.
     is_required:        without it, the label is refused; otherwise it causes a warning.
+    may_lapse:          it is required only when the label is set, and not in later updates.
     """
 
     text: str
     is_met: Callable[[Labels], object] = lambda _: True
     is_met_by_service: Callable[[ServiceSpec], object] = lambda _: True
     is_required: bool = True
+    may_lapse: bool = False
 
 
 class Label(Struct, Generic[T], frozen=True, kw_only=True, eq=False, dict=True):
@@ -178,6 +181,10 @@ class Label(Struct, Generic[T], frozen=True, kw_only=True, eq=False, dict=True):
         """Return the values of a label that ends with `NAME` as written, by that name."""
         prefix = self.prefix
         return {key[len(prefix) :]: text for key, text in labels.items() if key.startswith(prefix)}
+
+    def bind(self, key: str) -> Label[T]:
+        """Return the row under a label's full name, with the user's choice in place of `NAME`."""
+        return self if key == self.name else replace(self, name=key)
 
     def normalize(self, text: str) -> str:
         """Return a value in a spelling that every release reads. Other values stay as they are."""

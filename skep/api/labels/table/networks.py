@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from skep.api.addresses import parse_cidr
 from skep.api.labels.row import Access, Label, LabelScope, Need, Topic
+from skep.api.labels.table.http import HTTP_HOST, HTTP_PREVIEW_HOST
 from skep.api.labels.value_types import (
     AUTO,
     MAX_PORT,
@@ -77,14 +78,15 @@ def _convert_to_one_unit(text: str) -> str:
     return ""
 
 
-def _has_ingress_port(spec: ServiceSpec) -> bool:
+def _may_be_on_ingress(spec: ServiceSpec) -> bool:
     ports = spec.EndpointSpec.Ports if spec.EndpointSpec else []
-    return any(port.PublishMode != PublishMode.HOST for port in ports)
+    has_hosts = HTTP_HOST.is_set(spec.Labels) or HTTP_PREVIEW_HOST.is_set(spec.Labels)
+    return has_hosts or any(port.PublishMode != PublishMode.HOST for port in ports)
 
 
-_NEEDS_INGRESS_PORT: Final = Need(
-    "a port that is published through the routing mesh (--publish)",
-    is_met_by_service=_has_ingress_port,
+_NEEDS_INGRESS: Final = Need(
+    f"a port that is published through the routing mesh (--publish), or {HTTP_HOST}",
+    is_met_by_service=_may_be_on_ingress,
     is_required=False,
 )
 INGRESS_POLICY: Final = Label(
@@ -94,7 +96,7 @@ INGRESS_POLICY: Final = Label(
     since="0.1.0",
     access=Access.USER,
     default="cluster",
-    needs=(_NEEDS_INGRESS_PORT,),
+    needs=(_NEEDS_INGRESS,),
     may_be_empty=True,
     is_raw=True,
     help="With `local`, each node forwards only to its own tasks, which then see their clients' "
@@ -106,6 +108,7 @@ INGRESS_HEALTH_PORT: Final = Label(
     topic=PUBLISHED_PORTS,
     since="0.1.0",
     access=Access.USER,
+    needs=(_NEEDS_INGRESS,),
     may_be_empty=True,
     is_raw=True,
     help="A port on which every node tells load balancers over HTTP whether it can take the "

@@ -174,6 +174,18 @@ ROLLOUT_STRATEGY: Final = Label(
     "switches the other labels of rollouts off.",
 )
 _NEEDS_STRATEGY: Final = needs_label(ROLLOUT_STRATEGY, "canary or blue-green")
+
+
+def _unless_rolling(need: Need) -> Need:
+    """Waive a need under an explicit `rolling`, which switches the other labels off."""
+    return replace(
+        need,
+        is_met=lambda labels: (
+            need.is_met(labels) or ROLLOUT_STRATEGY.find(labels) is Strategy.ROLLING
+        ),
+    )
+
+
 # Releases 0.3.0 and 0.4.0 accept the labels of requests without a strategy, so it is not required.
 _NEEDS_ROUTED_ROLLOUT: Final = (
     needs_label(HTTP_TARGET_PORT, "so that the gateway sees the requests"),
@@ -366,7 +378,9 @@ ROLLOUT_PROMETHEUS: Final = Label(
     is_sensitive=True,
     help="The address of a Prometheus server that the managers can reach.",
 )
-_NEEDS_PROMETHEUS: Final[Need] = needs_label(ROLLOUT_PROMETHEUS, "the server's address")
+_NEEDS_PROMETHEUS: Final[Need] = _unless_rolling(
+    needs_label(ROLLOUT_PROMETHEUS, "the server's address")
+)
 ROLLOUT_PROMETHEUS_SECRET: Final = Label(
     name="skep.rollout.prometheus.secret",
     type=SECRET_NAME,
@@ -401,7 +415,7 @@ ROLLOUT_WEBHOOK_SECRET: Final = Label(
     topic=ROLLOUTS,
     since="0.3.0",
     access=Access.REQUESTS,
-    needs=(_NEEDS_STRATEGY, needs_label(ROLLOUT_WEBHOOK, "the server's address")),
+    needs=(_NEEDS_STRATEGY, _unless_rolling(needs_label(ROLLOUT_WEBHOOK, "the server's address"))),
     help="A secret with credentials or a CA for the webhook.",
 )
 ROLLOUT_MAX_FAILED_CHECKS: Final = Label(

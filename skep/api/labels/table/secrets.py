@@ -213,7 +213,11 @@ CHANGE_SIGNAL: Final = Label(
     access=Access.USER,
     default="SIGHUP",
     needs=(
-        Need(f"{CHANGE_MODE}=signal", lambda labels: CHANGE_MODE.read(labels) is ChangeMode.SIGNAL),
+        Need(
+            f"{CHANGE_MODE}=signal",
+            lambda labels: CHANGE_MODE.read(labels) is ChangeMode.SIGNAL,
+            may_lapse=True,
+        ),
     ),
     replaces_tasks=True,
     help="The signal that a task gets after its files have changed.",

@@ -21,6 +21,7 @@ from skep.api.labels.value_types import (
 )
 from skep.api.types.claims import VolumeUse
 from skep.api.types.services import UpdateOrder
+from skep.api.types.tasks import RestartCondition
 
 SCHEDULES: Final = Topic("scheduled jobs", "services.md#jobs", "skep.schedule.")
 DEPENDENCIES: Final = Topic("dependencies between services", "services.md#dependencies")
@@ -170,6 +171,16 @@ MAY_EXIT: Final = Label(
     since="0.4.0",
     access=Access.USER,
     default="off",
+    needs=(
+        Need(
+            "the restart condition none or on-failure",
+            is_met_by_service=lambda spec: (
+                (policy := spec.TaskTemplate.RestartPolicy)
+                and policy.Condition in (RestartCondition.NONE, RestartCondition.ON_FAILURE)
+            ),
+            is_required=False,
+        ),
+    ),
     is_raw=True,
     help="A task that exits with 0, and that its restart policy does not restart, has done its "
     "work, as under Compose.",

@@ -5,12 +5,11 @@ from msgspec.structs import fields
 
 from manager.access.admission.core.contents import CONTENT_RULES
 from manager.access.admission.core.fields import RULES, list_service_requirements
-from manager.access.admission.core.labels import HARMLESS_LABELS, PRIVILEGE_LABELS, REQUEST_LABELS
 from manager.access.admission.core.networks import NETWORK_SPEC_RULES
 from manager.state.core.service_spec import with_defaults
 from skep.api.access.rights import Requirement
 from skep.api.labels.check import LABELS
-from skep.api.labels.row import LabelScope
+from skep.api.labels.row import Access, LabelScope
 from skep.api.types.access import Entitlement
 from skep.api.types.cluster_networks import NetworkSpec
 from skep.api.types.configs import ConfigSpec
@@ -48,7 +47,7 @@ def test_every_label_that_users_set_has_a_decision():
     settable = {
         k for k, label in LABELS.items() if scopes & {*label.scopes} and not label.is_internal
     }
-    assert settable == HARMLESS_LABELS | REQUEST_LABELS | PRIVILEGE_LABELS
+    assert settable == {k for k, label in LABELS.items() if label.access is not Access.ADMIN}
 
 
 def test_entitled_fields_are_refused_at_create_and_update(teams):
