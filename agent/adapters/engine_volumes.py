@@ -5,7 +5,7 @@ from __future__ import annotations
 from engine.core.volume import ANONYMOUS_LABEL
 from engine.volumes.record import VolumeRecord
 from engine.volumes.store import VolumeStore
-from skep.api.types.claims import CLAIM_LABEL
+from skep.api.labels.table.services import VOLUME_CLAIM
 from skep.api.types.node_volumes import MAX_TEXT_LENGTH, ReportedVolume, classify_storage
 
 
@@ -16,7 +16,7 @@ def list_named_volumes(store: VolumeStore) -> list[ReportedVolume]:
     """
 
     def rank(record: VolumeRecord) -> tuple[bool, bool, str]:
-        is_of_service = bool(record.stack) or CLAIM_LABEL in (record.labels or {})
+        is_of_service = bool(record.stack) or VOLUME_CLAIM.name in (record.labels or {})
         return not is_of_service, not store.references(record.name), record.created
 
     return [

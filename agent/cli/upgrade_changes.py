@@ -20,6 +20,9 @@ from skep.api.compatibility import (
 )
 from skep.api.labels.check import check_names
 from skep.api.labels.row import LabelScope
+from skep.api.labels.table.http import HTTP_RETRY, HTTP_TARGET_PORT
+from skep.api.labels.table.rollouts import ROLLOUT_STRATEGY
+from skep.api.labels.table.services import SCHEDULE
 from skep.api.types.services import Service, ServiceSpec
 
 _MAX_NAMES = 10
@@ -42,7 +45,7 @@ class LevelInfo(Struct, frozen=True, kw_only=True):
 
 
 def _has_rollouts(spec: ServiceSpec) -> bool:
-    return "skep.rollout.strategy" in spec.Labels
+    return ROLLOUT_STRATEGY.is_set(spec.Labels)
 
 
 def _has_file_of_mode_zero(spec: ServiceSpec) -> bool:
@@ -93,10 +96,10 @@ _IS_AFFECTED: Mapping[BehaviorChange, Callable[[ServiceSpec], bool]] = {
         get_stop_delay_ns(spec) != get_stop_delay_ns(spec, has_default=False)
     ),
     changes.HTTP_RETRIES: lambda spec: (
-        "skep.http.port" in spec.Labels and "skep.http.retry" not in spec.Labels
+        HTTP_TARGET_PORT.is_set(spec.Labels) and not HTTP_RETRY.is_set(spec.Labels)
     ),
     changes.DOCKER_SOCKET: _mounts_docker_socket,
-    changes.FORCED_RUNS: lambda spec: "skep.schedule" in spec.Labels,
+    changes.FORCED_RUNS: lambda spec: SCHEDULE.is_set(spec.Labels),
 }
 
 

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from skep.api.errors import Forbidden
 from skep.api.labels import host_access
 from skep.api.labels.host_access import HostAccess
-from skep.api.labels.values import label_error
+from skep.api.labels.table.privileges import DEVICE, HOST_DEVICES, RESERVED_DEVICES
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.containers import DeviceMapping, DeviceRequest, HostConfig
 from skep.api.types.resources import GenericResource
@@ -60,14 +60,13 @@ def with_host_access(
 
 def _list_devices(access: HostAccess, resources: Sequence[GenericResource]) -> Iterator[str]:
     """Yield the label's devices, with those that the task has reserved in place of `reserved`."""
-    yield from (device for device in access.devices if device != host_access.RESERVED)
-    if host_access.RESERVED not in access.devices:
+    yield from (device for device in access.devices if device != RESERVED_DEVICES)
+    if RESERVED_DEVICES not in access.devices:
         return
     names = (item.NamedResourceSpec.Value for item in resources if item.NamedResourceSpec)
-    reserved = [name for name in names if host_access.DEVICE.fullmatch(name)]
+    reserved = [name for name in names if DEVICE.fullmatch(name)]
     if not reserved:
-        raise label_error(
-            host_access.DEVICES,
+        raise HOST_DEVICES.error(
             "none of the reserved resources names a device: write this node's "
             "node-generic-resources as KIND=VENDOR/CLASS=NAME or KIND=/dev/NAME",
         )

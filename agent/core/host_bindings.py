@@ -9,7 +9,8 @@ from msgspec.structs import replace
 
 from agent.core.addresses import Address
 from skep.api.errors import InvalidArgument
-from skep.api.labels.publish_address import LABEL, Subnet, get_subnets
+from skep.api.labels.publish_address import get_subnets
+from skep.api.labels.table.networks import PUBLISH_ADDRESS, Subnet
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.cluster_networks import PublishMode
 from skep.api.types.networks import PortBinding
@@ -57,7 +58,7 @@ def resolve_subnets(
             subnets = ", ".join(binding.HostIp for binding in entries)
             raise InvalidArgument(
                 f"cannot publish the port {target}: this node has no address in {subnets} "
-                f"(label {LABEL})"
+                f"(label {PUBLISH_ADDRESS})"
             )
     return resolved
 

@@ -5,14 +5,14 @@ from __future__ import annotations
 from skep.api.access.principal import STACK_SCOPE_PREFIX, Principal, PrincipalKind
 from skep.api.labels import limited_socket
 from skep.api.labels.limited_socket import LimitedSocket
-from skep.api.labels.values import label_error
+from skep.api.labels.table.privileges import SOCKET_SCOPE
 from skep.api.types.assignments import AssignedTask
 
 
 def build_principal(task: AssignedTask, socket: LimitedSocket) -> Principal:
     """Return the sender of all requests on a task's socket. Errors: InvalidSpec."""
     if not (socket.scope or task.Owner):
-        raise label_error(limited_socket.SCOPE, limited_socket.NO_OWN_SCOPE)
+        raise SOCKET_SCOPE.error(limited_socket.NO_OWN_SCOPE)
     return Principal(
         PrincipalKind.SERVICE,
         task.ServiceName,

@@ -17,13 +17,13 @@ from agent.core.privileges import build_security_options
 from agent.core.socket_grant import build_socket_labels
 from skep.api.container_templates import TemplateContext, expand_container
 from skep.api.errors import InvalidArgument, NoSuchNetwork, Unsupported
-from skep.api.labels.compose import EARLY_NAMES, is_on
+from skep.api.labels.table.http import HTTP_TARGET_PORT
+from skep.api.labels.table.networks import EARLY_NAMES
 from skep.api.templates.limits import Budget
 from skep.api.types.assignments import AssignedTask, Confinement
 from skep.api.types.cluster_networks import ClusterNetwork, PortConfig
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.containers import ContainerCreateRequest, HostConfig, LogConfig, Mount
-from skep.api.types.gateway import PORT_LABEL
 from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings, NetworkingConfig
 from skep.api.types.resources import GenericResource, ResourceRequirements
 from skep.api.types.runs import ONE_OFF_LABEL
@@ -140,7 +140,9 @@ def build_template_context(task: AssignedTask, node: TemplateNodeInfo) -> Templa
 
 def get_http_port(task: AssignedTask) -> int:
     """Return the port to which the gateway or a proxy sends a task's requests; 0 for none."""
-    label = task.ServiceLabels.get(PORT_LABEL) or task.ServiceLabels.get(READY_PORT_LABEL, "")
+    label = task.ServiceLabels.get(HTTP_TARGET_PORT.name) or task.ServiceLabels.get(
+        READY_PORT_LABEL, ""
+    )
     digits = re.search("[0-9]{1,5}", label)  # the label may have quotes, or end with `/tcp`
     return int(digits[0]) if digits else 0
 
@@ -205,7 +207,7 @@ def _list_own_hosts(task: AssignedTask, spec: ContainerSpec) -> list[str]:
 
     A program can then listen on its name, and its health check never tests another task.
     """
-    if not is_on(task.ServiceLabels, EARLY_NAMES):
+    if not EARLY_NAMES.read(task.ServiceLabels):
         return []
     addresses = {network.NetworkID: network.Addresses for network in task.Networks}
     taken = {name for line in spec.Hosts for name in line.split()[1:]}

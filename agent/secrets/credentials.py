@@ -20,7 +20,8 @@ from agent.secrets.leases.task_leases import TaskLeases, VaultPool, revoke_all
 from agent.secrets.notices import TaskNotices
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import Internal, SkepError
-from skep.api.labels.identity_token import AUDIENCE, parse_token_settings
+from skep.api.labels.identity_token import parse_token_settings
+from skep.api.labels.table.privileges import IDENTITY_AUDIENCE
 from skep.api.types.assignments import AssignedSecret, AssignedTask
 from skep.api.types.tasks import TaskState, TaskStatus
 from skep.process.backoff import RandomSource
@@ -163,7 +164,7 @@ class TaskCredentials:
         return holder.leases
 
     def _open_token_file(self, task: AssignedTask) -> TokenFile | None:
-        if AUDIENCE not in task.ServiceLabels:
+        if not IDENTITY_AUDIENCE.is_set(task.ServiceLabels):
             return None
         holder = self._open_holder(task.ID)
         if holder.token_file is None and (settings := parse_token_settings(task.ServiceLabels)):

@@ -10,7 +10,8 @@ from agent.ports.dispatcher import DispatcherClient, IdentityToken
 from agent.secrets.env import IDENTITY_SUFFIX, CredentialsEnv
 from agent.secrets.notices import TEMPORARY_ERRORS, TaskNotices
 from skep.api.errors import Unavailable
-from skep.api.labels.identity_token import TOKEN_DIR, TokenSettings
+from skep.api.labels.identity_token import TokenSettings
+from skep.api.labels.table.privileges import TOKEN_DIR
 from skep.process.clock import Clock
 from skep.process.notifier import Notifier
 from skep.process.tasks import race, wait_first

@@ -7,9 +7,9 @@ from msgspec.structs import replace
 from agent.core.task_to_container import TaskContainer
 from agent.ports.executor import Executor
 from skep.api.errors import NotFound
+from skep.api.labels.table.services import VOLUME_CLAIM
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.claims import (
-    CLAIM_LABEL,
     CLAIMED_VOLUMES_LABEL,
     CLAIMS_LABEL,
     KEEPS_UNNAMED_LABEL,
@@ -62,7 +62,7 @@ async def label_claimed_volumes(
     """Label the claimed volumes of a task's container, so that a prune keeps them."""
     for source, claim in _find_claim_names(task, container).items():
         if not source.startswith("/"):
-            await executor.label_volume(source, {CLAIM_LABEL: claim})
+            await executor.label_volume(source, {VOLUME_CLAIM.name: claim})
 
 
 def _find_claim_names(task: AssignedTask, container: TaskContainer) -> dict[str, str]:

@@ -27,11 +27,12 @@ from agent.tasks.claimed_volumes import (
 from agent.tasks.cluster_volumes import LazyNodeVolumes
 from skep.api.errors import NotFound, SkepError
 from skep.api.labels.change_mode import is_reloadable
-from skep.api.labels.compose import MAY_EXIT, is_on
-from skep.api.labels.limited_socket import ROLE, parse_socket
+from skep.api.labels.limited_socket import parse_socket
 from skep.api.labels.secret_variables import find_sources
+from skep.api.labels.table.privileges import SOCKET_ROLE
+from skep.api.labels.table.services import MAY_EXIT, VOLUME_CLAIM
 from skep.api.types.assignments import AssignedTask
-from skep.api.types.claims import CLAIM_LABEL, KEEPS_UNNAMED_LABEL
+from skep.api.types.claims import KEEPS_UNNAMED_LABEL
 from skep.api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, UNHEALTHY
 from skep.api.unnamed_volumes import is_unnamed_volume
 from skep.process.tasks import race
@@ -110,7 +111,7 @@ class TaskController:
             await self._create(container)
         await label_claimed_volumes(self._env.executor, self._task, container)
         for volume in self.list_unnamed_volumes():
-            await self._env.executor.label_volume(volume, {CLAIM_LABEL: volume})
+            await self._env.executor.label_volume(volume, {VOLUME_CLAIM.name: volume})
 
     def list_unnamed_volumes(self) -> list[str]:
         """Return the container's volumes that carry over to the next task of its slot."""
@@ -198,7 +199,7 @@ class TaskController:
             raise TaskContainerRemoved from error
         if exit_status.code != 0 or cause:
             raise NonZeroExit(exit_status, cause)
-        if exit_status.was_interrupted and is_on(self._task.ServiceLabels, MAY_EXIT):
+        if exit_status.was_interrupted and MAY_EXIT.read(self._task.ServiceLabels):
             # It has not done its work, so the restart policy must see a failure.
             raise TaskFailed("task: its container was stopped, as by `docker stop`")
 
@@ -224,11 +225,7 @@ class TaskController:
     async def _check_exit_before_restart(self, container_id: str) -> None:
         """Raise NonZeroExit if the container failed before this daemon started."""
         exit_status = await self._env.executor.wait_exit(container_id)
-        if (
-            exit_status.code == 0
-            and exit_status.error
-            and is_on(self._task.ServiceLabels, MAY_EXIT)
-        ):
+        if exit_status.code == 0 and exit_status.error and MAY_EXIT.read(self._task.ServiceLabels):
             # A server that a shutdown has stopped exits with 0, and must come back all the same.
             raise TaskFailed(f"task: {exit_status.error}: {NODE_RESTARTED}")
         if exit_status.code != 0:
@@ -308,7 +305,7 @@ class TaskController:
             self._volumes.release(self._task.ID)
 
     async def _close_socket(self) -> None:
-        if ROLE in self._task.ServiceLabels:
+        if SOCKET_ROLE.is_set(self._task.ServiceLabels):
             await self._env.sockets.close(self._task.ID)
 
     async def _rewrite_files(self) -> None:

@@ -8,7 +8,7 @@ from engine.volumes.record import VolumeRecord
 from engine.volumes.remove import remove
 from skep.api.errors import Conflict, NotFound, PermissionDenied
 from skep.api.filters import Filters, passes_label_filters
-from skep.api.types.claims import CLAIM_LABEL
+from skep.api.labels.table.services import VOLUME_CLAIM
 from skep.api.types.volumes import VolumesPruneResponse
 
 
@@ -41,7 +41,7 @@ async def prune(
             record.labels or {}, filters
         ):
             continue
-        if env.store.references(record.name) or CLAIM_LABEL in (record.labels or {}):
+        if env.store.references(record.name) or VOLUME_CLAIM.name in (record.labels or {}):
             continue
         size = await env.disk.usage(record.name)
         try:

@@ -21,7 +21,8 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task, TaskNetwork
 from manager.state.queries.targets import is_member
 from skep.api.errors import SkepError
-from skep.api.types.gateway import PORT_LABEL, gateway_id
+from skep.api.labels.table.http import HTTP_TARGET_PORT
+from skep.api.types.gateway import gateway_id
 from skep.process.clock import Clock
 from skep.process.time_slice import TimeSlice
 
@@ -49,7 +50,7 @@ class GatewayAllocator:
     def resync(self, view: View) -> None:
         """Read the networks that need gateways from all services, and enqueue all nodes."""
         self._networks = GatewayNetworks(self._allocation.ingress_id)
-        for service in view.services.by(label=PORT_LABEL):
+        for service in view.services.by(label=HTTP_TARGET_PORT.name):
             self._networks.record_service(view, service)
         self._enqueue_all_nodes(view)
 

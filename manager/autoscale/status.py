@@ -8,13 +8,14 @@ from dataclasses import dataclass
 from manager.autoscale.core.admission import describe_fault
 from manager.autoscale.core.autoscaler import Evaluation
 from manager.autoscale.core.count import can_store_decisions
-from manager.autoscale.core.policy import MAX_LABEL, get_policy
+from manager.autoscale.core.policy import get_policy
 from manager.orchestrator.core.replicated import get_replicas
 from manager.routing.env import ClusterEnv
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.refs import resolve_service
 from skep.api.errors import NotFound
+from skep.api.labels.table.autoscale import AUTOSCALE_MAX
 from skep.api.types.autoscale import AutoscalerStatus
 from skep.api.types.tasks import TaskState
 
@@ -31,7 +32,7 @@ class NotAutoscaled(NotFound):
 
     def __init__(self, name: str) -> None:
         super().__init__(
-            f"service {name} is not autoscaled: set the label {MAX_LABEL} and a target, "
+            f"service {name} is not autoscaled: set the label {AUTOSCALE_MAX} and a target, "
             "such as skep.autoscale.cpu"
         )
 
@@ -39,7 +40,9 @@ class NotAutoscaled(NotFound):
 def list_autoscalers(env: AutoscaleEnv) -> list[AutoscalerStatus]:
     """Return all autoscaled services, by name. Only the leader has their readings."""
     view, evaluations = env.store.view(), env.scaling_evaluations() or {}
-    services = (service for service in view.services.by(label=MAX_LABEL) if not service.is_removed)
+    services = (
+        service for service in view.services.by(label=AUTOSCALE_MAX.name) if not service.is_removed
+    )
     statuses = (_to_api(view, service, evaluations.get(service.id)) for service in services)
     return sorted(statuses, key=lambda status: status.Service)
 
@@ -48,7 +51,7 @@ def inspect_autoscaler(env: AutoscaleEnv, ref: str) -> AutoscalerStatus:
     """Return one autoscaled service. Errors: NoSuchService, AmbiguousRef, NotAutoscaled."""
     view = env.store.view()
     service = resolve_service(view.services, ref)
-    if MAX_LABEL not in service.spec.Labels:
+    if not AUTOSCALE_MAX.is_set(service.spec.Labels):
         raise NotAutoscaled(service.spec.Name)
     return _to_api(view, service, (env.scaling_evaluations() or {}).get(service.id))
 

@@ -15,7 +15,7 @@ from manager.gateway.acme_server import AcmeServer, ConnectAcme
 from manager.gateway.acme_session import AcmeSession, generate_account, generate_key
 from manager.gateway.core import orders
 from manager.gateway.core.acme_settings import AcmeSettings, load_acme_settings
-from manager.gateway.core.certificate_label import CERTIFICATE, list_host_names
+from manager.gateway.core.certificate_label import list_host_names
 from manager.gateway.core.certificates import are_gateways_attached, get_acme_service_update_ns
 from manager.gateway.core.orders import AcmeError, OrderStatus, OrderStep, RenewalInfo
 from manager.loops.controller import NEVER, run_controller
@@ -30,6 +30,7 @@ from manager.state.objects.service import Service
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import Unavailable
+from skep.api.labels.table.http import HTTP_CERTIFICATE
 from skep.process.clock import Clock
 from skep.process.tasks import cancel, race
 
@@ -82,7 +83,7 @@ class CertificateLoop:
     def resync(self, view: View) -> None:
         """Schedule all host names."""
         self._due_ns = dict.fromkeys((certificate.host for certificate in view.certificates), 0)
-        for service in view.services.by(label=CERTIFICATE):
+        for service in view.services.by(label=HTTP_CERTIFICATE.name):
             self._schedule_hosts(service)
 
     def on_event(self, event: StoreEvent) -> None:
@@ -115,7 +116,7 @@ class CertificateLoop:
         return NEVER if next_due_ns is None else min((next_due_ns - now_ns) / 1e9, _MAX_SLEEP_S)
 
     def _schedule_hosts(self, service: Service | None) -> None:
-        if service is not None and CERTIFICATE in service.spec.Labels:
+        if service is not None and HTTP_CERTIFICATE.is_set(service.spec.Labels):
             self._due_ns.update(dict.fromkeys(list_host_names(service.spec.Labels), 0))
 
     def _check_host(self, view: View, host: str, now_ns: int) -> None:

@@ -29,7 +29,6 @@ from manager.orchestrator.core.view import ServiceView
 from manager.orchestrator.drain.core.lifecycle import is_moving_tasks
 from manager.orchestrator.service_views import (
     build_service_view,
-    default_rebalance_policy,
     find_stable_service,
     get_service,
     is_scaled_to_zero,
@@ -55,6 +54,7 @@ from manager.state.queries.targets import is_target
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import Unavailable
 from skep.api.ids import new_object_id
+from skep.api.labels.table.services import REBALANCE
 from skep.api.types.tasks import TaskState
 from skep.process.clock import Clock
 from skep.process.time_slice import TimeSlice
@@ -141,8 +141,8 @@ class OrchestrateLoop:
             case AccessSettings():  # a scope may have other nodes now
                 self._enqueue(self._node_dependent_ids)
             case Cluster() as cluster:
-                policy = default_rebalance_policy(cluster)
-                if event.old is None or default_rebalance_policy(event.old) != policy:
+                policy = REBALANCE.read(cluster.spec.Labels)
+                if event.old is None or REBALANCE.read(event.old.spec.Labels) != policy:
                     self.resync(self._store.view())
 
     async def reconcile(self) -> float:

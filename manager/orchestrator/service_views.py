@@ -1,44 +1,44 @@
 """Build the orchestrators' view of a service from the store."""
 
 from __future__ import annotations
-
 from collections.abc import Mapping
-
 from manager.orchestrator.claims.core.homes import has_claims
 from manager.orchestrator.claims.core.labels import is_stateful
-from manager.orchestrator.claims.core.overlap import starts_first_by_default, with_safe_order
+from manager.orchestrator.claims.core.overlap import starts_first_by_default
+from manager.orchestrator.claims.core.overlap import with_safe_order
 from manager.orchestrator.claims.core.placement import pin_to_claim
 from manager.orchestrator.core.anchors import find_anchors
 from manager.orchestrator.core.blocked_update import explain_blocked_update
-from manager.orchestrator.core.dependencies import LABEL as DEPENDS_ON_LABEL
 from manager.orchestrator.core.dependencies import find_wait
 from manager.orchestrator.core.draft import slot_order
 from manager.orchestrator.core.immediate import is_rushed
-from manager.orchestrator.core.omitted_slots import OmittedSlots, SlotKey
-from manager.orchestrator.core.rebalance import AUTO, LABEL
-from manager.orchestrator.core.releases import (
-    find_unrecorded_release,
-    list_unstarted_versions,
-)
+from manager.orchestrator.core.omitted_slots import OmittedSlots
+from manager.orchestrator.core.omitted_slots import SlotKey
+from manager.orchestrator.core.releases import find_unrecorded_release
+from manager.orchestrator.core.releases import list_unstarted_versions
 from manager.orchestrator.core.slots import is_global
 from manager.orchestrator.core.view import ServiceView
 from manager.orchestrator.drain.core.lifecycle import is_moving_tasks
 from manager.scheduler.core.scopes import restrict_nodes
 from manager.state.core.additions import FIELDS
-from manager.state.core.query import Rows, View
+from manager.state.core.query import Rows
+from manager.state.core.query import View
 from manager.state.core.tables import slot_key
-from manager.state.objects.cluster import Cluster
 from manager.state.objects.node import Node
 from manager.state.objects.rollout import RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.compatibility import is_withheld
 from manager.state.queries.mounts import list_cluster_mounts
-from manager.state.queries.rollouts import active_rollout, is_latest_update, stable_service
+from manager.state.queries.rollouts import active_rollout
+from manager.state.queries.rollouts import is_latest_update
+from manager.state.queries.rollouts import stable_service
 from manager.state.queries.scopes import find_scope
 from manager.state.queries.stacks import has_new_defaults
 from manager.state.queries.task_state import is_refused_by_scheduler
 from skep.api.compatibility import DRAIN_ORDER
+from skep.api.labels.table.services import DEPENDS_ON
+from skep.api.labels.table.services import REBALANCE
 
 DEFAULT_HISTORY_LIMIT = 5
 """The default of `--task-history-limit`: terminated tasks kept for each replica."""
@@ -65,7 +65,7 @@ def build_service_view(
     if (is_rebalanced or is_global(service)) and find_scope(view, service) is not None:
         # The orchestrator, and not the scheduler, chooses the nodes of these tasks.
         nodes = {node.id: node for node in restrict_nodes(view, service, nodes.values())}
-    has_dependencies = DEPENDS_ON_LABEL in service.spec.Labels and not service.is_removed
+    has_dependencies = DEPENDS_ON.is_set(service.spec.Labels) and not service.is_removed
     wait = find_wait(view, service)
     held_versions = list_unstarted_versions(view, service) if wait.has_unmet_conditions else ()
     is_of_new_stack = has_new_defaults(view, service.spec)
@@ -172,13 +172,8 @@ def get_abort_time_ns(view: View, service: Service) -> int:
 def should_rebalance(view: View, service: Service) -> bool:
     """Return whether automatic rebalancing is enabled, by the service's or the cluster's label."""
     cluster = next(iter(view.clusters), None)
-    default = "" if cluster is None else default_rebalance_policy(cluster)
     spec = service.spec
-    is_enabled = spec.Labels.get(LABEL, default) == AUTO
+    inherits = not REBALANCE.is_set(spec.Labels)
+    is_enabled = REBALANCE.read(cluster.spec.Labels if cluster and inherits else spec.Labels)
     is_movable = not is_stateful(spec) and not list_cluster_mounts(spec.TaskTemplate)
     return is_enabled and is_movable and not has_claims(view, service)
-
-
-def default_rebalance_policy(cluster: Cluster) -> str:
-    """Return the cluster's rebalance label, the default for services without that label."""
-    return cluster.spec.Labels.get(LABEL, "")

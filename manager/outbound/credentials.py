@@ -21,12 +21,13 @@ from msgspec import Struct
 from manager.state.core.query import View
 from manager.state.queries.secret_names import find_secret
 from skep.api.errors import InvalidArgument
+from skep.api.labels.value_types import URL_PATTERN
 
 MAX_HEADERS: Final = 20
 MAX_LINE_LENGTH: Final = 8000
 
 _PEM_BEGIN, _PEM_END = "-----BEGIN CERTIFICATE-----", "-----END CERTIFICATE-----"
-_URL = re.compile(r"https?://[^\s/?#]+(?:[/?]\S*)?", re.IGNORECASE)
+_URL = re.compile(URL_PATTERN)
 # Without a space after the colon, only a well-known name distinguishes a header from a password.
 _HEADER = re.compile(
     r"([a-z0-9_-]++):[ \t]++(.+)|(authorization|x-[a-z0-9_-]++):(.+)", re.IGNORECASE

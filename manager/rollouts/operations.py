@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from manager.gateway.core.labels import PORT
 from manager.rollouts.analysis.core.smoke import check_smoke_test_passed
 from manager.rollouts.core.changes import (
     split_canary_and_stable,
@@ -27,6 +26,7 @@ from manager.state.queries.rollout_reasons import is_halted
 from manager.state.queries.rollouts import describe, is_latest_update
 from manager.state.refs import resolve_service
 from skep.api.errors import Conflict, NotFound
+from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.types.rollouts import (
     RolloutCheck,
     RolloutResult,
@@ -83,7 +83,7 @@ def get_rollout_series(env: RolloutsEnv, ref: str) -> RolloutSeries:
     recorder = None if monitor is None else monitor.series.get(service.id)
     if rollout is not None and recorder is not None and recorder.revision == rollout.canary:
         return recorder.to_api()
-    unit = "requests" if PORT in service.spec.Labels else "connections"
+    unit = "requests" if HTTP_TARGET_PORT.is_set(service.spec.Labels) else "connections"
     side = SideSeries(PerSecond=[], ErrorPercent=[], P50Ms=[], P99Ms=[])
     return RolloutSeries(
         Unit=unit, Times=[], WantedShare=[], MeasuredShare=[], Stable=side, Canary=side

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from manager.access.admission.core import references
 from manager.orchestrator.claims.core.binding import store_claim
 from manager.orchestrator.core.defaults import restart_policy
-from manager.orchestrator.core.dependencies import Condition, meets_condition
+from manager.orchestrator.core.dependencies import meets_condition
 from manager.orchestrator.core.wanted_slots import count_wanted_tasks
 from manager.stacks.apply import write_objects
 from manager.stacks.changeset import Changeset
@@ -33,6 +33,7 @@ from manager.state.queries.secret_names import get_original_name
 from manager.state.queries.secret_versions import T, get_current_since_ns
 from manager.state.queries.stacks import list_services
 from manager.trust.core.checks import get_image, record_check
+from skep.api.labels.table.services import Condition
 from skep.api.types.assignments import Confinement
 from skep.api.types.stacks import (
     DeployPhase,

@@ -6,8 +6,7 @@ from msgspec.structs import replace
 
 from manager.autoscale.core.count import is_scaled_automatically, keep_count
 from manager.orchestrator.claims.core.writers import check_writers
-from manager.orchestrator.core.cron_schedule import LABEL as SCHEDULE_LABEL
-from manager.orchestrator.core.dependencies import Condition, meets_condition
+from manager.orchestrator.core.dependencies import meets_condition
 from manager.orchestrator.core.spec_versions import with_new_spec
 from manager.orchestrator.core.update_order import keep_unset_order
 from manager.orchestrator.core.updater import is_updating
@@ -35,6 +34,7 @@ from skep.api.cluster_errors import ReferencesMissing
 from skep.api.errors import Conflict
 from skep.api.ids import new_object_id
 from skep.api.labels.check import normalize_labels
+from skep.api.labels.table.services import SCHEDULE, Condition
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import FieldChange, StackDefaults
 from skep.api.types.tasks import Placement
@@ -180,7 +180,7 @@ def _create(changeset: Changeset, saved: SavedService) -> None:
 
 def _without_new_run(service: Service) -> Service:
     """Return a job whose new run has no tasks, and counts as complete. A schedule stays."""
-    if service.job is None or SCHEDULE_LABEL in service.spec.Labels:
+    if service.job is None or SCHEDULE.is_set(service.spec.Labels):
         return service
     return replace(service, job=replace(service.job, is_waiting=True))
 

@@ -1,10 +1,16 @@
 """Update the swarm: its spec, join tokens, unlock key, root CA and compatibility level."""
 
 from __future__ import annotations
-from manager.ca.change import apply_ca_config
-from manager.ca.change import normalise_ca_config
-from manager.ca.change import with_new_tokens
-from manager.ca.change import without_signing_key
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from manager.ca.change import (
+    apply_ca_config,
+    normalise_ca_config,
+    with_new_tokens,
+    without_signing_key,
+)
 from manager.ca.core.token_expiry import check_ttl_label
 from manager.ca.issue import CaEnv
 from manager.gateway.core.acme_settings import check_acme_labels
@@ -20,8 +26,6 @@ from manager.state.queries.compatibility import get_level
 from manager.state.refs import get_cluster
 from manager.swarm.core.validate import check_swarm_spec
 from manager.upgrades.core.features import COMPATIBILITY_LEVELS, FeatureUnavailable
-from msgspec import Struct
-from msgspec.structs import replace
 from skep.api.cluster_errors import StaleVersion
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.labels.check import normalize_labels

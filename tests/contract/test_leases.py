@@ -19,7 +19,7 @@ from agent.ports.task_records import TaskRecord
 from agent.secrets.leases.core.lease import Lease, Phase
 from agent.secrets.leases.task_leases import decode_leases
 from skep.api.errors import NoSuchImage
-from skep.api.labels.change_mode import MODE_LABEL
+from skep.api.labels.table.secrets import CHANGE_MODE
 from skep.api.types.assignments import AssignedSecret, AssignedTask
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.secrets import FileTarget, SecretReference
@@ -36,7 +36,7 @@ OTHER_PATH = "database/creds/mail"
 TTL_S = 100 * 3600
 DUE_S = 0.61 * TTL_S
 GRACE_S = 3 * 3600
-SIGNAL = {MODE_LABEL: "signal"}
+SIGNAL = {CHANGE_MODE.name: "signal"}
 
 
 @cache

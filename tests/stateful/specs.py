@@ -10,7 +10,7 @@ from manager.secrets.kinds import CONFIG, SECRET
 from manager.state.core.query import View
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
-from skep.api.labels.secret_variables import PREFIX
+from skep.api.labels.table.secrets import SECRET_VARIABLE
 from skep.api.types.cluster_networks import NetworkAttachmentConfig
 from skep.api.types.configs import ConfigReference
 from skep.api.types.containers import Mount
@@ -71,9 +71,13 @@ KINDS |= {
 
 def with_release(service: ServiceSpec, image: str) -> ServiceSpec:
     """Return a spec with an image, and with its settings in a variable named for that image."""
-    labels = {key: text for key, text in service.Labels.items() if not key.startswith(PREFIX)}
+    labels = {
+        key: text
+        for key, text in service.Labels.items()
+        if not key.startswith(SECRET_VARIABLE.prefix)
+    }
     if "settings" in content_ids(service.TaskTemplate):
-        labels[PREFIX + to_variable_name(image)] = "settings"
+        labels[SECRET_VARIABLE.prefix + to_variable_name(image)] = "settings"
     return with_container(replace(service, Labels=labels), Image=image)
 
 

@@ -14,7 +14,7 @@ from manager.state.core.secret_references import without_versions
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
 from skep.api.access.principal import SYSTEM
-from skep.api.types.claims import VOLUME_LABEL
+from skep.api.labels.table.services import VOLUME_USE
 from skep.api.types.cluster_networks import NetworkAttachmentConfig
 from skep.api.types.containers import Mount, VolumeOptions
 from skep.api.types.secrets import FileTarget, SecretReference, SecretSpec
@@ -37,7 +37,7 @@ _UPLOADS = Mount(
     Type="volume",
     Source="shop_uploads",
     Target="/uploads",
-    VolumeOptions=VolumeOptions(Labels={VOLUME_LABEL: "shared"}),
+    VolumeOptions=VolumeOptions(Labels={VOLUME_USE.name: "shared"}),
 )
 
 Release = dict[str, tuple[str, int | None]]

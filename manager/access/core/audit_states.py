@@ -34,6 +34,7 @@ from skep.api.access.request import ObjectChange, ObjectState
 from skep.api.access.scopes import ScopeIndex
 from skep.api.audit.core.change import compare_states, name_entitlements, name_references
 from skep.api.ids import short_id
+from skep.api.labels.table.http import HTTP_HOST
 from skep.api.policy_keys import format_key
 from skep.api.types.access import AccessPolicy
 from skep.api.types.container_spec import ContainerSpec
@@ -145,7 +146,7 @@ class _Describer:
         container = spec.TaskTemplate.ContainerSpec or ContainerSpec()
         ports = spec.EndpointSpec.Ports if spec.EndpointSpec else []
         networks = (*spec.TaskTemplate.Networks, *spec.Networks)
-        hosts = spec.Labels.get("skep.http.host", "").split(",")
+        hosts = spec.Labels.get(HTTP_HOST.name, "").split(",")
         return {
             *name_references("secret", (secret.SecretName for secret in container.Secrets)),
             *name_references("config", (config.ConfigName for config in container.Configs)),

@@ -13,7 +13,7 @@ from manager.state.queries.scopes import get_access_policy
 from skep.api.access.roles import ALL, BUILT_IN_ROLES
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels import limited_socket
-from skep.api.labels.values import label_error
+from skep.api.labels.table.privileges import SOCKET_ROLE, SOCKET_SCOPE, SOCKETS
 from skep.api.types.access import AccessPolicy
 from skep.api.types.overview import Finding, FindingLevel
 from skep.api.types.services import ServiceSpec
@@ -52,23 +52,18 @@ def _check(labels: Mapping[str, str], policy: AccessPolicy | None, stack: str | 
     roles = [*BUILT_IN_ROLES, *(policy.Roles if policy else ())]
     if all(role.Name != socket.role for role in roles):
         names = ", ".join(role.Name for role in BUILT_IN_ROLES)
-        raise label_error(
-            limited_socket.ROLE, f"there is no role {socket.role}: the built-in ones are {names}"
-        )
+        raise SOCKET_ROLE.error(f"there is no role {socket.role}: the built-in ones are {names}")
     scopes = policy.Scopes if policy else []
     if socket.scope:
         if socket.scope != ALL and all(scope.Name != socket.scope for scope in scopes):
-            raise label_error(
-                limited_socket.SCOPE, f"no access policy has the scope {socket.scope}"
-            )
+            raise SOCKET_SCOPE.error(f"no access policy has the scope {socket.scope}")
     elif stack == "":
-        raise label_error(limited_socket.SCOPE, limited_socket.NO_OWN_SCOPE)
+        raise SOCKET_SCOPE.error(limited_socket.NO_OWN_SCOPE)
     elif stack and policy and all(stack not in scope.stacks for scope in scopes):
-        raise label_error(
-            limited_socket.SCOPE,
+        raise SOCKET_SCOPE.error(
             f"the stack {stack} is in no scope: add it to one, name a scope, or write *",
         )
 
 
 def _select(labels: Mapping[str, str]) -> dict[str, str]:
-    return {key: value for key, value in labels.items() if key.startswith(limited_socket.PREFIX)}
+    return {key: value for key, value in labels.items() if key.startswith(SOCKETS.prefix)}

@@ -7,12 +7,8 @@ from collections.abc import Iterable
 from manager.state.objects.network import Network
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
-from skep.api.labels.publish_address import (
-    LABEL,
-    check_publish_address,
-    get_subnets,
-    is_supported_by,
-)
+from skep.api.labels.publish_address import check_publish_address, get_subnets, is_supported_by
+from skep.api.labels.table.networks import PUBLISH_ADDRESS
 from skep.api.types.cluster_networks import PortConfig, PublishMode
 from skep.api.types.services import ServiceSpec
 
@@ -24,12 +20,13 @@ def check_address_label(spec: ServiceSpec) -> None:
 
 def list_address_warnings(spec: ServiceSpec, nodes: Iterable[Node]) -> list[str]:
     """Return a warning if some nodes are too old to publish the service's ports."""
-    if LABEL not in spec.Labels:
+    if not PUBLISH_ADDRESS.is_set(spec.Labels):
         return []
     count = sum(not is_supported_by(node.description) for node in nodes)
     warning = (
-        f"label {LABEL}: nodes of a release before 0.3.0 do not publish these ports at all, and "
-        f"the cluster has {count}: upgrade them (docker node ls shows their versions)"
+        f"label {PUBLISH_ADDRESS}: nodes of a release before 0.3.0 do not publish these ports "
+        f"at all, and the cluster has {count}: upgrade them "
+        "(docker node ls shows their versions)"
     )
     return [warning] if count else []
 
@@ -51,7 +48,10 @@ def map_port_subnets(service: Service) -> dict[tuple[str, int], tuple[str, ...]]
 
     The allocator releases a port a moment after it has left the spec. Until then it is closed.
     """
-    if not any(spec and LABEL in spec.Labels for spec in (service.spec, service.previous_spec)):
+    if not any(
+        spec and PUBLISH_ADDRESS.is_set(spec.Labels)
+        for spec in (service.spec, service.previous_spec)
+    ):
         return {}
     ports = _get_ports(service.spec)
     subnets_by_port = {}

@@ -15,11 +15,12 @@ from typing import Final
 
 from msgspec import Struct
 
-from manager.autoscale.core.policy import MAX_LABEL, PREFIX, AutoscalePolicy
+from manager.autoscale.core.policy import AutoscalePolicy
 from manager.autoscale.core.reading import Reading, recommend
 from manager.reporting.object_events import ObjectEvent
 from manager.state.core.apply import StoreEvent
 from manager.state.objects.service import Service
+from skep.api.labels.table.autoscale import AUTOSCALE_MAX, AUTOSCALE_PAUSED
 from skep.api.types.autoscale import Metric, MetricStatus, format_load
 
 FALLBACK_AFTER_S: Final = 15.0
@@ -82,7 +83,7 @@ class Autoscaler:
         metrics = [_to_status(reading, replicas, policy) for reading in readings]
         errors = self._find_lasting_errors(readings, now_s)
         if policy.is_paused:
-            message = f"paused by the label {PREFIX}paused"
+            message = f"paused by the label {AUTOSCALE_PAUSED}"
             return Evaluation(replicas=replicas, metrics=metrics, message=message, problem=errors)
         needed, reason = _select_largest(metrics)
         if errors and policy.fallback > max(needed, replicas):
@@ -97,7 +98,9 @@ class Autoscaler:
         self._chosen = policy.clamp(allowed)
         problems = [errors and f"cannot scale down, because {errors}"]
         if needed > policy.max_replicas == self._chosen:
-            problems.append(f"the load needs {needed} replicas, but {MAX_LABEL} is {self._chosen}")
+            problems.append(
+                f"the load needs {needed} replicas, but {AUTOSCALE_MAX} is {self._chosen}"
+            )
         return Evaluation(
             replicas=self._chosen,
             metrics=metrics,

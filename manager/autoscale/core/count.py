@@ -10,12 +10,13 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.autoscale.core.policy import PREFIX, get_policy
+from manager.autoscale.core.policy import get_policy
 from manager.orchestrator.core.replicated import get_replicas
 from manager.state.core.additions import FIELDS
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.table.autoscale import AUTOSCALE_MAX, AUTOSCALE_MIN, AUTOSCALE_PAUSED
 from skep.api.types.autoscale import ScalingDecision
 from skep.api.types.services import ReplicatedService, ServiceMode, ServiceSpec
 
@@ -86,11 +87,11 @@ def resolve_count(
         raise InvalidSpec(
             f"service {spec.Name} is autoscaled from {policy.min_replicas} to "
             f"{policy.max_replicas} replicas, and cannot have {requested}: "
-            f"change {PREFIX}min or {PREFIX}max, or set {PREFIX}paused=true"
+            f"change {AUTOSCALE_MIN} or {AUTOSCALE_MAX}, or set {AUTOSCALE_PAUSED}=true"
         )
     return spec, [
         f"service {spec.Name} is autoscaled, so its count will follow the load again: "
-        f"set {PREFIX}paused=true to keep it"
+        f"set {AUTOSCALE_PAUSED}=true to keep it"
     ]
 
 

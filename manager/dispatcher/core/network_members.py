@@ -31,9 +31,10 @@ from manager.state.objects.task import Task, TaskNetwork
 from manager.state.queries.node_status import is_up, may_get_traffic
 from manager.state.queries.scopes import find_hidden_alias
 from manager.state.queries.targets import is_member
-from skep.api.labels.compose import EARLY_NAMES, is_on
+from skep.api.labels.table.http import HTTP_TARGET_PORT
+from skep.api.labels.table.networks import EARLY_NAMES
 from skep.api.types.cluster_networks import PortConfig, PublishMode
-from skep.api.types.gateway import PORT_LABEL, gateway_id
+from skep.api.types.gateway import gateway_id
 from skep.api.types.overlay import Member, OverlayService, canary_side_id
 from skep.api.types.tasks import TaskState
 
@@ -45,9 +46,9 @@ def has_early_targets(service: Service | None, network: Network) -> bool:
     """
     return (
         service is not None
-        and is_on(service.spec.Labels, EARLY_NAMES)
+        and EARLY_NAMES.read(service.spec.Labels)
         and not network.spec.Ingress
-        and PORT_LABEL not in service.spec.Labels
+        and not HTTP_TARGET_PORT.is_set(service.spec.Labels)
     )
 
 

@@ -20,7 +20,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_up, may_get_traffic
 from manager.state.queries.targets import is_member, is_target
-from skep.api.labels.compose import EARLY_NAMES, is_on
+from skep.api.labels.table.networks import EARLY_NAMES
 from skep.api.types.gateway import gateway_id
 
 
@@ -153,5 +153,5 @@ def _overlay_fields(task: Task | None) -> tuple[object, ...]:
         return ()
     attachments = [(network.addresses, network.aliases) for network in task.networks]
     names = get_container_id(task), has_hostname(task), has_slot_names(task)
-    is_early = is_starting(task) and is_on(task.service_labels, EARLY_NAMES)
+    is_early = is_starting(task) and EARLY_NAMES.read(task.service_labels)
     return task.node_id, is_target(task), is_early, attachments, names

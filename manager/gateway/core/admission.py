@@ -8,8 +8,7 @@ from manager.allocator.core.gateway_networks import list_overlays
 from manager.allocator.core.ingress_labels import health_ports
 from manager.allocator.core.vips import get_network_attachments, is_on_ingress
 from manager.gateway.core.certificate_label import list_host_names, parse_certificate_label
-from manager.gateway.core.labels import HOST, PORT, http_settings, parse_http_labels
-from manager.rollouts.core import http_split
+from manager.gateway.core.labels import http_settings, parse_http_labels
 from manager.state.core.endpoint_keys import ANY_HOST_KEY, format_host_key, list_port_keys
 from manager.state.core.node_local import NODE_LOCAL_NETWORKS
 from manager.state.core.transaction import Transaction
@@ -17,8 +16,8 @@ from manager.state.objects.service import Service
 from manager.state.queries.rollouts import active_rollout, stable_service
 from manager.state.queries.specs_in_use import find_endpoint_users, specs_in_use
 from skep.api.errors import Conflict
+from skep.api.labels.table.http import HTTP_HOST, HTTP_TARGET_PORT
 from skep.api.labels.tasks import has_same_template
-from skep.api.labels.values import label_error
 from skep.api.types.gateway import HTTP_PORT, HTTPS_PORT
 from skep.api.types.services import ServiceSpec
 
@@ -32,7 +31,7 @@ class HostTaken(Conflict):
     def __init__(self, host: str, service: str) -> None:
         super().__init__(
             f"host {host} is already in use by service '{service}': "
-            f"choose another name or path in {HOST}, or remove it there first"
+            f"choose another name or path in {HTTP_HOST}, or remove it there first"
         )
 
 
@@ -42,8 +41,8 @@ class GatewayPortTaken(Conflict):
     def __init__(self, port: int, publisher: str, host_service: str) -> None:
         super().__init__(
             f"service '{publisher}' cannot publish port {port} while service '{host_service}' has "
-            f"the label {HOST}: host names are served on ports {HTTP_PORT} and {HTTPS_PORT} of "
-            "every node"
+            f"the label {HTTP_HOST}: host names are served on ports {HTTP_PORT} and {HTTPS_PORT} "
+            "of every node"
         )
 
 
@@ -54,15 +53,7 @@ def check_http_labels(spec: ServiceSpec) -> None:
         return
     parse_certificate_label(spec.Labels)
     if any(config.Target in NODE_LOCAL_NETWORKS for config in get_network_attachments(spec)):
-        raise label_error(PORT, _NEEDS_OVERLAY)
-
-
-def check_split_labels(spec: ServiceSpec) -> None:
-    """Validate a rollout's header, cookie and sticky session labels. Errors: InvalidSpec."""
-    http_split.parse_split_rules(spec.Labels)
-    for label in http_split.LABELS:
-        if label in spec.Labels and PORT not in spec.Labels:
-            raise label_error(label, f"it needs {PORT}, so that the gateway sees the requests")
+        raise HTTP_TARGET_PORT.error(_NEEDS_OVERLAY)
 
 
 def admit_route_change(tx: Transaction, previous_spec: ServiceSpec, service: Service) -> list[str]:
@@ -86,13 +77,12 @@ def admit_route_change(tx: Transaction, previous_spec: ServiceSpec, service: Ser
     ):
         return []
     if rollout is not None:
-        raise label_error(
-            PORT,
+        raise HTTP_TARGET_PORT.error(
             f"a canary or blue-green rollout cannot change it from {previous.port} to "
             f"{current.port}, because the old tasks still need it: {_ROLLING_UPDATE_HINT}",
         )
     return [
-        f"label {PORT}: requests go to port {current.port} at once; "
+        f"label {HTTP_TARGET_PORT}: requests go to port {current.port} at once; "
         "they can fail at old tasks that do not listen there, until these are replaced"
     ]
 
@@ -104,8 +94,7 @@ def _check_host_network(
     if not get_network_attachments(stable) and (
         get_network_attachments(canary) or not is_on_ingress(previous_spec)
     ):
-        raise label_error(
-            HOST,
+        raise HTTP_HOST.error(
             "the old tasks of a canary or blue-green rollout would not be on the network over "
             f"which gateways reach the service: {_ROLLING_UPDATE_HINT}",
         )
@@ -116,8 +105,12 @@ def check_hosts(tx: Transaction, spec: ServiceSpec, service_id: str) -> None:
 
     Errors:  Conflict; InvalidSpec if the gateway can join none of the service's networks.
     """
-    if PORT in spec.Labels and get_network_attachments(spec) and not list_overlays(tx, spec):
-        raise label_error(PORT, _NEEDS_OVERLAY)
+    if (
+        HTTP_TARGET_PORT.is_set(spec.Labels)
+        and get_network_attachments(spec)
+        and not list_overlays(tx, spec)
+    ):
+        raise HTTP_TARGET_PORT.error(_NEEDS_OVERLAY)
     hosts, ports = _get_host_paths(spec), _find_conflicting_ports(spec)
     if hosts and ports:
         raise GatewayPortTaken(ports[0], spec.Name, spec.Name)

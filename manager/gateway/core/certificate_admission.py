@@ -8,18 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from manager.gateway.core.certificate_label import (
-    CERTIFICATE,
-    CertificateSettings,
-    get_certificate_settings,
-)
+from manager.gateway.core.certificate_label import CertificateSettings, get_certificate_settings
 from manager.gateway.core.certificate_secrets import (
     SecretCertificate,
     load_replaced_bundle,
     load_secret_certificate,
 )
 from manager.gateway.core.certificates import list_https_services, may_refer_to
-from manager.gateway.core.labels import PORT
 from manager.gateway.core.pem import CertificateBundle
 from manager.gateway.core.usability import (
     find_regression,
@@ -32,7 +27,7 @@ from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from manager.state.queries.specs_in_use import specs_in_use
 from skep.api.errors import InvalidArgument
-from skep.api.labels.values import label_error
+from skep.api.labels.table.http import HTTP_CERTIFICATE, HTTP_TARGET_PORT
 from skep.api.types.services import ServiceSpec
 
 
@@ -51,10 +46,10 @@ def check_certificate(tx: Transaction, spec: ServiceSpec, stored: Service | None
     # Older releases did not validate the label. An unchanged label must not block updates.
     is_label_changed = stored is None or get_certificate_settings(stored.spec.Labels) != settings
     if certificate.bundle is None and is_label_changed:
-        raise label_error(CERTIFICATE, certificate.error_message)
+        raise HTTP_CERTIFICATE.error(certificate.error_message)
     replaced = _load_current_bundle(tx, stored, settings) if stored and is_label_changed else None
     if regression := _describe_regression(certificate, replaced, tx.now_ns):
-        raise label_error(CERTIFICATE, regression)
+        raise HTTP_CERTIFICATE.error(regression)
     return warnings + _list_certificate_warnings(certificate, replaced, tx.now_ns)
 
 
@@ -66,7 +61,9 @@ def check_certificate_secret(tx: Transaction, secret: Secret) -> tuple[list[str]
     Errors:  InvalidArgument if a service would lose its certificate.
     """
     service_names, warnings = [], []
-    for service, certificate in _iter_service_certificates(tx, tx.services.by(label=PORT), secret):
+    for service, certificate in _iter_service_certificates(
+        tx, tx.services.by(label=HTTP_TARGET_PORT.name), secret
+    ):
         if secret.spec.Name not in certificate.secret_names:
             continue
         replaced = load_replaced_bundle(tx, certificate, secret)
@@ -151,7 +148,7 @@ def _iter_precedence_warnings(
             is_older = stored is None or oldest.meta.created_ns < stored.meta.created_ns
             if is_older and _get_secret_names(tx, oldest.spec) != _get_secret_names(tx, spec):
                 yield (
-                    f"label {CERTIFICATE} has no effect on {host}: a host name has one "
+                    f"label {HTTP_CERTIFICATE} has no effect on {host}: a host name has one "
                     f"certificate, and the older service '{oldest.spec.Name}' decides it"
                 )
 

@@ -3,16 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final
 
 from msgspec import Struct
 
-from manager.gateway.core.labels import HOST, PREFIX, http_settings
+from manager.gateway.core.labels import http_settings
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.labels.values import SECRET_OR_CONFIG_NAME, label_error, unquote
-
-CERTIFICATE: Final = f"{PREFIX}certificate"
-ACME: Final = "acme"
+from skep.api.labels.table.http import ACME, HTTP_CERTIFICATE, HTTP_HOST
 
 
 class CertificateSettings(Struct, frozen=True):
@@ -47,21 +43,13 @@ def get_certificate_settings(labels: Mapping[str, str]) -> CertificateSettings |
 
 def parse_certificate_label(labels: Mapping[str, str]) -> CertificateSettings | None:
     """Parse a service's HTTPS settings; None if the label is absent. Errors: InvalidSpec."""
-    if CERTIFICATE not in labels:
+    if not HTTP_CERTIFICATE.is_set(labels):
         return None
-    hosts, value = list_host_names(labels), unquote(labels[CERTIFICATE])
+    hosts, secrets = list_host_names(labels), HTTP_CERTIFICATE.parse(labels)
     if not hosts:
-        raise label_error(CERTIFICATE, f"it needs {HOST}, the names that the certificate is for")
-    if value.lower() == ACME:
-        for host in hosts:
-            _check_acme_host(host)
-        return CertificateSettings(hosts)
-    secrets = tuple(dict.fromkeys(name.strip() for name in value.split(",")))
-    if len(secrets) > 2 or not all(map(SECRET_OR_CONFIG_NAME.pattern.fullmatch, secrets)):
-        # The message omits the value, which may be a private key pasted by mistake.
-        raise label_error(
-            CERTIFICATE, f"write {ACME}, the name of a secret, or two names as CERT,KEY"
-        )
+        raise HTTP_CERTIFICATE.error(f"it needs valid names in {HTTP_HOST}")
+    for host in () if secrets else hosts:
+        _check_acme_host(host)
     return CertificateSettings(hosts, secrets)
 
 
@@ -69,8 +57,7 @@ def _check_acme_host(host: str) -> None:
     is_wildcard = host.startswith("*.")
     if is_wildcard or host.rpartition(".")[2].isdecimal():
         kind = "wildcard" if is_wildcard else "IP address"
-        raise label_error(
-            CERTIFICATE,
+        raise HTTP_CERTIFICATE.error(
             f"{ACME} cannot get a certificate for the {kind} {host}: list host names, or put a "
             "certificate into a secret",
         )

@@ -13,8 +13,6 @@ from msgspec.structs import replace
 
 from manager.allocator.core.gateway_networks import select_host_route_network
 from manager.gateway.core.certificate_label import (
-    ACME,
-    CERTIFICATE,
     CertificateSettings,
     get_certificate_settings,
     list_host_names,
@@ -36,6 +34,7 @@ from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from manager.state.queries.node_status import is_live
 from manager.state.queries.secret_names import get_original_name
+from skep.api.labels.table.http import ACME, HTTP_CERTIFICATE
 from skep.api.types.gateway import HostCertificate, HttpRoute
 from skep.api.types.nodes import has_engine
 from skep.api.types.services import ServiceSpec
@@ -143,10 +142,12 @@ def _iter_affected_hosts(view: View, event: StoreEvent) -> Iterator[str]:
         ):
             yield certificate.host
         case AcmeAccount():
-            for service in view.services.by(label=CERTIFICATE):
+            for service in view.services.by(label=HTTP_CERTIFICATE.name):
                 yield from list_host_names(service.spec.Labels)
         case Secret() as secret:
-            for _, settings in _iter_certificate_settings(view.services.by(label=CERTIFICATE)):
+            for _, settings in _iter_certificate_settings(
+                view.services.by(label=HTTP_CERTIFICATE.name)
+            ):
                 if may_refer_to(settings, secret):
                     yield from settings.hosts
         case Service() as service:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from manager.gateway.core.labels import DRAIN, http_settings
+from manager.gateway.core.labels import http_settings
 from manager.gateway.core.stop_delay import get_stop_delay_ns
 from manager.orchestrator.core.immediate import is_immediate
 from manager.state.core.query import View
@@ -12,6 +12,7 @@ from manager.state.objects.service import Service
 from manager.state.queries.compatibility import is_withheld
 from manager.state.queries.stacks import has_new_defaults
 from skep.api.compatibility import TRAEFIK_DELAY
+from skep.api.labels.table.http import HTTP_DRAIN
 from skep.api.types.services import UpdateState
 from skep.api.types.tasks import TaskState
 from skep.process.times import SECOND_NS
@@ -64,7 +65,7 @@ def compute_drain_policy(view: View, task_id: str) -> DrainPolicy:
         delay_s=0 if delay_ns and _is_outage(view, service) else delay_ns / SECOND_NS,
         timeout_s=0 if settings is None else settings.drain_ns / SECOND_NS,
         waits_for_streams=settings is None
-        or DRAIN in service.spec.Labels
+        or HTTP_DRAIN.is_set(service.spec.Labels)
         or not (is_rolled_back or has_new_defaults(view, service.spec)),
     )
 

@@ -7,12 +7,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from manager.gateway.core.acme_settings import load_acme_settings
-from manager.gateway.core.certificate_label import (
-    ACME,
-    CERTIFICATE,
-    list_host_names,
-    parse_certificate_label,
-)
+from manager.gateway.core.certificate_label import list_host_names, parse_certificate_label
 from manager.gateway.core.certificate_secrets import (
     describe_validity_error,
     format_time,
@@ -24,13 +19,14 @@ from manager.gateway.core.certificates import (
     select_certificate,
     uses_acme,
 )
-from manager.gateway.core.labels import PORT, http_settings
+from manager.gateway.core.labels import http_settings
 from manager.gateway.core.orders import compute_retry_time_ns
 from manager.state.core.query import View
 from manager.state.objects.certificate import certificate_id
 from manager.state.objects.service import Service
 from manager.state.queries.node_status import is_live
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.table.http import ACME, HTTP_CERTIFICATE, HTTP_TARGET_PORT
 from skep.api.types.gateway import GatewayReport
 from skep.api.types.gateway_status import GatewayStatus, RouteStatus
 from skep.process.times import DAY_NS
@@ -45,7 +41,11 @@ def build_gateway_status(
     view: View, reports: Mapping[str, GatewayReport] | None, now_ns: int
 ) -> GatewayStatus:
     """Return the status. `reports` has each node's latest report, and is None on a follower."""
-    services = [service for service in view.services.by(label=PORT) if not service.is_removed]
+    services = [
+        service
+        for service in view.services.by(label=HTTP_TARGET_PORT.name)
+        if not service.is_removed
+    ]
     served = get_served_certificates(view)
     routes = [
         route for service in services for route in _iter_route_statuses(view, service, served)
@@ -81,7 +81,7 @@ def get_served_certificates(view: View) -> dict[str, ServedCertificate]:
 
 
 def _list_https_hosts(view: View) -> list[str]:
-    services = view.services.by(label=CERTIFICATE)
+    services = view.services.by(label=HTTP_CERTIFICATE.name)
     return sorted({host for service in services for host in list_host_names(service.spec.Labels)})
 
 

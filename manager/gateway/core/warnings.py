@@ -11,19 +11,20 @@ from manager.allocator.core.vips import (
     is_on_ingress,
     list_service_networks,
 )
-from manager.gateway.core.labels import PORT, http_settings
+from manager.gateway.core.labels import http_settings
 from manager.gateway.core.traefik_labels import HTTP_PROVIDER, TraefikLabels, traefik_labels
 from manager.gateway.core.traefik_options import ROUTER_OPTIONS, SERVICE_OPTIONS, translate
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.replicated import get_replicas
-from manager.rollouts.core import http_split
-from manager.rollouts.core.policy import Strategy, parse_rollout_policy
+from manager.rollouts.core.policy import parse_rollout_policy
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
 from manager.state.objects.rollout import Rollout
 from manager.state.objects.service import Service
 from manager.state.queries.node_status import is_up
 from manager.state.queries.rollouts import active_rollout, find_started_rollout, stable_service
+from skep.api.labels.table.http import HTTP_TARGET_PORT
+from skep.api.labels.table.rollouts import ROLLOUT_COOKIE, ROLLOUT_HEADER, Strategy
 from skep.api.labels.tasks import has_same_template
 from skep.api.types.cluster_networks import EndpointSpec, PublishMode, ResolutionMode
 from skep.api.types.gateway import GatewayReport
@@ -75,7 +76,7 @@ def iter_outage_warnings(previous: ServiceSpec, spec: ServiceSpec) -> Iterator[s
         return
     if parse_rollout_policy(spec).strategy is not Strategy.ROLLING:
         return
-    is_http = PORT in spec.Labels or traefik_labels(spec.Labels) is not None
+    is_http = HTTP_TARGET_PORT.is_set(spec.Labels) or traefik_labels(spec.Labels) is not None
     is_replacing = not has_same_template(previous, spec)
     policy = update_policy(spec, is_rollback=False)
     is_replacing_all = not 0 < policy.parallelism < get_replicas(spec)
@@ -90,7 +91,7 @@ def iter_gateway_warnings(
     tx: Transaction, service: Service, reports: Mapping[str, GatewayReport]
 ) -> Iterator[str]:
     """Yield a warning if a service is in a rollout while the gateway of a node has a problem."""
-    if PORT not in service.spec.Labels or active_rollout(tx, service.id) is None:
+    if not HTTP_TARGET_PORT.is_set(service.spec.Labels) or active_rollout(tx, service.id) is None:
         return
     nodes = (tx.nodes.get(node_id) for node_id, report in reports.items() if report.problem)
     if names := _format_names([node.display_name for node in nodes if node and is_up(node)]):
@@ -103,7 +104,7 @@ def iter_gateway_warnings(
 def _iter_client_warnings(spec: ServiceSpec, traefik: TraefikLabels | None) -> Iterator[str]:
     endpoint = spec.EndpointSpec or EndpointSpec()
     has_gateway = http_settings(spec.Labels) is not None
-    port_hint = f"the label {PORT}=PORT"
+    port_hint = f"the label {HTTP_TARGET_PORT}=PORT"
     if traefik is not None and traefik.uses_http_provider:
         return
     if endpoint.Mode == ResolutionMode.DNSRR:
@@ -168,7 +169,7 @@ def _iter_provider_warnings(spec: ServiceSpec, traefik: TraefikLabels) -> Iterat
     if skipped:
         names = _format_names(skipped)
         yield f"Traefik's HTTP provider does not get {names}: remove them, or {remedy}"
-    if http_split.HEADER in spec.Labels or http_split.COOKIE in spec.Labels:
+    if ROLLOUT_HEADER.name in spec.Labels or ROLLOUT_COOKIE.name in spec.Labels:
         for name, options in traefik.routers.items():
             missing = translate(options, ROUTER_OPTIONS)[1] or (
                 [] if "rule" in options else ["rule"]

@@ -17,7 +17,8 @@ from manager.identity.core.settings import get_issuer
 from manager.state.objects.cluster import Cluster
 from manager.state.objects.task import Task
 from skep.api.errors import InvalidArgument
-from skep.api.labels.identity_token import LOGIN_LIFETIME_S, SYNC_AUDIENCE
+from skep.api.labels.identity_token import LOGIN_LIFETIME_S
+from skep.api.labels.table.privileges import SYNC_AUDIENCE
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.process.times import SECOND_NS
 

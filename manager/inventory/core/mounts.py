@@ -7,7 +7,8 @@ from msgspec import Struct
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.mounts import SourceExpander, list_mounts
-from skep.api.types.claims import VolumeUse, get_volume_use
+from skep.api.labels.volume_use import get_volume_use
+from skep.api.types.claims import VolumeUse
 from skep.api.types.containers import Mount
 from skep.api.types.node_volumes import VolumeStorage, classify_storage
 from skep.api.types.tasks import TaskSpec

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
-from skep.api.labels.compose import MAY_EXIT, is_on
+from skep.api.labels.table.services import MAY_EXIT
 from skep.api.types.tasks import NODE_RESTARTED, RestartCondition, TaskState, TaskStatus
 from skep.api.wire_version import supported_version
 from skep.process.times import SECOND_NS
@@ -22,7 +22,7 @@ def has_completed(task: Task) -> bool:
     policy = task.spec.RestartPolicy
     return (
         task.status.State is TaskState.COMPLETE
-        and is_on(task.service_labels, MAY_EXIT)
+        and MAY_EXIT.read(task.service_labels)
         and policy is not None
         and policy.Condition in (RestartCondition.NONE, RestartCondition.ON_FAILURE)
     )
@@ -38,7 +38,7 @@ def correct_completion(
     """
     if (
         status.State is TaskState.COMPLETE
-        and is_on(task.service_labels, MAY_EXIT)
+        and MAY_EXIT.read(task.service_labels)
         and task.status.State is TaskState.RUNNING
         and task.running_ns < connected_ns
         and now_ns - connected_ns < _FIRST_REPORTS_NS

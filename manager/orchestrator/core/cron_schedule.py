@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
-from enum import StrEnum
 from functools import cache
 from typing import Final
 from zoneinfo import ZoneInfo, available_timezones
@@ -17,22 +16,21 @@ from manager.orchestrator.core.cron_syntax import normalize_cron
 from manager.state.objects.service import JobRun, Service
 from manager.state.objects.task import Task
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.labels.values import unquote
+from skep.api.labels.registry import list_labels
+from skep.api.labels.table.services import (
+    SCHEDULE,
+    SCHEDULE_MISSED,
+    SCHEDULE_OVERLAP,
+    SCHEDULE_TIMEZONE,
+    SCHEDULES,
+    OverlapPolicy,
+)
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState
 from skep.process.times import MINUTE_NS, SECOND_NS
 
-LABEL: Final = "skep.schedule"
 _ON_TIME_GRACE_NS: Final = MINUTE_NS
 _MAX_QUOTED_LENGTH: Final = 64
-
-
-class OverlapPolicy(StrEnum):
-    """The policy for a run that is due while the previous run is still active."""
-
-    SKIP = "skip"
-    WAIT = "wait"
-    REPLACE = "replace"
 
 
 class CronSchedule(Struct, frozen=True, kw_only=True):
@@ -59,20 +57,21 @@ def parse_schedule(spec: ServiceSpec) -> CronSchedule | None:
 
     Errors:  InvalidSpec, with the name of an invalid label.
     """
-    labels = {label: unquote(spec.Labels[label]) for label in _PARSERS if label in spec.Labels}
-    if not labels:
+    cron, zone = SCHEDULE.parse_service(spec), SCHEDULE_TIMEZONE.parse(spec.Labels)
+    overlap, missed = SCHEDULE_OVERLAP.parse(spec.Labels), SCHEDULE_MISSED.parse(spec.Labels)
+    if not SCHEDULE.is_set(spec.Labels):
         return None
-    if LABEL not in labels:
-        raise InvalidSpec(f"label {next(iter(labels))}: it needs {LABEL}")
-    if spec.Mode.ReplicatedJob is None and spec.Mode.GlobalJob is None:
-        raise InvalidSpec(f"label {LABEL}: only jobs have one (--mode replicated-job)")
-    fields = dict(_PARSERS[label](label, text) for label, text in labels.items())
-    return CronSchedule(**fields)  # type: ignore[arg-type] # each parser returns the right type
+    return CronSchedule(
+        cron=parse_cron(SCHEDULE.name, cron),
+        zone=parse_zone(SCHEDULE_TIMEZONE.name, zone),
+        overlap=overlap,
+        catch_up=missed == "run",
+    )
 
 
 def has_seconds_field(spec: ServiceSpec) -> bool:
     """Return whether a cron expression has six fields, of which the first is the seconds."""
-    return len(spec.Labels.get(LABEL, "").replace(", ", ",").split(maxsplit=6)) == 6
+    return len(spec.Labels.get(SCHEDULE.name, "").replace(", ", ",").split(maxsplit=6)) == 6
 
 
 def uses_new_syntax(spec: ServiceSpec) -> bool:
@@ -83,8 +82,9 @@ def uses_new_syntax(spec: ServiceSpec) -> bool:
         return False
     if schedule is None:
         return False
-    labels = {label: spec.Labels[label].strip() for label in _PARSERS if label in spec.Labels}
-    if labels.pop(LABEL).upper().split() != schedule.cron.split():
+    names = [label.name for label in list_labels(SCHEDULES) if label.is_set(spec.Labels)]
+    labels = {name: spec.Labels[name].strip() for name in names}
+    if labels.pop(SCHEDULE.name).upper().split() != schedule.cron.split():
         return True
     return not set(labels.values()) <= {schedule.zone, "run", *OverlapPolicy}
 
@@ -121,30 +121,6 @@ def parse_zone(label: str, text: str) -> str:
 @cache
 def _zone_names() -> Mapping[str, str]:
     return {name.lower(): name for name in available_timezones()}
-
-
-def _parse_overlap(label: str, text: str) -> tuple[str, object]:
-    return "overlap", OverlapPolicy(_parse_choice(label, text, [*OverlapPolicy]))
-
-
-def _parse_missed(label: str, text: str) -> tuple[str, object]:
-    return "catch_up", _parse_choice(label, text, ["run", "skip"]) == "run"
-
-
-def _parse_choice(label: str, text: str, choices: list[str]) -> str:
-    if text.lower() not in choices:
-        raise InvalidSpec(
-            f"label {label}: expected {', '.join(choices)}, not {text[:_MAX_QUOTED_LENGTH]!r}"
-        )
-    return text.lower()
-
-
-_PARSERS: Mapping[str, Callable[[str, str], tuple[str, object]]] = {
-    LABEL: lambda label, text: ("cron", parse_cron(label, text)),
-    f"{LABEL}.timezone": lambda label, text: ("zone", parse_zone(label, text)),
-    f"{LABEL}.overlap": _parse_overlap,
-    f"{LABEL}.missed": _parse_missed,
-}
 
 
 def compute_due_ns(schedule: CronSchedule, run: JobRun, now_ns: int) -> int:
@@ -198,7 +174,7 @@ def run_if_forced(
     if schedule.overlap is not OverlapPolicy.REPLACE and has_active_run(tasks, run):
         return new, [
             f"no new run starts, because the job is still running: try again later, or set the "
-            f"label {LABEL}.overlap=replace"
+            f"label {SCHEDULE_OVERLAP}=replace"
         ]
     considered_ns = run.considered_ns or run.started_ns
     forced = JobRun(iteration=run.iteration + 1, started_ns=now_ns, considered_ns=considered_ns)

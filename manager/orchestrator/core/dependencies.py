@@ -1,18 +1,10 @@
 """Startup dependencies between services: `skep.depends_on=db:healthy,migrate:complete`."""
 
 from __future__ import annotations
-
-import re
 from collections.abc import Iterable
-from enum import StrEnum
-from typing import Final, NamedTuple
-
-from msgspec import Struct
-
 from manager.autoscale.core.count import is_scaled_automatically
 from manager.orchestrator.core.anchors import describe_awaited_node
 from manager.orchestrator.core.completion import has_completed
-from manager.orchestrator.core.cron_schedule import LABEL as SCHEDULE_LABEL
 from manager.orchestrator.core.releases import has_started
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
@@ -20,84 +12,37 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.stacks import list_services
 from manager.state.queries.targets import is_target
-from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.table.services import Condition
+from skep.api.labels.table.services import DEPENDS_ON
+from skep.api.labels.table.services import Dependency
+from skep.api.labels.table.services import MAX_DEPENDENCIES_LENGTH
+from skep.api.labels.table.services import SCHEDULE
+from skep.api.labels.table.services import parse_dependency
+from skep.api.labels.table.services import split_dependencies
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskState
+from typing import Final
+from typing import NamedTuple
 
-LABEL: Final = "skep.depends_on"
 _STACK_LABEL: Final = "com.docker.stack.namespace"
-MAX_LABEL_LENGTH: Final = 4096
-_MISSING_COLON: Final = re.compile(r"[^\s,:]\s++(started|healthy|complete)(?![-\w:])")
-_NAME: Final = re.compile(r"[a-zA-Z0-9][-_a-zA-Z0-9]*")
-
-
-class Condition(StrEnum):
-    """The state that another service must reach before tasks start."""
-
-    STARTED = "started"
-    HEALTHY = "healthy"
-    COMPLETE = "complete"
-
-
-class Dependency(Struct, frozen=True):
-    """A dependency: the service name as written in the label, and the required condition."""
-
-    name: str
-    condition: Condition
-
-
-# Compose's names for the conditions are accepted too.
-_CONDITIONS: Final = {
-    "": Condition.HEALTHY,
-    **{condition.value: condition for condition in Condition},
-    "completed": Condition.COMPLETE,
-    "service_started": Condition.STARTED,
-    "service_healthy": Condition.HEALTHY,
-    "service_completed_successfully": Condition.COMPLETE,
-}
 
 
 def parse_dependencies(spec: ServiceSpec) -> list[Dependency]:
     """Return a service's dependencies, skipping invalid entries stored by older releases."""
-    return [dependency for item in _split_label(spec) if (dependency := _parse_dependency(item))]
-
-
-def check_dependencies(spec: ServiceSpec) -> None:
-    """Reject an invalid label. Errors: InvalidSpec, with the label's name."""
-    if len(spec.Labels.get(LABEL, "")) > MAX_LABEL_LENGTH:
-        raise InvalidSpec(f"label {LABEL}: too long: the limit is {MAX_LABEL_LENGTH} characters")
-    for item in _split_label(spec):
-        if _parse_dependency(item) is None:
-            raise InvalidSpec(f"label {LABEL}: {item!r} is not a dependency: write db:healthy")
-    if match := _MISSING_COLON.search(spec.Labels.get(LABEL, "")):
-        raise InvalidSpec(f"label {LABEL}: put a colon before {match[1]}: write db:{match[1]}")
+    text = spec.Labels.get(DEPENDS_ON.name)
+    return [*filter(None, map(parse_dependency, split_dependencies(text)))] if text else []
 
 
 def uses_new_syntax(spec: ServiceSpec) -> bool:
     """Return whether release 0.2.0 would reject the label, or parse it differently."""
-    text = spec.Labels.get(LABEL, "")
-    if len(text) > MAX_LABEL_LENGTH:
+    text = spec.Labels.get(DEPENDS_ON.name, "")
+    if len(text) > MAX_DEPENDENCIES_LENGTH:
         return False
     items = [item.strip() for item in text.split(",")] if text.strip() else []
-    return items != _split_label(spec) or any(
-        item.partition(":")[2] not in ("", *Condition) and _parse_dependency(item) for item in items
+    return items != split_dependencies(text) or any(
+        item.partition(":")[2] not in ("", *Condition) and parse_dependency(item) for item in items
     )
-
-
-def _split_label(spec: ServiceSpec) -> list[str]:
-    """Split the label at commas and whitespace; it may be quoted, or a list in brackets."""
-    text = spec.Labels.get(LABEL, "")
-    if not text or len(text) > MAX_LABEL_LENGTH:  # older releases split at commas only
-        return [item.strip() for item in text.split(",")] if text else []
-    text = ":".join(part.strip() for part in text.split(":"))
-    return re.findall(r"""[^\s,"'\[\]]+""", text)
-
-
-def _parse_dependency(item: str) -> Dependency | None:
-    name, _, condition_name = item.partition(":")
-    condition = _CONDITIONS.get(condition_name.lower())
-    return Dependency(name, condition) if condition and _NAME.fullmatch(name) else None
 
 
 class Dependents:
@@ -119,7 +64,7 @@ class Dependents:
             self._ids_by_name[name].discard(service.id)
             if not self._ids_by_name[name]:
                 del self._ids_by_name[name]
-        if service.is_removed or LABEL not in service.spec.Labels:
+        if service.is_removed or not DEPENDS_ON.is_set(service.spec.Labels):
             return
         names = self._names_by_id[service.id] = set()
         for dependency in parse_dependencies(service.spec):
@@ -149,7 +94,7 @@ def check_cycles(tx: Transaction, service: Service) -> None:
                 while cycle[-1].id != service.id:
                     cycle.append(required_by[cycle[-1].id])
                 names = " -> ".join(member.spec.Name for member in reversed(cycle))
-                raise InvalidSpec(f"label {LABEL}: these services depend on one another: {names}")
+                raise DEPENDS_ON.error(f"these services depend on one another: {names}")
 
 
 class DependencyWait(NamedTuple):
@@ -232,7 +177,7 @@ def meets_condition(
 def is_skipped(service: Service) -> bool:
     """Return whether a stack's rollback has restored a job without running it."""
     job = service.job
-    return job is not None and job.is_waiting and SCHEDULE_LABEL not in service.spec.Labels
+    return job is not None and job.is_waiting and not SCHEDULE.is_set(service.spec.Labels)
 
 
 def _count_desired_tasks(service: Service, tasks: Iterable[Task]) -> int:

@@ -15,8 +15,8 @@ from manager.state.core.secret_references import secret_and_config_ids, without_
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from skep.api.labels.publish_address import LABEL as ADDRESS_LABEL
 from skep.api.labels.publish_address import list_host_mode_subnets
+from skep.api.labels.table.networks import PUBLISH_ADDRESS
 from skep.api.labels.tasks import has_same_task_labels
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import Placement, TaskSpec, TaskState
@@ -68,7 +68,7 @@ def needs_update(service: Service, task: Task, node: Node | None) -> bool:
     if is_stale(service, task, node):
         return True
     labels, ports = service.spec.Labels, task.endpoint.Spec.Ports
-    if labels.get(ADDRESS_LABEL) == task.service_labels.get(ADDRESS_LABEL):
+    if labels.get(PUBLISH_ADDRESS.name) == task.service_labels.get(PUBLISH_ADDRESS.name):
         return False
     return list_host_mode_subnets(labels, ports) != list_host_mode_subnets(
         task.service_labels, ports

@@ -22,9 +22,6 @@ from manager.state.queries.node_status import is_schedulable
 from skep.api.types.tasks import TaskState
 from skep.process.times import MINUTE_NS, SECOND_NS
 
-LABEL = "skep.rebalance"
-AUTO = "auto"
-
 STABLE_PERIOD_NS = 10 * SECOND_NS
 """How long all tasks must have run before a move, and so the minimum time between moves."""
 

@@ -14,13 +14,13 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from manager.orchestrator.core.cron_schedule import LABEL as SCHEDULE_LABEL
 from manager.state.core.additions import FIELDS
 from manager.state.core.query import View
 from manager.state.core.secret_references import without_versions
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from skep.api.labels.table.services import SCHEDULE
 from skep.api.types.services import UpdateState
 from skep.api.types.tasks import TaskSpec
 
@@ -42,7 +42,7 @@ def compute_release(template: TaskSpec) -> str:
 def has_started(view: View | Transaction, service: Service) -> bool:
     """Return whether a service's current release has run; for a job, its current run."""
     tasks = view.tasks.by(service=service.id)
-    if service.job is not None and SCHEDULE_LABEL not in service.spec.Labels:
+    if service.job is not None and not SCHEDULE.is_set(service.spec.Labels):
         return any(t.running_ns and t.job_iteration == service.job.iteration for t in tasks)
     started = _list_started_releases(service, tasks)
     status = service.update_status

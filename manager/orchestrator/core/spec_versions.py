@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from manager.orchestrator.core.cron_schedule import LABEL as SCHEDULE_LABEL
 from manager.state.objects.service import JobRun, Service
+from skep.api.labels.table.services import SCHEDULE
 from skep.api.types.services import (
     ServiceSpec,
 )
@@ -35,6 +35,6 @@ def next_spec_version(service: Service) -> int:
 
 def _next_job_run(job: JobRun | None, spec: ServiceSpec, now_ns: int) -> JobRun | None:
     """Return the job run that an update starts; a cron job keeps its schedule."""
-    if job is None or SCHEDULE_LABEL in spec.Labels:
+    if job is None or SCHEDULE.is_set(spec.Labels):
         return job
     return JobRun(iteration=job.iteration + 1, started_ns=now_ns)

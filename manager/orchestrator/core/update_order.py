@@ -23,8 +23,10 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.queries.mounts import list_cluster_mounts, list_mounts
 from manager.state.queries.stacks import has_new_defaults, list_services
-from skep.api.types.claims import VolumeUse, get_volume_use
-from skep.api.types.gateway import PORT_LABEL
+from skep.api.labels.table.http import HTTP_TARGET_PORT
+from skep.api.labels.table.services import DRAIN_ORDER
+from skep.api.labels.volume_use import get_volume_use
+from skep.api.types.claims import VolumeUse
 from skep.api.types.services import ServiceSpec, UpdateConfig, UpdateOrder
 from skep.api.types.stacks import NAMESPACE_LABEL
 
@@ -81,8 +83,8 @@ def explain_conflict(view: View | Transaction, service: Service) -> str:
         return f"it has the host port {number}/{protocol}"
     if mounts := list_cluster_mounts(spec.TaskTemplate):
         return f"it mounts the cluster volume {mounts[0].Source}"
-    if drain_order.get_order(spec) is UpdateOrder.STOP_FIRST:
-        return f"its label {drain_order.LABEL} is stop-first"
+    if DRAIN_ORDER.find(spec.Labels) is UpdateOrder.STOP_FIRST:
+        return f"its label {DRAIN_ORDER} is stop-first"
     mounts = list_mounts(spec.TaskTemplate)
     shared = find_shared_sources(view, service) if mounts else set()
     for mount in mounts:
@@ -111,7 +113,7 @@ def find_shared_sources(view: View | Transaction, service: Service) -> set[str]:
     """
     spec = service.spec
     is_client = any(other.job is None for other in _list_dependencies(view, spec))
-    if not (PORT_LABEL in spec.Labels or (is_client and takes_traffic(spec))):
+    if not (HTTP_TARGET_PORT.is_set(spec.Labels) or (is_client and takes_traffic(spec))):
         return set()
     return {
         mount.Source

@@ -53,6 +53,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_temporarily_down
 from manager.state.queries.task_state import is_refused_by_scheduler
+from skep.api.labels.table.services import MAX_UNAVAILABLE
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.services import FailureAction, UpdateState, UpdateStatus
 from skep.api.types.tasks import TaskState
@@ -63,7 +64,7 @@ _UPDATING_STATES = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
 ROLLBACK_COMPLETED_MESSAGE = "rollback completed"
 """The whole message after a rollback that was requested; after a failure, the cause follows."""
 _ROLLED_BACK_MESSAGE = "update rolled back"
-_BUDGET_REASON = f"{budget.LABEL} allows no more unavailable tasks"
+_BUDGET_REASON = f"{MAX_UNAVAILABLE} allows no more unavailable tasks"
 _EXITED_STATES = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
 
 

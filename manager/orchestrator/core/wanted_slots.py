@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from manager.orchestrator.core.cron_schedule import LABEL as SCHEDULE_LABEL
 from manager.orchestrator.core.dependencies import find_service, is_skipped
 from manager.orchestrator.core.dirty import is_stale
 from manager.orchestrator.core.omitted_slots import SlotKey
@@ -13,10 +12,9 @@ from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from skep.api.labels.values import unquote
+from skep.api.labels.table.rollouts import ROLLOUT_SMOKE
+from skep.api.labels.table.services import SCHEDULE
 from skep.api.types.tasks import TaskState
-
-_SMOKE_LABEL = "skep.rollout.smoke"
 
 
 def count_wanted_tasks(view: View | Transaction, service: Service) -> int:
@@ -31,9 +29,9 @@ def count_wanted_tasks(view: View | Transaction, service: Service) -> int:
 
 def _runs_on_demand(view: View | Transaction, job: Service) -> bool:
     """Return whether a schedule, or the rollout of another service, starts a job's real runs."""
-    testers = view.services.by(label=_SMOKE_LABEL)
-    names = ((s.spec, unquote(s.spec.Labels[_SMOKE_LABEL])) for s in testers if not s.is_removed)
-    return SCHEDULE_LABEL in job.spec.Labels or any(
+    testers = view.services.by(label=ROLLOUT_SMOKE.name)
+    names = ((s.spec, ROLLOUT_SMOKE.read(s.spec.Labels)) for s in testers if not s.is_removed)
+    return SCHEDULE.is_set(job.spec.Labels) or any(
         (test := find_service(view, spec, name)) and test.id == job.id for spec, name in names
     )
 

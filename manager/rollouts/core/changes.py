@@ -16,7 +16,7 @@ from manager.orchestrator.core.reload_eligibility import is_reload
 from manager.orchestrator.core.rollout_nodes import list_rollout_nodes
 from manager.rollouts.core.history import with_result
 from manager.rollouts.core.machine import Verdict, apply_analysis
-from manager.rollouts.core.policy import RolloutPolicy, Strategy, parse_rollout_policy
+from manager.rollouts.core.policy import RolloutPolicy, parse_rollout_policy
 from manager.rollouts.notifications.core.queue import with_notification
 from manager.scheduler.core.scopes import restrict_nodes
 from manager.state.core.additions import KINDS
@@ -38,6 +38,7 @@ from manager.state.queries.rollouts import (
 )
 from manager.state.queries.secret_versions import describe_older_versions
 from skep.api.compatibility import ROLLOUT_STATES
+from skep.api.labels.table.rollouts import Strategy
 from skep.api.labels.tasks import has_same_tasks
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.services import UpdateState, UpdateStatus

@@ -16,6 +16,7 @@ from manager.rollouts.notifications.core.queue import finish_notification
 from manager.state.objects.rollout import Notification
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import SkepError, Unavailable
+from skep.api.labels.table.rollouts import NOTIFY, NOTIFY_FORMAT, NOTIFY_SECRET
 from skep.api.types.rollouts import RolloutResult
 from skep.process.backoff import Backoff
 from skep.process.clock import Clock
@@ -100,9 +101,10 @@ class NotificationSender:
         notify_labels = None if service is None else labels.find_webhook_labels(view, service)
         if service is None or notify_labels is None:
             return
-        labels.check_notify_labels(notify_labels)  # older releases did not validate them
-        address, secret, format_name = (
-            labels.get_label(notify_labels, name) for name in labels.LABELS
+        # Older releases did not validate the labels.
+        address, secret = NOTIFY.parse(notify_labels), NOTIFY_SECRET.parse(notify_labels)
+        format_name = (
+            NOTIFY_FORMAT.parse(notify_labels) if NOTIFY_FORMAT.is_set(notify_labels) else ""
         )
         parse = partial(labels.parse_webhook_secret, labels=notify_labels)
         credentials = read_credentials(view, notify_labels, secret, parse)

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from manager.orchestrator.core.cron_schedule import LABEL, OverlapPolicy, find_schedule
+from manager.orchestrator.core.cron_schedule import find_schedule
 from manager.orchestrator.core.defaults import restart_policy
 from manager.orchestrator.core.draft import get_slot_key
 from manager.orchestrator.core.restart import is_finished
@@ -15,6 +15,7 @@ from manager.state.core.query import View
 from manager.state.objects.service import JobRun, Service
 from manager.state.objects.task import Task
 from skep.api.errors import Conflict, InvalidArgument
+from skep.api.labels.table.services import SCHEDULE, OverlapPolicy
 from skep.api.types.runs import JobRunState, JobRunStatus
 from skep.api.types.tasks import TaskState
 from skep.process.times import SECOND_NS
@@ -46,7 +47,7 @@ def start_run(service: Service, tasks: Iterable[Task], now_ns: int) -> Service |
     if overlap is not OverlapPolicy.REPLACE and _is_active(run, tasks, now_ns):
         if overlap is OverlapPolicy.WAIT:
             return None
-        advice = "" if schedule is None else f", or set the label {LABEL}.overlap=replace"
+        advice = "" if schedule is None else f", or set the label {SCHEDULE}.overlap=replace"
         raise Conflict(f"the job {service.spec.Name} is still running: try again later{advice}")
     considered_ns = 0 if schedule is None else run.considered_ns or run.started_ns
     job = JobRun(iteration=run.iteration + 1, started_ns=now_ns, considered_ns=considered_ns)

@@ -14,7 +14,9 @@ from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import OneOff, Task
 from skep.api.errors import Conflict, InvalidArgument
-from skep.api.labels import secret_variables
+from skep.api.labels.table.http import HTTP
+from skep.api.labels.table.secrets import SECRET_VARIABLE
+from skep.api.labels.table.services import STATEFUL
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.containers import HealthConfig
 from skep.api.types.objects import Driver
@@ -23,7 +25,7 @@ from skep.api.types.tasks import RestartCondition, RestartPolicy, TaskSpec, Task
 from skep.process.times import to_api_time
 
 # These would route requests to the task, make it wait for a port, or bind its slot.
-_REPLICA_LABELS: Final = ("skep.http.", "skep.stateful", "traefik.")
+_REPLICA_LABELS: Final = (HTTP.prefix, STATEFUL.name, "traefik.")
 # The output may be a dump or a secret, which belongs to the client alone.
 _NO_LOG: Final = Driver(Name="none")
 _RELEASES_WITHOUT_END_OF_INPUT: Final = ("0.1.", "0.2.", "0.3.")
@@ -141,7 +143,7 @@ def _escape(text: str) -> str:
 
 
 def _build_labels(service: Service, request: OneOffRequest) -> dict[str, str]:
-    overridden = {secret_variables.PREFIX + entry.partition("=")[0] for entry in request.Env}
+    overridden = {SECRET_VARIABLE.prefix + entry.partition("=")[0] for entry in request.Env}
     labels = {
         key: value
         for key, value in service.spec.Labels.items()

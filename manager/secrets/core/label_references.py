@@ -19,6 +19,9 @@ from manager.state.objects.secret import NO_DATA_REASON, Secret
 from manager.state.queries.secret_names import find_secret
 from manager.volumes.core.spec import check_volume_secret
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.registry import LABELS
+from skep.api.labels.table.rollouts import NOTIFY_SECRET
+from skep.api.labels.value_types import SECRET_NAME
 from skep.api.labels.values import unquote
 
 Labels: TypeAlias = Mapping[str, str]
@@ -28,11 +31,15 @@ Validator: TypeAlias = Callable[[bytes, Labels], object]
 Raises a ValueError, which never quotes the data.
 """
 
+
+def _parse_credentials(data: bytes, _: Labels) -> object:
+    return parse_credentials(data)
+
+
 SECRET_LABELS: Final[Mapping[str, Validator]] = {
-    "skep.autoscale.prometheus.secret": lambda data, _: parse_credentials(data),
-    "skep.rollout.notify.secret": parse_webhook_secret,
-    "skep.rollout.prometheus.secret": lambda data, _: parse_credentials(data),
-    "skep.rollout.webhook.secret": lambda data, _: parse_credentials(data),
+    label.name: parse_webhook_secret if label is NOTIFY_SECRET else _parse_credentials
+    for label in LABELS.values()
+    if label.type is SECRET_NAME
 }
 """The labels whose value is a secret's name, or a comma-separated list of names."""
 

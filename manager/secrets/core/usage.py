@@ -8,7 +8,7 @@ from typing import TypeAlias
 from msgspec.structs import replace
 
 from manager.gateway.core.ca_labels import CA_LABELS, get_swarm_labels
-from manager.gateway.core.certificate_label import CERTIFICATE, get_certificate_settings
+from manager.gateway.core.certificate_label import get_certificate_settings
 from manager.gateway.core.certificate_secrets import load_secret_certificate
 from manager.orchestrator.core.dirty import is_canary_task
 from manager.orchestrator.core.reload_progress import list_notified_ids
@@ -21,6 +21,7 @@ from manager.state.objects.task import Task
 from manager.state.queries.rollouts import active_rollout, stable_service
 from manager.state.queries.secret_names import get_original_name, is_older_version
 from manager.state.queries.secret_versions import T
+from skep.api.labels.table.http import HTTP_CERTIFICATE
 from skep.api.labels.values import unquote
 from skep.api.types.contents import VersionUse
 from skep.api.types.services import ServiceSpec
@@ -55,7 +56,7 @@ def collect_label_uses(view: View | Transaction) -> LabelUses:
 
 def iter_certificate_uses(view: View | Transaction) -> Iterator[tuple[str, str]]:
     """Yield the id of each secret that the gateway serves as a certificate, and its service."""
-    for service in view.services.by(label=CERTIFICATE):
+    for service in view.services.by(label=HTTP_CERTIFICATE.name):
         settings = get_certificate_settings(service.spec.Labels)
         if settings is not None and not settings.is_acme and not service.is_removed:
             for id_ in load_secret_certificate(view, service.spec, settings).secret_ids:

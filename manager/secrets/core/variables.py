@@ -11,16 +11,14 @@ from skep.api.cluster_errors import InvalidSpec
 from skep.api.env_files import TOTAL_LIMIT_BYTES, parse_env_secret
 from skep.api.errors import InvalidArgument
 from skep.api.labels.secret_variables import (
-    FILES_LABEL,
-    PREFIX,
     find_env_files,
     find_source,
     find_sources,
     list_sources,
-    parse_env_files,
     parse_variables,
     to_variable_value,
 )
+from skep.api.labels.table.secrets import SECRET_ENV_FILES, SECRET_VARIABLE
 from skep.api.types.objects import Driver
 from skep.api.types.services import ServiceSpec
 
@@ -55,25 +53,35 @@ def _find_faults(spec: ServiceSpec) -> dict[tuple[str, str], str]:
     for name, target in targets.items():
         if not _NAME.fullmatch(name):
             faults[name, target] = (
-                f"label {PREFIX}NAME: {name[:_MAX_QUOTED_LENGTH]!r} is not the name of a variable: "
-                "use up to 255 letters, digits, and _ . -, and begin with a letter or _"
+                f"label {SECRET_VARIABLE}: {name[:_MAX_QUOTED_LENGTH]!r} is not the name of a "
+                "variable: use up to 255 letters, digits, and _ . -, and begin with a letter or _"
             )
         elif name in plain_names:
             faults[name, target] = (
-                f"label {PREFIX}{name}: the service also sets {name} with --env or `environment`: "
-                "remove one of the two"
+                f"label {SECRET_VARIABLE.prefix}{name}: the service also sets {name} with --env "
+                "or `environment`: remove one of the two"
             )
         elif name not in sources:
-            faults[name, target] = f"label {PREFIX}{name}: {_explain_unknown_target(spec, target)}"
+            faults[name, target] = (
+                f"label {SECRET_VARIABLE.prefix}{name}: {_explain_unknown_target(spec, target)}"
+            )
     return faults
 
 
 def _find_file_faults(spec: ServiceSpec) -> dict[tuple[str, str], str]:
-    targets = parse_env_files(spec.Labels)
+    targets = SECRET_ENV_FILES.read(spec.Labels)
     if len(targets) > _MAX_ENV_FILES:
-        return {(FILES_LABEL, ""): f"label {FILES_LABEL}: name at most {_MAX_ENV_FILES} targets"}
+        return {
+            (
+                SECRET_ENV_FILES.name,
+                "",
+            ): f"label {SECRET_ENV_FILES}: name at most {_MAX_ENV_FILES} targets"
+        }
     return {
-        (FILES_LABEL, target): f"label {FILES_LABEL}: {_explain_unknown_target(spec, target)}"
+        (
+            SECRET_ENV_FILES.name,
+            target,
+        ): f"label {SECRET_ENV_FILES}: {_explain_unknown_target(spec, target)}"
         for target in targets
         if find_source(spec.TaskTemplate, target) is None
     }

@@ -9,13 +9,7 @@ from typing import Final
 
 import msgspec
 
-from manager.orchestrator.core.dependencies import (
-    LABEL,
-    Condition,
-    find_service,
-    meets_condition,
-    parse_dependencies,
-)
+from manager.orchestrator.core.dependencies import find_service, meets_condition, parse_dependencies
 from manager.orchestrator.core.replicated import get_replicas
 from manager.orchestrator.core.wanted_slots import count_wanted_tasks
 from manager.state.core.names import quoted
@@ -23,6 +17,7 @@ from manager.state.core.service_spec import REPLICA_LIMIT
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from skep.api.errors import InvalidArgument
+from skep.api.labels.table.services import DEPENDS_ON, Condition
 from skep.api.types.projects import MAX_PROJECT_BYTES, StackProject
 from skep.api.types.stacks import StackSpec
 from skep.process.times import DAY_NS, SECOND_NS
@@ -84,7 +79,8 @@ def iter_hopeless_dependencies(tx: Transaction, service: Service) -> Iterator[st
             problem = "it has no replicas"
         else:
             continue
-        yield f"label {LABEL}: {dependency.name} can never be {dependency.condition}: {problem}"
+        name, condition = dependency.name, dependency.condition
+        yield f"label {DEPENDS_ON}: {name} can never be {condition}: {problem}"
 
 
 def _check_names(kind: str, names: list[str]) -> None:

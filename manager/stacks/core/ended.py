@@ -11,14 +11,14 @@ from typing import Final
 
 from manager.orchestrator.core.completion import has_completed
 from manager.orchestrator.core.defaults import restart_policy
-from manager.orchestrator.core.dependencies import Condition, list_dependencies_on
+from manager.orchestrator.core.dependencies import list_dependencies_on
 from manager.orchestrator.core.wanted_slots import group_slots
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.stacks import list_revisions
-from skep.api.labels.compose import MAY_EXIT, is_on
+from skep.api.labels.table.services import MAY_EXIT, Condition
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.stacks import NAMESPACE_LABEL, StackChange
 from skep.api.types.tasks import RestartCondition
@@ -29,7 +29,7 @@ _LONG_RUN_NS: Final = 5 * MINUTE_NS
 
 def list_completed_tasks(view: View | Transaction, service: Service, now_ns: int) -> list[Task]:
     """Return the last task of each slot that has ended with 0, and stays empty."""
-    if service.job is not None or not is_on(service.spec.Labels, MAY_EXIT):
+    if service.job is not None or not MAY_EXIT.read(service.spec.Labels):
         return []
     slots = group_slots(view, service, now_ns).values()
     return [tasks[-1] for tasks in slots if all(map(has_completed, tasks))]

@@ -11,7 +11,6 @@ from collections.abc import Collection
 
 from msgspec.structs import replace
 
-from manager.orchestrator.core.cron_schedule import LABEL as SCHEDULE_LABEL
 from manager.state.core.query import View
 from manager.state.core.secret_references import with_versions
 from manager.state.core.transaction import Transaction
@@ -23,6 +22,7 @@ from manager.state.queries.node_status import is_up
 from manager.state.queries.secret_names import get_original_name
 from manager.state.queries.secret_versions import find_newest_versions, get_current_since_ns
 from manager.state.queries.stacks import find_latest
+from skep.api.labels.table.services import SCHEDULE
 from skep.api.types.stacks import DeployState
 from skep.api.types.tasks import TaskState
 
@@ -43,7 +43,7 @@ def is_running_job(view: View | Transaction, service: Service) -> bool:
     """Return whether a job without a schedule has a task that runs, or is about to."""
     return (
         service.job is not None
-        and SCHEDULE_LABEL not in service.spec.Labels
+        and not SCHEDULE.is_set(service.spec.Labels)
         and any(
             task.desired_state is not TaskState.READY
             and TaskState.ASSIGNED <= task.status.State <= TaskState.RUNNING

@@ -15,9 +15,9 @@ from collections.abc import Collection, Iterable, Mapping
 from msgspec import Struct
 from msgspec.structs import replace
 
-from manager.orchestrator.core.cron_schedule import LABEL as SCHEDULE_LABEL
-from manager.orchestrator.core.dependencies import Condition, parse_dependencies
+from manager.orchestrator.core.dependencies import parse_dependencies
 from manager.state.objects.stack import DeployStep
+from skep.api.labels.table.services import SCHEDULE, Condition
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import DeployPhase, StackSpec
 from skep.api.types.tasks import RestartCondition, RestartPolicy
@@ -88,4 +88,4 @@ def order_steps(graph: DependencyGraph, changed: Collection[str]) -> list[Deploy
 
 def _is_unscheduled_job(spec: ServiceSpec) -> bool:
     is_job = spec.Mode.ReplicatedJob is not None or spec.Mode.GlobalJob is not None
-    return is_job and SCHEDULE_LABEL not in spec.Labels
+    return is_job and not SCHEDULE.is_set(spec.Labels)

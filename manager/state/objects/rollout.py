@@ -16,8 +16,6 @@ from skep.process.times import SECOND_NS
 DEFAULT_INTERVAL_NS = 30 * SECOND_NS
 
 FULL_SHARE = 100
-MATCH_SHARE, FULL_SET = 0, -1
-"""Special values of `Rollout.canaries`."""
 
 
 class RolloutState(StrEnum):

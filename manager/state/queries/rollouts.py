@@ -10,11 +10,12 @@ from msgspec.structs import replace
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.revision import Revision
-from manager.state.objects.rollout import FULL_SET, FULL_SHARE, MATCH_SHARE, Rollout, RolloutState
+from manager.state.objects.rollout import FULL_SHARE, Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.queries import rollout_reasons
 from manager.state.queries.revisions import get_revision
 from manager.state.queries.rollout_reasons import is_halted
+from skep.api.labels.table.rollouts import FULL_SET, MATCH_SHARE
 from skep.api.labels.tasks import with_task_labels
 
 _STACK_IMAGE_LABEL = "com.docker.stack.image"

@@ -25,7 +25,7 @@ from skep.api.labels.row import Label, LabelScope
 from skep.api.labels.table.rollouts import ROLLOUT_COMPARE, ROLLOUT_STRATEGY, ROLLOUTS, STATUSES
 from skep.api.labels.table.services import DEPENDS_ON, SCHEDULE, VOLUME_USE
 from skep.api.labels.table.vault import VAULT
-from skep.api.types.claims import has_volume_label
+from skep.api.labels.volume_use import has_volume_label
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec
 from skep.api.types.swarm import SwarmSpec

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from skep.api.access.rights import Requirement
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels import host_access, limited_socket
+from skep.api.labels.table.privileges import SOCKET_ROLE
 from skep.api.types.access import Entitlement, Grant
 
 
@@ -25,7 +26,7 @@ def list_label_requirements(labels: Mapping[str, str]) -> list[Requirement]:
     ]
     if socket is not None:
         grant = Grant(Role=socket.role, Scope=socket.scope)
-        requirements.append(Requirement(f"the label {limited_socket.ROLE}", None, grant))
+        requirements.append(Requirement(f"the label {SOCKET_ROLE}", None, grant))
     return requirements
 
 

@@ -7,13 +7,15 @@ from collections.abc import Iterable, Mapping, Sequence
 from enum import Enum
 from typing import TYPE_CHECKING, Any, Final
 
+from skep.api.labels.table.rollouts import NOTIFY, ROLLOUT_WEBHOOK
+
 if TYPE_CHECKING:
     from skep.api.types.stacks import FieldChange
 
 HIDDEN: Final = "(hidden)"
 
 # The path of a webhook's address is often its only credential.
-_WEBHOOK_LABELS: Final = frozenset({"skep.rollout.notify", "skep.rollout.webhook"})
+_WEBHOOK_LABELS: Final = frozenset({NOTIFY.name, ROLLOUT_WEBHOOK.name})
 _CREDENTIAL_KEY: Final = re.compile(
     r"(?:password|passwd|[-_]pass|secret|token|credentials?|(?:api|access|secret)[-_.]?key)\Z",
     re.IGNORECASE,

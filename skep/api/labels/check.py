@@ -26,7 +26,7 @@ from skep.api.types.swarm import SwarmSpec
 Spec: TypeAlias = ServiceSpec | SecretSpec | ConfigSpec | SwarmSpec
 SpecT = TypeVar("SpecT", bound=Spec)
 
-SCOPE_BY_SPEC_TYPE: Final[Mapping[type[Spec], LabelScope]] = {
+SCOPE_BY_SPEC_TYPE: Final[Mapping[type, LabelScope]] = {
     ServiceSpec: LabelScope.SERVICE,
     SecretSpec: LabelScope.SECRET,
     ConfigSpec: LabelScope.SECRET,

@@ -6,47 +6,23 @@ differ. PORT is the published port, or the target port if the published port is 
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping, Sequence
-from functools import lru_cache
-from ipaddress import IPv4Network, IPv6Network, ip_network
-from typing import Final, NamedTuple
+from typing import Final
 
-from skep.api.addresses import parse_cidr
-from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.table.networks import PUBLISH_ADDRESS, PortAddress, Subnet
 from skep.api.types.cluster_networks import PortConfig, PublishMode
 from skep.api.types.nodes import NodeDescription
 
-LABEL: Final = "skep.publish.address"
-
-Subnet = IPv4Network | IPv6Network
-
-_MAX_LENGTH: Final = 4096
 _RELEASES_WITHOUT_SUPPORT: Final = ("0.1.", "0.2.")
-_ENTRY: Final = re.compile(
-    r"(?:\[(?P<bracketed>[^\]]+)\]|(?P<plain>[0-9./]+))"
-    r"(?::(?P<port>[1-9][0-9]{0,4})(?:/(?P<protocol>tcp|udp|sctp))?)?"
-)
-
-
-class _Entry(NamedTuple):
-    """A subnet for a port. Port 0 stands for all other ports, and protocol "" for all protocols."""
-
-    subnet: Subnet
-    port: int
-    protocol: str
-
-    def matches(self, port: PortConfig, *numbers: int) -> bool:
-        return self.port in numbers and self.protocol in ("", port.Protocol or "tcp")
 
 
 def check_publish_address(labels: Mapping[str, str], ports: Sequence[PortConfig]) -> None:
-    """Reject an invalid label, or one for a port that is not published. Errors: InvalidSpec."""
-    for entry in _parse(labels[LABEL]) if LABEL in labels else ():
-        if entry.port and not any(entry.matches(port, _get_number(port)) for port in ports):
+    """Reject a label for a port that is not published. Errors: InvalidSpec."""
+    for entry in PUBLISH_ADDRESS.read(labels):
+        if entry.port and not any(_matches(entry, port, _get_number(port)) for port in ports):
             name = f"{entry.port}/{entry.protocol}".rstrip("/")
-            raise InvalidSpec(
-                f"label {LABEL}: the service does not publish the port {name}: "
+            raise PUBLISH_ADDRESS.error(
+                f"the service does not publish the port {name}: "
                 "name a published port, or remove this entry"
             )
 
@@ -59,16 +35,14 @@ def get_subnets(
     This fails closed: an invalid label, which an older release may have stored, closes the port.
     If the label was written for other ports, as after a rollback, all of its subnets apply.
     """
-    if LABEL not in labels:
+    if not PUBLISH_ADDRESS.is_set(labels):
         return None
-    try:
-        entries = _parse(labels[LABEL])
-    except InvalidSpec:
+    if not (entries := PUBLISH_ADDRESS.read(labels)):
         return ()
-    selected = [entry for entry in entries if entry.matches(port, _get_number(port))]
+    selected = [entry for entry in entries if _matches(entry, port, _get_number(port))]
     selected = selected or [entry for entry in entries if not entry.port]
     if not selected and all(
-        any(entry.matches(other, other.PublishedPort, other.TargetPort) for other in ports)
+        any(_matches(entry, other, other.PublishedPort, other.TargetPort) for other in ports)
         for entry in entries
     ):
         return None
@@ -89,6 +63,10 @@ def is_supported_by(node: NodeDescription) -> bool:
     return not node.Engine.EngineVersion.startswith(_RELEASES_WITHOUT_SUPPORT)
 
 
+def _matches(entry: PortAddress, port: PortConfig, *numbers: int) -> bool:
+    return entry.port in numbers and entry.protocol in ("", port.Protocol or "tcp")
+
+
 def _get_number(port: PortConfig) -> int:
     return port.PublishedPort or port.TargetPort
 
@@ -100,30 +78,3 @@ def _without_contained(subnets: set[Subnet]) -> tuple[Subnet, ...]:
         if not kept or subnet[0] not in kept[-1]:
             kept.append(subnet)
     return tuple(kept)
-
-
-def _parse(text: str) -> tuple[_Entry, ...]:
-    if len(text) > _MAX_LENGTH:
-        raise InvalidSpec(f"label {LABEL}: the value is longer than {_MAX_LENGTH} characters")
-    return _parse_entries(text)
-
-
-@lru_cache(maxsize=256)
-def _parse_entries(text: str) -> tuple[_Entry, ...]:
-    return tuple(_parse_entry(part.strip(" \t\n\"'")) for part in text.split(","))
-
-
-def _parse_entry(text: str) -> _Entry:
-    match = _ENTRY.fullmatch(text.lower())
-    try:
-        subnet = parse_cidr(text if match is None else match["bracketed"] or match["plain"])
-    except ValueError as error:
-        raise InvalidSpec(
-            f"label {LABEL}: {text[:100]!r} is not ADDRESS[:PORT[/PROTOCOL]]: "
-            "write 127.0.0.1, 10.0.0.0/24:8080 or [::1]:53/udp"
-        ) from error
-    if subnet.num_addresses == 1 and subnet[0].is_unspecified:
-        subnet = ip_network(f"{subnet[0]}/0")
-    if match is None:
-        return _Entry(subnet, 0, "")
-    return _Entry(subnet, int(match["port"] or 0), match["protocol"] or "")

@@ -10,16 +10,14 @@ from __future__ import annotations
 import codecs
 import posixpath
 from collections.abc import Mapping
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from skep.api.env_files import VARIABLE_LIMIT_BYTES
 from skep.api.errors import InvalidArgument
 from skep.api.labels.change_mode import SECRETS_DIR
+from skep.api.labels.table.secrets import SECRET_ENV_FILES, SECRET_VARIABLE
 from skep.api.labels.values import unquote
 from skep.api.types.tasks import TaskSpec
-
-PREFIX: Final = "skep.secrets.env."
-FILES_LABEL: Final = "skep.secrets.env-file"
 
 
 class VariableSource(NamedTuple):
@@ -33,11 +31,7 @@ class VariableSource(NamedTuple):
 
 def parse_variables(labels: Mapping[str, str]) -> dict[str, str]:
     """Return the target of each secret variable, by the variable's name."""
-    return {
-        key.removeprefix(PREFIX): unquote(value)
-        for key, value in labels.items()
-        if key.startswith(PREFIX)
-    }
+    return {name: unquote(text) for name, text in SECRET_VARIABLE.select(labels).items()}
 
 
 def list_sources(spec: TaskSpec) -> list[VariableSource]:
@@ -76,12 +70,6 @@ def find_sources(spec: TaskSpec, labels: Mapping[str, str]) -> dict[str, Variabl
     }
 
 
-def parse_env_files(labels: Mapping[str, str]) -> list[str]:
-    """Return the targets of a service's files of variables."""
-    text = labels.get(FILES_LABEL)
-    return [] if text is None else [target.strip() for target in unquote(text).split(",")]
-
-
 def find_source(spec: TaskSpec, target: str) -> VariableSource | None:
     """Return the secret, or else the config, that a task has at a target."""
     by_path = {source.path: source for source in list_sources(spec)}
@@ -90,7 +78,9 @@ def find_source(spec: TaskSpec, target: str) -> VariableSource | None:
 
 def find_env_files(spec: TaskSpec, labels: Mapping[str, str]) -> list[VariableSource]:
     """Return a task's files of variables, in order. An unknown target is left out."""
-    return [source for target in parse_env_files(labels) if (source := find_source(spec, target))]
+    return [
+        source for target in SECRET_ENV_FILES.read(labels) if (source := find_source(spec, target))
+    ]
 
 
 def list_variable_sources(spec: TaskSpec, labels: Mapping[str, str]) -> list[VariableSource]:

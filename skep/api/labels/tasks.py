@@ -9,24 +9,22 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from skep.api.labels.registry import LABELS
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskSpec
 from skep.api.wire_version import required_version
 
+_WIRE_VERSION_BY_RELEASE: Final = {"0.3.0": 2, "0.4.0": 3}
 TASK_LABELS: Final[Mapping[str, int]] = {
-    "skep.host.": 2,
-    "skep.identity.": 2,
-    "skep.secrets.change-": 2,
-    "skep.secrets.env.": 2,
-    "skep.secrets.env-file": 3,
-    "skep.socket.": 2,
+    label.prefix: _WIRE_VERSION_BY_RELEASE[label.since]
+    for label in LABELS.values()
+    if label.replaces_tasks
 }
 """The prefixes of task labels, each with the first wire version whose nodes read them."""
+_PREFIXES: Final = tuple(TASK_LABELS)
 
 WIRE_VERSION_LABEL: Final = "internal.skep.wire-version"
 """Set on a task that needs a newer node for a reason outside its service, such as a secret."""
-
-_PREFIXES: Final = tuple(TASK_LABELS)
 
 
 def select_task_labels(labels: Mapping[str, str]) -> dict[str, str]:

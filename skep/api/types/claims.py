@@ -9,7 +9,6 @@ from typing import Final
 from msgspec import Struct, field
 
 from skep.api.types.containers import Mount
-from skep.api.types.services import ServiceSpec
 
 CLAIMED_VOLUMES_LABEL: Final = "internal.skep.claimed-volumes"
 """A label of tasks with claims: the sources that must already exist, separated by commas."""
@@ -20,11 +19,6 @@ CLAIMS_LABEL: Final = "internal.skep.claims"
 KEEPS_UNNAMED_LABEL: Final = "internal.skep.keeps-unnamed-volumes"
 """A label of tasks whose unnamed volumes carry over to the next task of their slot."""
 
-VOLUME_LABEL: Final = "skep.volume"
-"""A label of volumes in a service's mounts; its value is a `VolumeUse`."""
-
-CLAIM_LABEL: Final = "skep.claim"
-"""A label of volumes: the name of the volume's claim. `docker volume prune` keeps the volume."""
 
 WARNING_HEADER: Final = "Skep-Warning"
 """A header of the empty response to a move or a release: percent-encoded, one warning a line."""
@@ -70,23 +64,6 @@ def list_claimable_volumes(mounts: Iterable[Mount]) -> list[str]:
     """Return the names of the named volumes that are mounted for writing."""
     names = (mount.Source for mount in mounts if mount.Type == "volume" and not mount.ReadOnly)
     return [*dict.fromkeys(name for name in names if name)]
-
-
-def get_volume_label(mount: Mount) -> str | None:
-    """Return the value of a mount's label `skep.volume`; None if it has none."""
-    return ((mount.VolumeOptions and mount.VolumeOptions.Labels) or {}).get(VOLUME_LABEL)
-
-
-def has_volume_label(spec: ServiceSpec) -> bool:
-    """Return whether a service mounts a volume with the label `skep.volume`."""
-    container = spec.TaskTemplate.ContainerSpec
-    return container is not None and any(get_volume_label(m) is not None for m in container.Mounts)
-
-
-def get_volume_use(mount: Mount) -> VolumeUse | None:
-    """Return a mount's `VolumeUse`; None without the label, or with an invalid value."""
-    value = get_volume_label(mount)
-    return None if value is None else next((use for use in VolumeUse if use == value), None)
 
 
 def format_claim_names(names: Mapping[str, str]) -> str:

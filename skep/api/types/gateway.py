@@ -12,7 +12,6 @@ from typing import Final
 
 from msgspec import Struct
 
-PORT_LABEL: Final = "skep.http.port"
 HTTP_PORT: Final = 80
 HTTPS_PORT: Final = 443
 COLD_START_TIMEOUT_S: Final = 60

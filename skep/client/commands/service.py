@@ -10,7 +10,7 @@ from itertools import pairwise
 from msgspec import Struct
 
 from skep.api.compatibility import HISTORIES
-from skep.api.labels.values import unquote
+from skep.api.labels.table.services import SCHEDULE, SCHEDULE_TIMEZONE
 from skep.api.types.revisions import ServiceRevision
 from skep.api.types.services import Service, ServiceUpdateResponse
 from skep.client.command import Command
@@ -26,7 +26,6 @@ from skep.client.times import format_time
 
 _HEADINGS = ("REVISION", "CREATED", "BY", "IMAGE", "CHANGES")
 _SCHEDULE_HEADINGS = ("NAME", "SCHEDULE", "TIME ZONE", "NEXT RUN")
-_SCHEDULE_LABEL = "skep.schedule"
 
 
 class _ScheduledJob(Struct, frozen=True):
@@ -121,13 +120,13 @@ def _roll_back(args: argparse.Namespace) -> int:
 
 
 def _list_schedules(args: argparse.Namespace) -> int:
-    query = {"filters": {"label": [_SCHEDULE_LABEL]}}
+    query = {"filters": {"label": [SCHEDULE.name]}}
     services = connect(args).get("/services", list[Service], query=query)
     jobs = [
         _ScheduledJob(
             service.Spec.Name,
-            unquote(service.Spec.Labels[_SCHEDULE_LABEL]),
-            unquote(service.Spec.Labels.get(f"{_SCHEDULE_LABEL}.timezone", "UTC")),
+            SCHEDULE.read(service.Spec.Labels),
+            SCHEDULE_TIMEZONE.read(service.Spec.Labels),
             service.JobStatus.NextExecution or "",
         )
         for service in sorted(services, key=lambda service: service.Spec.Name)

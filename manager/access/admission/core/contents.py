@@ -14,7 +14,6 @@ from manager.access.admission.core.references import iter_label_secrets
 from manager.access.admission.core.review import Review
 from manager.access.admission.core.services import require_held_entitlements
 from manager.gateway.core.ca_labels import get_swarm_labels
-from manager.gateway.core.certificate_label import CERTIFICATE
 from manager.secrets.core.label_references import SECRET_LABELS, parse_secret_names
 from manager.secrets.core.usage import list_services_using
 from manager.state.core.secret_references import uses_any
@@ -30,6 +29,7 @@ from skep.api.access.fields.rules import HARMLESS, FieldRule, apply_rules, requi
 from skep.api.access.operation import Resource
 from skep.api.access.rights import AdminRequired, MissingRight, Requirement
 from skep.api.labels.row import LabelScope
+from skep.api.labels.table.http import HTTP_CERTIFICATE
 from skep.api.types.access import Entitlement
 from skep.api.types.objects import Driver
 from skep.vault.core.sources import parse_source
@@ -120,7 +120,7 @@ def _iter_users(review: Review, table: Table[Any], content: Content) -> Iterator
         for service in list_services_using(tx, ids)
         if any(uses_any(spec, ids) for spec in task_specs_in_use(tx, service))
     }
-    for label in (CERTIFICATE, *SECRET_LABELS) if isinstance(content, Secret) else ():
+    for label in (HTTP_CERTIFICATE.name, *SECRET_LABELS) if isinstance(content, Secret) else ():
         users.update(
             service.id
             for service in tx.services.by(label=label)

@@ -12,7 +12,7 @@ from manager.access.admission.core.quota import parse_quota
 from manager.access.admission.core.review import Review
 from manager.allocator.core.ingress_labels import health_ports
 from manager.gateway.core.certificate_label import get_certificate_settings
-from manager.gateway.core.labels import HOST, http_settings, parse_host_rule
+from manager.gateway.core.labels import http_settings
 from manager.scheduler.core.constraint import parse_constraints
 from manager.state.objects.owners import get_owner
 from skep.api.access.fields.networks import list_port_requirements, parse_port_range
@@ -20,6 +20,7 @@ from skep.api.access.rights import Requirement
 from skep.api.access.scopes import ScopeIndex
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import InvalidArgument, PermissionDenied
+from skep.api.labels.table.http import HTTP_HOST
 from skep.api.types.access import AccessScope, Entitlement
 from skep.api.types.gateway import HostRule
 from skep.api.types.services import ServiceSpec
@@ -37,7 +38,7 @@ def check_scope_limits(scope: AccessScope) -> None:
         _check_constraints(scope)
         _parse_hosts(scope)
     except InvalidSpec as error:
-        reason = error.reason.removeprefix(f"label {HOST}: ")
+        reason = error.reason.removeprefix(f"label {HTTP_HOST}: ")
         raise InvalidArgument(f"scope {scope.Name}: {reason}") from None
     for text in scope.Ports:
         first, last = parse_port_range(text) if _PORT_RANGE.fullmatch(text) else (0, 0)
@@ -161,4 +162,4 @@ def _list_own_certificates(spec: ServiceSpec | None) -> set[str]:
 
 
 def _parse_hosts(scope: AccessScope) -> list[HostRule]:
-    return [parse_host_rule(HOST, text) for text in scope.Hosts]
+    return [rule for text in scope.Hosts for rule in HTTP_HOST.parse_text(text)]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import Final
 
 from manager.access.admission.core.names import check_dns_names, check_volume_name
 from manager.gateway.core.certificate_label import get_certificate_settings
@@ -19,12 +18,10 @@ from skep.api.access.fields.references import ListedKind, check_reference, get_l
 from skep.api.access.ownership import check_name
 from skep.api.access.rights import Rights
 from skep.api.errors import PermissionDenied
-from skep.api.labels.values import unquote
+from skep.api.labels.table.rollouts import ROLLOUT_SMOKE
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL
-
-_SMOKE_LABEL: Final = "skep.rollout.smoke"
 
 
 def check_references(
@@ -139,7 +136,7 @@ def _check_networks(
 
 def _check_services(tx: Transaction, rights: Rights, stack: str, spec: ServiceSpec) -> None:
     """Check the services that a service waits for, and the job that its rollouts start."""
-    scope, smoke_test = rights.get_scope(stack), unquote(spec.Labels.get(_SMOKE_LABEL, ""))
+    scope, smoke_test = rights.get_scope(stack), ROLLOUT_SMOKE.read(spec.Labels)
     for name in filter(None, [smoke_test, *(d.name for d in parse_dependencies(spec))]):
         service = find_service(tx, spec, name)
         if service is not None:

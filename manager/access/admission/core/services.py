@@ -30,7 +30,7 @@ from manager.state.queries.specs_in_use import may_roll_back
 from skep.api.access.rights import AdminRequired, OutsideScope
 from skep.api.errors import PermissionDenied
 from skep.api.labels import identity_token
-from skep.api.labels.values import unquote
+from skep.api.labels.table.privileges import IDENTITY_AUDIENCE
 from skep.api.types.assignments import Confinement
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.services import ServiceMode, ServiceSpec
@@ -187,7 +187,7 @@ def _check_claims(review: Review, stack: str, new: Service) -> None:
 
 def _check_audience(review: Review, stack: str, service: Service) -> None:
     """Refuse a token for Vault, with which a task would get around the scope's `VaultPaths`."""
-    audience = unquote(service.spec.Labels.get(identity_token.AUDIENCE, ""))
+    audience = IDENTITY_AUDIENCE.read(service.spec.Labels)
     scope = review.rights.get_scope(stack)
     if audience != identity_token.VAULT_AUDIENCE or (scope and "*" in scope.VaultPaths):
         return

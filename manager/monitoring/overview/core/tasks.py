@@ -33,7 +33,7 @@ from manager.state.queries.node_status import is_disconnected, is_up
 from manager.state.queries.task_state import is_refused_by_scheduler
 from manager.state.queries.task_summaries import TaskSummaries
 from manager.tasks.core.index import SlotCounts
-from skep.api.labels.compose import MAY_EXIT
+from skep.api.labels.table.services import MAY_EXIT
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 from skep.api.types.tasks import CREDENTIALS_EXPIRED, UNHEALTHY, WAITS_FOR_REGISTRY, TaskState
@@ -101,7 +101,7 @@ def _check_slots(
         wanted = get_replicas(service.spec) if node_ids is None else len(node_ids)
     if running >= wanted:
         # A global service also depends on the nodes' labels, and one that ends on its dependents.
-        if node_ids is None and MAY_EXIT not in service.spec.Labels:
+        if node_ids is None and not MAY_EXIT.is_set(service.spec.Labels):
             summaries.put("is_complete", service, value=True)
         return
     running += sum(find_serving_task(view, tasks) is not None for tasks in unfilled)

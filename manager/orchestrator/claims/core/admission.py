@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from functools import partial
 
-from manager.autoscale.core.policy import PREFIX as AUTOSCALE_PREFIX
-from manager.orchestrator.claims.core.labels import LABEL, list_slot_volumes, parse_stateful_label
-from manager.rollouts.core.policy import Strategy, parse_rollout_policy
-from manager.state.queries.mounts import list_mounts
-from skep.api.cluster_errors import InvalidSpec
-from skep.api.types.claims import VOLUME_LABEL, VolumeUse, get_volume_label, get_volume_use
+from manager.orchestrator.claims.core.labels import list_slot_volumes
+from manager.rollouts.core.policy import parse_rollout_policy
+from skep.api.labels.table.autoscale import AUTOSCALING
+from skep.api.labels.table.rollouts import Strategy
+from skep.api.labels.table.services import STATEFUL
 from skep.api.types.services import ServiceSpec, UpdateOrder
 
 _TWO_WRITERS = "would run two tasks on one volume"
@@ -17,21 +16,10 @@ _TWO_WRITERS = "would run two tasks on one volume"
 
 def check_stateful_service(spec: ServiceSpec) -> None:
     """Validate a service with the label `skep.stateful`. Errors: InvalidSpec."""
-    is_enabled = parse_stateful_label(spec.Labels)
-    if is_enabled is None:
-        raise InvalidSpec(f"label {LABEL}: write the value true or false")
-    if is_enabled and (reason := _find_update_fault(spec) or _find_volume_fault(spec)):
-        raise InvalidSpec(f"label {LABEL}: {reason}")
-
-
-def check_volume_labels(spec: ServiceSpec) -> None:
-    """Validate the label `skep.volume` of a service's mounts. Errors: InvalidSpec."""
-    for mount in list_mounts(spec.TaskTemplate):
-        if get_volume_label(mount) is not None and get_volume_use(mount) is None:
-            raise InvalidSpec(
-                f"label {VOLUME_LABEL} of the volume at {mount.Target}: write one of the values "
-                f"{', '.join(VolumeUse)}"
-            )
+    if STATEFUL.read(spec.Labels) and (
+        reason := _find_update_fault(spec) or _find_volume_fault(spec)
+    ):
+        raise STATEFUL.error(reason)
 
 
 def _find_update_fault(spec: ServiceSpec) -> str:
@@ -66,4 +54,4 @@ def _find_volume_fault(spec: ServiceSpec) -> str:
 
 def _may_have_several_slots(spec: ServiceSpec) -> bool:
     replicas = spec.Mode.Replicated.Replicas if spec.Mode.Replicated is not None else None
-    return (replicas or 0) > 1 or any(key.startswith(AUTOSCALE_PREFIX) for key in spec.Labels)
+    return (replicas or 0) > 1 or any(key.startswith(AUTOSCALING.prefix) for key in spec.Labels)

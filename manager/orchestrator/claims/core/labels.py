@@ -3,34 +3,26 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Final
 
 from manager.state.objects.task import Task
 from manager.state.queries.mounts import list_mounts
 from skep.api.container_templates import TemplateContext, expand_container
-from skep.api.labels.values import parse_boolean, unquote
+from skep.api.labels.table.services import STATEFUL
 from skep.api.templates.limits import Budget
 from skep.api.types.claims import CLAIMED_VOLUMES_LABEL, list_claimable_volumes
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskSpec
 
-LABEL: Final = "skep.stateful"
-
-
-def parse_stateful_label(labels: Mapping[str, str]) -> bool | None:
-    """Return the label's value: False without the label, None if the value is invalid."""
-    return LABEL in labels and parse_boolean(unquote(labels[LABEL]))
-
 
 def is_stateful(spec: ServiceSpec) -> bool:
     """Return whether a service's slots are bound to their nodes and volumes."""
-    return spec.Mode.Replicated is not None and bool(parse_stateful_label(spec.Labels))
+    return spec.Mode.Replicated is not None and STATEFUL.read(spec.Labels)
 
 
 def is_unbound(labels: Mapping[str, str]) -> bool:
     """Return whether `skep.stateful=false` lets a service run anywhere, whatever it mounts."""
-    return LABEL in labels and parse_stateful_label(labels) is False
+    return STATEFUL.find(labels) is False
 
 
 def is_bound_task(task: Task) -> bool:
@@ -40,12 +32,7 @@ def is_bound_task(task: Task) -> bool:
 
 def is_stateful_task(task: Task) -> bool:
     """Return whether a task was created from the spec of a stateful service."""
-    return (
-        LABEL in task.service_labels
-        and bool(parse_stateful_label(task.service_labels))
-        and task.slot > 0
-        and task.job_iteration is None
-    )
+    return STATEFUL.read(task.service_labels) and task.slot > 0 and task.job_iteration is None
 
 
 def list_slot_dns_names(task: Task, aliases: Iterable[str]) -> list[str]:

@@ -11,13 +11,9 @@ from msgspec.structs import replace
 
 from manager.state.objects.task import Task
 from manager.state.queries.mounts import SourceExpander, list_mounts
+from skep.api.labels.volume_use import get_volume_use
 from skep.api.mount_targets import clean_target
-from skep.api.types.claims import (
-    CLAIMED_VOLUMES_LABEL,
-    KEEPS_UNNAMED_LABEL,
-    VolumeUse,
-    get_volume_use,
-)
+from skep.api.types.claims import CLAIMED_VOLUMES_LABEL, KEEPS_UNNAMED_LABEL, VolumeUse
 from skep.api.types.containers import Mount
 from skep.api.types.node_volumes import VolumeStorage, classify_storage
 from skep.api.types.services import ServiceSpec

@@ -22,9 +22,10 @@ from manager.orchestrator.core.update_order import (
     has_several_replicas,
     overlaps_by_default,
 )
-from manager.rollouts.core.policy import Strategy, parse_rollout_policy
+from manager.rollouts.core.policy import parse_rollout_policy
 from manager.state.objects.service import Service
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.table.rollouts import Strategy
 from skep.api.types.services import ServiceSpec, UpdateConfig, UpdateOrder
 
 

@@ -11,6 +11,7 @@ from manager.orchestrator.core.update_order import has_several_replicas
 from manager.state.objects.service import Service
 from manager.state.queries.stacks import list_revisions
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.table.services import VOLUME_USE
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL
@@ -37,7 +38,7 @@ def check_writers(state: State, old: Service, new: Service) -> list[Hazard]:
     is_volume = mount.kind is DataKind.VOLUME
     remedy = (
         "keep one replica; or, if that is safe, as for uploads, give the volume the label "
-        "skep.volume=shared"
+        f"{VOLUME_USE}=shared"
         if is_volume
         else "keep one replica, unless the program expects other writers"
     )

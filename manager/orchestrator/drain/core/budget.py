@@ -6,9 +6,7 @@ tasks in one reconciliation, so they share it.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
-from contextlib import suppress
 from typing import Final
 
 from manager.orchestrator.core.draft import ServiceDraft
@@ -16,40 +14,22 @@ from manager.orchestrator.core.immediate import is_rushed
 from manager.orchestrator.core.move import MOVE_TIMEOUT_NS
 from manager.orchestrator.core.replicated import get_replicas
 from manager.orchestrator.drain.core.lifecycle import is_healthy
-from manager.state.core.names import quoted
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_up
 from manager.state.queries.task_state import is_refused_by_scheduler
-from skep.api.cluster_errors import InvalidSpec
-from skep.api.labels.values import unquote
+from skep.api.labels.table.services import MAX_UNAVAILABLE
 from skep.api.types.services import ServiceSpec
 
-LABEL: Final = "skep.max-unavailable"
-
 _DEFAULT_PERCENT: Final = 25
-_VALUE: Final = re.compile(r"(?P<count>[0-9]{1,9})|(?P<percent>100|[0-9]{1,2}) ?%")
-
-
-def parse_budget(spec: ServiceSpec) -> int | None:
-    """Return the label's number of slots, rounded up; None without a label. Errors: InvalidSpec."""
-    text = spec.Labels.get(LABEL)
-    if text is None:
-        return None
-    if spec.Mode.Replicated is None:
-        raise InvalidSpec(f"label {LABEL}: only replicated services have a budget")
-    match = _VALUE.fullmatch(unquote(text))
-    if match is None:
-        raise InvalidSpec(
-            f"label {LABEL}: {quoted(text)} is not a number or a percentage: write 1 or 25%"
-        )
-    return int(match["count"]) if match["count"] else _to_slots(spec, int(match["percent"]))
 
 
 def get_budget(spec: ServiceSpec) -> int | None:
-    """Return a stored service's budget; None if its label is absent or invalid."""
-    with suppress(InvalidSpec):  # older releases did not validate the label
-        return parse_budget(spec)
-    return None
+    """Return a service's budget in slots, rounded up; None if its label is absent or invalid."""
+    budget = MAX_UNAVAILABLE.find(spec.Labels)
+    if budget is None or spec.Mode.Replicated is None:
+        return None
+    number, is_percentage = budget
+    return _to_slots(spec, number) if is_percentage else number
 
 
 def count_drain_stops(draft: ServiceDraft, slots: Iterable[list[Task]]) -> int:

@@ -1,23 +1,17 @@
 """Choose whether a drain starts a task's replacement first, or stops the task first."""
 
 from __future__ import annotations
-
-from contextlib import suppress
-from typing import Final
-
 from manager.allocator.core.vips import get_network_attachments
 from manager.orchestrator.claims.core.labels import is_stateful
-from manager.state.core.names import quoted
-from manager.state.queries.mounts import list_cluster_mounts, list_mounts
-from skep.api.cluster_errors import InvalidSpec
-from skep.api.labels.values import unquote
+from manager.state.queries.mounts import list_cluster_mounts
+from manager.state.queries.mounts import list_mounts
+from skep.api.labels.table.http import HTTP_TARGET_PORT
+from skep.api.labels.table.services import DRAIN_ORDER
 from skep.api.types.containers import Mount
-from skep.api.types.gateway import PORT_LABEL
-from skep.api.types.services import ServiceSpec, UpdateOrder
+from skep.api.types.services import ServiceSpec
+from skep.api.types.services import UpdateOrder
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskSpec
-
-LABEL: Final = "skep.drain.order"
 
 
 def explain_stop_first(spec: ServiceSpec, old: TaskSpec, *, needs_label: bool = False) -> str:
@@ -29,8 +23,8 @@ def explain_stop_first(spec: ServiceSpec, old: TaskSpec, *, needs_label: bool = 
         return "its slot is bound to a volume of this node"
     if volume := find_written_source("volume", spec.TaskTemplate, old):
         return f"it writes to the volume {volume}"
-    if (order := get_order(spec)) is not None:
-        return "" if order is UpdateOrder.START_FIRST else f"its label {LABEL} is {order}"
+    if (order := DRAIN_ORDER.find(spec.Labels)) is not None:
+        return "" if order is UpdateOrder.START_FIRST else f"its label {DRAIN_ORDER} is {order}"
     reason = _explain_default_order(spec, old)
     return reason or ("the cluster's compatibility level is 0.2.0" if needs_label else "")
 
@@ -51,33 +45,13 @@ def _explain_default_order(spec: ServiceSpec, old: TaskSpec) -> str:
 
 
 def check_order_label(spec: ServiceSpec) -> None:
-    """Reject an order that is invalid, or that a drain could not follow. Errors: InvalidSpec."""
-    order = _parse_order(spec)
-    if order is not None and spec.Mode.Replicated is None:
-        raise InvalidSpec(f"label {LABEL}: a drain moves only the tasks of replicated services")
+    """Reject an order that a drain could not follow. Errors: InvalidSpec."""
     volume = find_written_source("volume", spec.TaskTemplate)
-    if order is UpdateOrder.START_FIRST and volume:
-        raise InvalidSpec(
-            f"label {LABEL}: with start-first, two tasks could write to the volume {volume}: "
+    if DRAIN_ORDER.find(spec.Labels) is UpdateOrder.START_FIRST and volume:
+        raise DRAIN_ORDER.error(
+            f"with start-first, two tasks could write to the volume {volume}: "
             "mount it read-only, or remove the label"
         )
-
-
-def get_order(spec: ServiceSpec) -> UpdateOrder | None:
-    """Return the order of a stored service's label; None if it is absent or invalid."""
-    with suppress(InvalidSpec):  # older releases did not validate the label
-        return _parse_order(spec)
-    return None
-
-
-def _parse_order(spec: ServiceSpec) -> UpdateOrder | None:
-    text = spec.Labels.get(LABEL)
-    try:
-        return None if text is None else UpdateOrder(unquote(text).lower())
-    except ValueError as error:
-        raise InvalidSpec(
-            f"label {LABEL}: expected start-first or stop-first, not {quoted(text or '')}"
-        ) from error
 
 
 def find_written_source(mount_type: str, *templates: TaskSpec) -> str:
@@ -107,7 +81,9 @@ def may_share_data(mount: Mount) -> bool:
 
 def takes_traffic(spec: ServiceSpec) -> bool:
     """Return whether a service publishes a port, or has an HTTP port."""
-    return PORT_LABEL in spec.Labels or bool(spec.EndpointSpec and spec.EndpointSpec.Ports)
+    return HTTP_TARGET_PORT.is_set(spec.Labels) or bool(
+        spec.EndpointSpec and spec.EndpointSpec.Ports
+    )
 
 
 def _may_have_clients(spec: ServiceSpec) -> bool:

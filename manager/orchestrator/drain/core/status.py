@@ -6,7 +6,6 @@ from msgspec.structs import replace
 
 from manager.orchestrator.claims.core.labels import is_stateful_task
 from manager.orchestrator.claims.core.placement import pin_to_claim
-from manager.orchestrator.drain.core import budget
 from manager.orchestrator.drain.core.lifecycle import (
     is_moving_tasks,
     list_mounted_volumes,
@@ -21,6 +20,7 @@ from manager.state.queries.compatibility import is_withheld
 from manager.state.queries.node_status import is_disconnected, is_up
 from manager.state.queries.task_state import is_refused_by_scheduler
 from skep.api.compatibility import DRAIN_ORDER
+from skep.api.labels.table.services import MAX_UNAVAILABLE
 from skep.api.types.nodes import DrainState, DrainStatus, DrainTask, NodeAvailability
 from skep.api.types.tasks import TaskState, TaskStatus
 from skep.process.times import to_api_time
@@ -98,11 +98,11 @@ def _explain_stay(view: View, node: Node, task: Task) -> str:
         return f"the {'one-off task' if task.one_off else 'job'} may finish until the deadline"
     if not task.slot:
         return "stops last, because its service is global"
-    limit = service.spec.Labels.get(budget.LABEL)
+    limit = service.spec.Labels.get(MAX_UNAVAILABLE.name)
     budget_wait = (
         "waits until other moved tasks of its service run"
         if limit is None
-        else f"waits for the budget ({budget.LABEL}={limit})"
+        else f"waits for the budget ({MAX_UNAVAILABLE}={limit})"
     )
     replacement = _find_newest_replacement(view, task)
     if replacement is None:

@@ -15,7 +15,6 @@ from __future__ import annotations
 from math import inf, sqrt
 from typing import Final
 
-from manager.rollouts.analysis.core.criteria import ERRORS, LATENCY
 from manager.rollouts.analysis.core.evidence import THRESHOLD, Evidence
 from manager.rollouts.analysis.core.histogram import (
     count_responses,
@@ -24,6 +23,7 @@ from manager.rollouts.analysis.core.histogram import (
     quantile_ms,
 )
 from manager.rollouts.analysis.core.results import CheckResult, CheckState
+from skep.api.labels.table.rollouts import ERRORS, LATENCY
 from skep.api.types.gateway import RequestCount
 
 _ZERO_COUNT: Final = RequestCount()

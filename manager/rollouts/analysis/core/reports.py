@@ -9,11 +9,12 @@ from collections import defaultdict
 from collections.abc import Callable
 from typing import NamedTuple
 
-from manager.gateway.core.labels import PORT, http_settings
+from manager.gateway.core.labels import http_settings
 from manager.rollouts.analysis.core.requests import RequestAnalyzer
 from manager.rollouts.core.machine import Verdict, has_step_elapsed
 from manager.state.core.query import View
 from manager.state.objects.rollout import Rollout
+from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.types.gateway import GatewayReport, SideRequestCount
 
 
@@ -71,7 +72,11 @@ class GatewayReports:
         Returns None if the rollout has ended, or if its service has no valid HTTP port label.
         """
         service = view.services.get(rollout.id)
-        if service is None or rollout.is_finished or PORT not in service.spec.Labels:
+        if (
+            service is None
+            or rollout.is_finished
+            or not HTTP_TARGET_PORT.is_set(service.spec.Labels)
+        ):
             return None
         key, labels = (rollout.id, rollout.canary), service.spec.Labels
         if key not in self.analyzers:

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final
 
 from manager.rollouts.analysis.core.comparison import ErrorComparison, LatencyComparison
-from manager.rollouts.analysis.core.criteria import ERRORS, LATENCY, STATUSES, read_criteria
+from manager.rollouts.analysis.core.criteria import read_criteria
 from manager.rollouts.analysis.core.histogram import count_responses
 from manager.rollouts.analysis.core.limits import RequestLimit, build_limits
 from manager.rollouts.analysis.core.request_counts import RequestCounter, RolloutRequestCounts
@@ -21,6 +21,7 @@ from manager.rollouts.analysis.core.statuses import StatusComparison
 from manager.rollouts.core.http_split import current_period, is_period_of, is_sticky
 from manager.rollouts.core.machine import Verdict
 from manager.state.objects.rollout import Rollout
+from skep.api.labels.table.rollouts import ERRORS, LATENCY, STATUSES
 from skep.api.types.gateway import SideRequestCount
 from skep.process.times import SECOND_NS
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from manager.orchestrator.core.dependencies import Condition, find_service, meets_condition
+from manager.orchestrator.core.dependencies import find_service, meets_condition
 from manager.rollouts.core.failures import died_with_node, find_failed_tasks
 from manager.rollouts.core.machine import Verdict, needs_smoke_test
 from manager.state.core.query import View
@@ -13,6 +13,7 @@ from manager.state.objects.rollout import Rollout, RolloutState, SmokeTest
 from manager.state.objects.service import JobRun, Service
 from manager.state.queries.scopes import is_outside_scope
 from skep.api.errors import Conflict
+from skep.api.labels.table.services import Condition
 
 
 class SmokeTestIncomplete(Conflict):

@@ -6,6 +6,8 @@ from typing import Final, Literal
 
 from skep.api.access.scopes import ScopeIndex
 from skep.api.errors import PermissionDenied
+from skep.api.labels.table.privileges import SOCKETS
+from skep.api.labels.table.services import VOLUME_CLAIM
 from skep.api.types.access import AccessScope
 
 ListedKind = Literal["network", "volume", "secret", "config"]
@@ -14,8 +16,8 @@ ListedKind = Literal["network", "volume", "secret", "config"]
 _RESERVED_LABEL_PREFIXES: Final = (
     "com.docker.swarm.",
     "internal.skep.",
-    "skep.claim",
-    "skep.socket.",
+    VOLUME_CLAIM.name,
+    SOCKETS.prefix,
 )
 
 

@@ -173,7 +173,7 @@ ROLLOUT_STRATEGY: Final = Label(
     help="How an update replaces the tasks. `rolling` is Docker's rolling update; setting it "
     "switches the other labels of rollouts off.",
 )
-_NEEDS_STRATEGY: Final = needs_label(ROLLOUT_STRATEGY, "canary or blue-green")
+NEEDS_STRATEGY: Final = needs_label(ROLLOUT_STRATEGY, "canary or blue-green")
 
 
 def _unless_rolling(need: Need) -> Need:
@@ -189,7 +189,7 @@ def _unless_rolling(need: Need) -> Need:
 # Releases 0.3.0 and 0.4.0 accept the labels of requests without a strategy, so it is not required.
 _NEEDS_ROUTED_ROLLOUT: Final = (
     needs_label(HTTP_TARGET_PORT, "so that the gateway sees the requests"),
-    replace(_NEEDS_STRATEGY, is_required=False),
+    replace(NEEDS_STRATEGY, is_required=False),
 )
 ROLLOUT_STEPS: Final = Label(
     name="skep.rollout.steps",
@@ -199,7 +199,7 @@ ROLLOUT_STEPS: Final = Label(
     access=Access.USER,
     default="10:5m,50:5m,100",
     default_note="for blue-green `100`",
-    needs=(_NEEDS_STRATEGY,),
+    needs=(NEEDS_STRATEGY,),
     help="The new version's percentages of the traffic, each with its duration, or with `pause` "
     "to wait for a promotion.",
 )
@@ -213,7 +213,7 @@ ROLLOUT_REPLICAS: Final = Label(
     access=Access.USER,
     default="match",
     default_note="for blue-green `full`",
-    needs=(_NEEDS_STRATEGY,),
+    needs=(NEEDS_STRATEGY,),
     help="The number of new tasks: in proportion to their traffic, a full set, or a fixed number.",
 )
 ROLLOUT_BAKE: Final = Label(
@@ -224,7 +224,7 @@ ROLLOUT_BAKE: Final = Label(
     access=Access.USER,
     default="10m",
     default_note="for blue-green `30m`",
-    needs=(_NEEDS_STRATEGY,),
+    needs=(NEEDS_STRATEGY,),
     help="How long the old tasks are kept after the new ones have all traffic.",
 )
 ROLLOUT_DEADLINE: Final = Label(
@@ -234,7 +234,7 @@ ROLLOUT_DEADLINE: Final = Label(
     since="0.2.0",
     access=Access.USER,
     default="1h",
-    needs=(_NEEDS_STRATEGY,),
+    needs=(NEEDS_STRATEGY,),
     help="How long a step's tasks may take to become ready, and a smoke test to complete.",
 )
 ROLLOUT_ON_FAIL: Final = Label(
@@ -244,7 +244,7 @@ ROLLOUT_ON_FAIL: Final = Label(
     since="0.2.0",
     access=Access.USER,
     default="abort",
-    needs=(_NEEDS_STRATEGY,),
+    needs=(NEEDS_STRATEGY,),
     help="The response to a failure. `pause` keeps the new tasks, without traffic, for inspection.",
 )
 ROLLOUT_HEADER: Final = Label[RequestField | None](
@@ -357,7 +357,7 @@ ROLLOUT_MAX_FAILED_CONNECTIONS: Final = Label(
     since="0.2.0",
     access=Access.USER,
     default="5%:20",
-    needs=(_NEEDS_STRATEGY,),
+    needs=(NEEDS_STRATEGY,),
     help="The percentage of connections to the new tasks that may fail, and after a colon the "
     "number of connections from which the limit applies.",
 )
@@ -368,7 +368,7 @@ ROLLOUT_PROMETHEUS: Final = Label(
     since="0.2.0",
     access=Access.REQUESTS,
     needs=(
-        _NEEDS_STRATEGY,
+        NEEDS_STRATEGY,
         Need(
             "skep.rollout.check.NAME, a comparison in PromQL",
             lambda labels: ROLLOUT_CHECK.select(labels),  # noqa: PLW0108 - defined below
@@ -387,7 +387,7 @@ ROLLOUT_PROMETHEUS_SECRET: Final = Label(
     topic=ROLLOUTS,
     since="0.3.0",
     access=Access.REQUESTS,
-    needs=(_NEEDS_STRATEGY, _NEEDS_PROMETHEUS),
+    needs=(NEEDS_STRATEGY, _NEEDS_PROMETHEUS),
     help="A secret with credentials or a CA for the Prometheus server.",
 )
 ROLLOUT_CHECK: Final[Label[str]] = Label(
@@ -396,7 +396,7 @@ ROLLOUT_CHECK: Final[Label[str]] = Label(
     topic=ROLLOUTS,
     since="0.2.0",
     access=Access.USER,
-    needs=(_NEEDS_STRATEGY, _NEEDS_PROMETHEUS),
+    needs=(NEEDS_STRATEGY, _NEEDS_PROMETHEUS),
     help="A comparison in PromQL that must be true. `$canary` and `$stable` match the task names.",
 )
 ROLLOUT_WEBHOOK: Final = Label(
@@ -405,7 +405,7 @@ ROLLOUT_WEBHOOK: Final = Label(
     topic=ROLLOUTS,
     since="0.2.0",
     access=Access.REQUESTS,
-    needs=(_NEEDS_STRATEGY,),
+    needs=(NEEDS_STRATEGY,),
     is_sensitive=True,
     help="An address that approves or refuses the rollout.",
 )
@@ -415,7 +415,7 @@ ROLLOUT_WEBHOOK_SECRET: Final = Label(
     topic=ROLLOUTS,
     since="0.3.0",
     access=Access.REQUESTS,
-    needs=(_NEEDS_STRATEGY, _unless_rolling(needs_label(ROLLOUT_WEBHOOK, "the server's address"))),
+    needs=(NEEDS_STRATEGY, _unless_rolling(needs_label(ROLLOUT_WEBHOOK, "the server's address"))),
     help="A secret with credentials or a CA for the webhook.",
 )
 ROLLOUT_MAX_FAILED_CHECKS: Final = Label(
@@ -426,7 +426,7 @@ ROLLOUT_MAX_FAILED_CHECKS: Final = Label(
     access=Access.USER,
     default="0",
     needs=(
-        _NEEDS_STRATEGY,
+        NEEDS_STRATEGY,
         Need(
             f"{ROLLOUT_CHECK} or {ROLLOUT_WEBHOOK}",
             lambda labels: ROLLOUT_CHECK.select(labels) or ROLLOUT_WEBHOOK.is_set(labels),
@@ -442,7 +442,7 @@ ROLLOUT_INTERVAL: Final = Label(
     since="0.2.0",
     access=Access.USER,
     default="30s",
-    needs=(_NEEDS_STRATEGY,),
+    needs=(NEEDS_STRATEGY,),
     help="The time between checks, and how long a new task may take to open its ports.",
 )
 ROLLOUT_RESUME: Final = Label(
@@ -452,7 +452,7 @@ ROLLOUT_RESUME: Final = Label(
     since="0.3.0",
     access=Access.USER,
     default="manual",
-    needs=(_NEEDS_STRATEGY,),
+    needs=(NEEDS_STRATEGY,),
     help="Whether a rollout that has paused for missing data resumes when the data returns.",
 )
 ROLLOUT_SMOKE: Final = Label(
@@ -461,7 +461,7 @@ ROLLOUT_SMOKE: Final = Label(
     topic=ROLLOUTS,
     since="0.2.0",
     access=Access.USER,
-    needs=(_NEEDS_STRATEGY,),
+    needs=(NEEDS_STRATEGY,),
     help="A job that must complete before the new tasks get traffic.",
 )
 

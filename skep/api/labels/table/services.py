@@ -31,7 +31,7 @@ MAINTENANCE: Final = Topic("drain settings", "maintenance.md")
 REBALANCING: Final = Topic("moves of tasks", "services.md#moving-tasks-to-empty-and-new-nodes")
 DATA: Final = Topic("stateful services", "stateful.md")
 
-_MAX_DEPENDENCIES_LENGTH: Final = 4096
+MAX_DEPENDENCIES_LENGTH: Final = 4096
 
 
 class OverlapPolicy(StrEnum):
@@ -70,7 +70,7 @@ _CONDITIONS: Final = {
 
 def split_dependencies(value: str) -> list[str]:
     """Split a list at commas and whitespace; it may be quoted, or in brackets."""
-    if len(value) > _MAX_DEPENDENCIES_LENGTH:  # older releases split at commas only
+    if len(value) > MAX_DEPENDENCIES_LENGTH:  # older releases split at commas only
         return [item.strip() for item in value.split(",")]
     return re.findall(r"""[^\s,"'\[\]]+""", ":".join(part.strip() for part in value.split(":")))
 
@@ -159,7 +159,7 @@ DEPENDS_ON: Final = Label(
     topic=DEPENDENCIES,
     since="0.2.0",
     access=Access.USER,
-    max_length=_MAX_DEPENDENCIES_LENGTH,
+    max_length=MAX_DEPENDENCIES_LENGTH,
     is_raw=True,
     help="The services that must be `started`, `healthy` (the default) or `complete` before new "
     "tasks start.",

@@ -10,7 +10,6 @@ from typing import Final
 from skep.client.compose.core.report import Location, Report
 from skep.client.compose.core.values import Section
 
-LABEL: Final = "skep.depends_on"
 COMPLETE: Final = "complete"
 _CONDITIONS: Final = {"service_healthy": "healthy", "service_completed_successfully": COMPLETE}
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import PurePath
 from typing import Final
 
-from skep.api.labels.secret_variables import FILES_LABEL
+from skep.api.labels.table.secrets import SECRET_ENV_FILES
 from skep.client.compose.core import readers as r
 from skep.client.compose.core.commands import read_command
 from skep.client.compose.core.namespace import Namespace
@@ -91,5 +91,7 @@ def _attach(service: Section, report: Report) -> Section:
         del attached["env_file"]
     deploy = attached["deploy"] = service.get("deploy", Section(service.location)).copy()
     labels = deploy["labels"] = deploy.get("labels", Dictionary(service.location)).copy()
-    labels[FILES_LABEL] = ",".join(filter(None, [labels.get(FILES_LABEL), *targets]))
+    labels[SECRET_ENV_FILES.name] = ",".join(
+        filter(None, [labels.get(SECRET_ENV_FILES.name), *targets])
+    )
     return attached

@@ -4,7 +4,15 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from skep.api.labels import host_access
+from skep.api.labels.table.privileges import (
+    DEVICE,
+    HOST_DEVICE_RULES,
+    HOST_DEVICES,
+    HOST_GPUS,
+    HOST_NAMESPACES,
+    HOST_PRIVILEGED,
+    HOST_SECURITY_OPTIONS,
+)
 from skep.client.compose.core import readers as r
 from skep.client.compose.core.report import InvalidValue, Report
 from skep.client.compose.core.security import list_label_options
@@ -35,7 +43,7 @@ def read_device(value: Value) -> str:
         text = ":".join(filter(None, map(parts.get, _DEVICE_PARTS)))
     else:
         text = value.as_text()
-    if not host_access.DEVICE.fullmatch(text):
+    if not DEVICE.fullmatch(text):
         raise InvalidValue("must be /dev/NAME[:/dev/TARGET][:rwm] or VENDOR/CLASS=NAME")
     return text
 
@@ -80,15 +88,15 @@ def convert_host_access(service: Section, report: Report) -> dict[str, list[str]
     for request in gpu_requests[1:]:
         report.reject(request.location, "a service has only one request for GPUs")
     entries = {
-        host_access.PRIVILEGED: ["true"] if service.get("privileged") else [],
-        host_access.DEVICES: devices,
-        host_access.DEVICE_RULES: service.get("device_cgroup_rules", []),
-        host_access.GPUS: [_convert_gpus(request, report) for request in gpu_requests[:1]],
-        host_access.NAMESPACES: [name for key, name in _NAMESPACES.items() if key in service],
-        host_access.SECURITY_OPTIONS: list_label_options(service.get("security_opt", ())),
+        HOST_PRIVILEGED.name: ["true"] if service.get("privileged") else [],
+        HOST_DEVICES.name: devices,
+        HOST_DEVICE_RULES.name: service.get("device_cgroup_rules", []),
+        HOST_GPUS.name: [_convert_gpus(request, report) for request in gpu_requests[:1]],
+        HOST_NAMESPACES.name: [name for key, name in _NAMESPACES.items() if key in service],
+        HOST_SECURITY_OPTIONS.name: list_label_options(service.get("security_opt", ())),
     }
     labels = service.get("deploy", {}).get("labels", {})
-    for label in (host_access.PRIVILEGED, host_access.GPUS):
+    for label in (HOST_PRIVILEGED.name, HOST_GPUS.name):
         if entries[label] and label in labels:
             report.reject(labels.locate(label), "a key of the service also sets it: remove one")
     return entries

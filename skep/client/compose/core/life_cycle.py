@@ -7,7 +7,10 @@ from typing import Final
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from skep.api.labels.compose import MAY_EXIT
+from skep.api.labels.table.autoscale import AUTOSCALING
+from skep.api.labels.table.http import HTTP
+from skep.api.labels.table.rollouts import ROLLOUTS
+from skep.api.labels.table.services import MAY_EXIT
 from skep.api.types.containers import HealthConfig
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import RestartPolicy
@@ -17,7 +20,7 @@ START_PERIOD_NS: Final = 5 * MINUTE_NS
 """Compose never stops an unhealthy container. This is half of a deploy's default deadline."""
 
 _START_INTERVAL_NS: Final = 5 * SECOND_NS  # the engine's default
-_SERVER_LABELS: Final = ("skep.autoscale.", "skep.http.", "skep.rollout.")
+_SERVER_LABELS: Final = (AUTOSCALING.prefix, HTTP.prefix, ROLLOUTS.prefix)
 
 
 def allow_exit(spec: ServiceSpec) -> ServiceSpec:
@@ -29,7 +32,7 @@ def allow_exit(spec: ServiceSpec) -> ServiceSpec:
     if is_job or is_server or policy.Condition not in ("none", "on-failure"):
         return spec
     template = replace(spec.TaskTemplate, RestartPolicy=policy)
-    return replace(spec, Labels={MAY_EXIT: "auto", **spec.Labels}, TaskTemplate=template)
+    return replace(spec, Labels={MAY_EXIT.name: "auto", **spec.Labels}, TaskTemplate=template)
 
 
 def allow_slow_start(check: HealthConfig | None) -> HealthConfig:

@@ -7,8 +7,8 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from skep.api.labels import publish_address
-from skep.api.labels.compose import EARLY_NAMES
+from skep.api.labels.table.networks import EARLY_NAMES, PUBLISH_ADDRESS
+from skep.api.labels.table.services import DEPENDS_ON
 from skep.api.types.cluster_networks import EndpointSpec, NetworkAttachmentConfig
 from skep.api.types.nodes import Platform
 from skep.api.types.objects import Driver
@@ -88,7 +88,7 @@ def _with_compose_behavior(spec: ServiceSpec, service: Section) -> ServiceSpec:
     if "start_period" not in service.get("healthcheck", ()):
         container = replace(container, Healthcheck=allow_slow_start(container.Healthcheck))
     template = replace(spec.TaskTemplate, ContainerSpec=container)
-    labels = {EARLY_NAMES: "auto", **spec.Labels}
+    labels = {EARLY_NAMES.name: "auto", **spec.Labels}
     return allow_exit(replace(spec, Labels=labels, TaskTemplate=template))
 
 
@@ -100,10 +100,10 @@ def _convert_labels(
     prefix = namespace.qualify("")
     conditions = {namespace.name_service(k).removeprefix(prefix): v for k, v in conditions.items()}
     additions = {
-        dependencies.LABEL: dependencies.list_label_entries(
-            conditions, labels.get(dependencies.LABEL, "")
+        DEPENDS_ON.name: dependencies.list_label_entries(
+            conditions, labels.get(DEPENDS_ON.name, "")
         ),
-        publish_address.LABEL: list_publish_addresses(service.get("ports", ())),
+        PUBLISH_ADDRESS.name: list_publish_addresses(service.get("ports", ())),
         **convert_host_access(service, namespace.report),
     }
     for label, entries in additions.items():

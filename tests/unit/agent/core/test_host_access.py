@@ -8,7 +8,8 @@ import pytest
 
 from agent.core.host_access import PrivilegeNotAllowed, with_host_access
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.labels.host_access import DEVICES, PREFIX, Privilege
+from skep.api.labels.host_access import Privilege
+from skep.api.labels.table.privileges import HOST_DEVICES, PRIVILEGES
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.containers import DeviceMapping, DeviceRequest, HostConfig
 from skep.api.types.resources import GenericResource, NamedGenericResource
@@ -37,16 +38,18 @@ ALL = tuple(Privilege)
 def test_label_sets_its_fields_only_where_the_node_allows_it(
     name: str, value: str, fields: dict[str, Any]
 ) -> None:
-    task = AssignedTask(ID="t", ServiceLabels={PREFIX + name: value})
+    task = AssignedTask(ID="t", ServiceLabels={PRIVILEGES.prefix + name: value})
 
     assert with_host_access(HostConfig(), task, ALL) == HostConfig(**fields)
-    with pytest.raises(PrivilegeNotAllowed, match=PREFIX + name):
+    with pytest.raises(PrivilegeNotAllowed, match=PRIVILEGES.prefix + name):
         with_host_access(HostConfig(), task, ())
 
 
 def reserving(*names: str) -> AssignedTask:
     resources = [GenericResource(NamedResourceSpec=NamedGenericResource("k", n)) for n in names]
-    return AssignedTask(ID="t", ServiceLabels={DEVICES: "reserved"}, GenericResources=resources)
+    return AssignedTask(
+        ID="t", ServiceLabels={HOST_DEVICES.name: "reserved"}, GenericResources=resources
+    )
 
 
 def test_task_gets_the_devices_that_its_reserved_resources_name() -> None:

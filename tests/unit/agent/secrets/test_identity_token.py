@@ -9,13 +9,20 @@ from msgspec.structs import replace
 from agent.ports.dispatcher import IdentityToken
 from agent.ports.task_records import TaskRecord
 from skep.api.errors import Forbidden, SkepError, Unavailable
-from skep.api.labels.identity_token import AUDIENCE, FILE, LIFETIME
+from skep.api.labels.table.privileges import IDENTITY_AUDIENCE, IDENTITY_FILE, IDENTITY_LIFETIME
 from skep.api.types.tasks import TaskState, TaskStatus
 from tests.support.waiting import until
 from tests.unit.agent.secrets.test_reloader import advance_until, restart_daemon
 from tests.unit.agent.tasks.test_worker import TASK, WorkerHarness
 
-LABELLED = replace(TASK, ServiceLabels={AUDIENCE: "cloud", FILE: "jwt", LIFETIME: "1000s"})
+LABELLED = replace(
+    TASK,
+    ServiceLabels={
+        IDENTITY_AUDIENCE.name: "cloud",
+        IDENTITY_FILE.name: "jwt",
+        IDENTITY_LIFETIME.name: "1000s",
+    },
+)
 
 
 def issue_tokens(harness: WorkerHarness) -> None:
@@ -102,7 +109,7 @@ async def test_failing_refresh_keeps_the_file_and_a_new_daemon_clears_the_error(
 
 async def test_invalid_labels_of_an_older_release_do_not_stop_the_worker() -> None:
     harness = WorkerHarness()
-    task = replace(TASK, ServiceLabels={AUDIENCE: "two words"})
+    task = replace(TASK, ServiceLabels={IDENTITY_AUDIENCE.name: "two words"})
     await harness.records.put([TaskRecord(task, TaskStatus(State=TaskState.RUNNING))])
     async with harness.running():
         harness.assign(replace(TASK, ID="new"))

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from agent.core.assignments import AssignmentsMessage
 from agent.secrets.reloader import SETTLE_S
-from skep.api.labels.change_mode import MODE_LABEL, SIGNAL_LABEL
+from skep.api.labels.table.secrets import CHANGE_MODE, CHANGE_SIGNAL
 from skep.api.types.assignments import AssignedSecret, AssignedTask
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.objects import Driver
@@ -18,7 +18,7 @@ from skep.api.types.tasks import ReloadStatus, TaskSpec, TaskState, TaskStatus
 from tests.support.waiting import until
 from tests.unit.agent.tasks.test_worker import TASK, WorkerHarness
 
-SIGNAL = {MODE_LABEL: "signal"}
+SIGNAL = {CHANGE_MODE.name: "signal"}
 
 
 def make_items(
@@ -81,7 +81,7 @@ def restart_daemon(harness: WorkerHarness) -> WorkerHarness:
 async def test_reload_switches_signals_and_keeps_the_container() -> None:
     harness = WorkerHarness()
     async with harness.running():
-        labels = SIGNAL | {SIGNAL_LABEL: "USR1"}
+        labels = SIGNAL | {CHANGE_SIGNAL.name: "USR1"}
         started = await start(harness, labels)
 
         assign(harness, 1, b"two for {{.Service.Name}}", labels)
@@ -105,9 +105,9 @@ async def test_unchanged_content_sends_no_signal() -> None:
 async def test_mode_none_only_switches() -> None:
     harness = WorkerHarness()
     async with harness.running():
-        await start(harness, {MODE_LABEL: "none"})
+        await start(harness, {CHANGE_MODE.name: "none"})
 
-        assign(harness, 1, b"two", {MODE_LABEL: "none"})
+        assign(harness, 1, b"two", {CHANGE_MODE.name: "none"})
 
         await wait_healthy(harness, 1)
         assert (get_content(harness), harness.container.signals) == (b"two", [])

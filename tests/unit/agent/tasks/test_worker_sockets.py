@@ -6,13 +6,12 @@ from msgspec.structs import replace
 
 from agent.core.task_files import TaskFileMount
 from skep.api.access.principal import Principal, PrincipalKind
-from skep.api.labels.host_access import PRIVILEGED
-from skep.api.labels.limited_socket import ROLE
+from skep.api.labels.table.privileges import HOST_PRIVILEGED, SOCKET_ROLE
 from skep.api.types.tasks import TaskState
 from tests.support.waiting import until
 from tests.unit.agent.tasks.test_worker import NAME, TASK, WorkerHarness
 
-WITH_SOCKET = replace(TASK, ServiceLabels={ROLE: "viewer"}, Owner="shop")
+WITH_SOCKET = replace(TASK, ServiceLabels={SOCKET_ROLE.name: "viewer"}, Owner="shop")
 PRINCIPAL = Principal(PrincipalKind.SERVICE, "web", role="viewer", scope="stack:shop")
 
 
@@ -56,7 +55,7 @@ async def test_task_without_a_stack_or_a_scope_is_rejected() -> None:
 async def test_node_rejects_a_privilege_that_it_does_not_allow() -> None:
     harness = WorkerHarness()
     async with harness.running():
-        harness.assign(replace(TASK, ServiceLabels={PRIVILEGED: "true"}))
+        harness.assign(replace(TASK, ServiceLabels={HOST_PRIVILEGED.name: "true"}))
 
         assert "allow-service-privileges" in (await harness.reported(TaskState.REJECTED)).Err
         assert harness.executor.containers == {}

@@ -17,12 +17,13 @@ from manager.rollouts.core.machine import (
     advance,
     apply_command,
 )
-from manager.rollouts.core.policy import FULL_SET, parse_rollout_policy, validate_labels
+from manager.rollouts.core.policy import parse_rollout_policy, validate_labels
 from manager.rollouts.core.traffic import compute_side_weights
 from manager.state.objects.rollout import Rollout, RolloutState, Step
 from manager.state.objects.task import Task
 from manager.state.queries.rollouts import desired_canaries
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.table.rollouts import FULL_SET
 from skep.api.types.services import ServiceSpec
 
 S = RolloutState

@@ -6,7 +6,7 @@ import pytest
 
 from manager.services.create import create_service
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.labels.limited_socket import ROLE, SCOPE
+from skep.api.labels.table.privileges import SOCKET_ROLE, SOCKET_SCOPE
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskSpec
@@ -16,9 +16,15 @@ from tests.fakes.small_cluster import small_cluster
 @pytest.mark.parametrize(
     ("labels", "message"),
     [
-        ({ROLE: "veiwer", SCOPE: "*"}, "there is no role veiwer: the built-in ones are viewer"),
-        ({ROLE: "viewer", SCOPE: "shop"}, "no access policy has the scope shop"),
-        ({ROLE: "viewer"}, "the service is in no stack"),
+        (
+            {SOCKET_ROLE.name: "veiwer", SOCKET_SCOPE.name: "*"},
+            "there is no role veiwer: the built-in ones are viewer",
+        ),
+        (
+            {SOCKET_ROLE.name: "viewer", SOCKET_SCOPE.name: "shop"},
+            "no access policy has the scope shop",
+        ),
+        ({SOCKET_ROLE.name: "viewer"}, "the service is in no stack"),
     ],
 )
 async def test_socket_needs_an_existing_role_and_scope(

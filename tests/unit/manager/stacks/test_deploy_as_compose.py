@@ -6,10 +6,11 @@ import pytest
 from msgspec.structs import replace
 
 from manager.monitoring.overview.core.overview import Observations, build_overview
-from manager.orchestrator.core.dependencies import Condition, meets_condition
+from manager.orchestrator.core.dependencies import meets_condition
 from manager.stacks.core.history import get_settings
 from manager.stacks.rollback import plan_rollback
-from skep.api.labels.compose import EARLY_NAMES, MAY_EXIT
+from skep.api.labels.table.networks import EARLY_NAMES
+from skep.api.labels.table.services import MAY_EXIT, Condition
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.containers import Mount
 from skep.api.types.projects import StackProject
@@ -31,7 +32,7 @@ _PROJECT = StackProject(Dialect="compose", Directory="/srv/shop", Folders=("data
 
 
 def _setup(image: str, order: str = "stop-first") -> ServiceSpec:
-    policy, labels = RestartPolicy(Condition="on-failure"), {MAY_EXIT: "auto"}
+    policy, labels = RestartPolicy(Condition="on-failure"), {MAY_EXIT.name: "auto"}
     spec = service("setup", image, replicas(1), labels=labels, restart=policy)
     return replace(spec, UpdateConfig=UpdateConfig(Parallelism=1, Order=order))
 
@@ -97,7 +98,7 @@ def test_command_that_fails_still_fails_the_deploy(shop: Shop) -> None:
 def _database_and_client(condition: str, restart: str = "on-failure") -> StackSpec:
     policy = RestartPolicy(Condition=restart)
     return stack(
-        service("db", "db", replicas(1), labels={MAY_EXIT: "auto"}, restart=policy),
+        service("db", "db", replicas(1), labels={MAY_EXIT.name: "auto"}, restart=policy),
         service("web", labels={"skep.depends_on": f"db:{condition}"}),
     )
 
@@ -188,7 +189,7 @@ def test_starting_tasks_stand_in_until_one_is_healthy(
     shop: Shop, switch: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("tests.stateful.agent._START_S", 100)
-    port, labels = PortConfig(Protocol="tcp", TargetPort=80), {EARLY_NAMES: switch}
+    port, labels = PortConfig(Protocol="tcp", TargetPort=80), {EARLY_NAMES.name: switch}
     shop.start(stack(service("db", labels=labels, networks=("net",), port=port)))
     shop.wait(5)
     first, second = (task.id for task in shop.view.tasks.by(service=shop.get("db").id))

@@ -5,20 +5,19 @@ from __future__ import annotations
 import pytest
 
 from manager.allocator.core.ingress_labels import (
-    HEALTH_PORT_LABEL,
-    POLICY_LABEL,
     check_ingress_labels,
     health_port,
     health_ports,
     is_local_only,
 )
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.table.networks import INGRESS_HEALTH_PORT, INGRESS_POLICY
 from skep.api.types.services import ServiceSpec
 
 
 def spec(**labels: str) -> ServiceSpec:
     """Return a service with these labels: `policy` and `port`."""
-    names = {"policy": POLICY_LABEL, "port": HEALTH_PORT_LABEL}
+    names = {"policy": INGRESS_POLICY.name, "port": INGRESS_HEALTH_PORT.name}
     return ServiceSpec(Name="web", Labels={names[key]: value for key, value in labels.items()})
 
 

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from manager.allocator.core.port_addresses import map_port_subnets
 from manager.state.objects.service import Service
 from protos.overlay import from_wire, to_wire
-from skep.api.labels.publish_address import LABEL
+from skep.api.labels.table.networks import PUBLISH_ADDRESS
 from skep.api.types.cluster_networks import Endpoint, EndpointSpec, PortConfig
 from skep.api.types.overlay import NetworkUpdate, OverlayService, OverlayUpdate
 from skep.api.types.services import ServiceSpec
@@ -16,7 +16,7 @@ FIXED = PortConfig(Protocol="tcp", PublishedPort=8080, TargetPort=80)
 DYNAMIC = PortConfig(Protocol="tcp", TargetPort=90)
 ALLOCATED = replace(DYNAMIC, PublishedPort=30000)
 SPEC = ServiceSpec(
-    Labels={LABEL: "127.0.0.1:90"}, EndpointSpec=EndpointSpec(Ports=[FIXED, DYNAMIC])
+    Labels={PUBLISH_ADDRESS.name: "127.0.0.1:90"}, EndpointSpec=EndpointSpec(Ports=[FIXED, DYNAMIC])
 )
 SERVICE = Service(id="s", spec=SPEC, endpoint=Endpoint(Ports=[FIXED, ALLOCATED]))
 

@@ -8,14 +8,17 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from manager.autoscale.core.admission import check_autoscaling
-from manager.autoscale.core.policy import PREFIX, ResourceTarget, get_policy
+from manager.autoscale.core.policy import get_policy
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.check import LABELS
+from skep.api.labels.table.autoscale import AUTOSCALING, ResourceTarget
 from tests.unit.manager.autoscale.simulation import MIB, QUERY, ROUTE, stack_spec
 from tests.unit.manager.orchestrator.core.world import GLOBAL, job
 
 VALID = {"max": 5, "cpu": "50%"}
-KEYS = [name.removeprefix(PREFIX) for name in LABELS if name.startswith(PREFIX)]
+KEYS = [
+    name.removeprefix(AUTOSCALING.prefix) for name in LABELS if name.startswith(AUTOSCALING.prefix)
+]
 
 
 def without_resources(spec):
@@ -73,7 +76,7 @@ def test_invalid_label_is_refused_with_its_name(autoscale, message):
     with pytest.raises(InvalidSpec) as refusal:
         check_autoscaling(stack_spec(autoscale))
 
-    assert refusal.value.reason.startswith(f"label {PREFIX}{message}")
+    assert refusal.value.reason.startswith(f"label {AUTOSCALING.prefix}{message}")
 
 
 @pytest.mark.parametrize(
@@ -100,7 +103,7 @@ def test_invalid_label_that_an_older_release_stored_is_a_warning_and_has_no_effe
     spec = stack_spec({"max": "many"})
 
     assert check_autoscaling(spec, [spec]) == [
-        f"label {PREFIX}max: 'many' is not a number of replicas"
+        f"label {AUTOSCALING.prefix}max: 'many' is not a number of replicas"
     ]
     assert get_policy(spec) is None
 

@@ -6,13 +6,12 @@ import pytest
 from msgspec.structs import replace
 
 from manager.orchestrator.core.dependencies import (
-    Condition,
-    Dependency,
     check_dependencies,
     parse_dependencies,
     uses_new_syntax,
 )
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.table.services import Condition, Dependency
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState
 from tests.fakes.service_cluster import ServiceCluster, service_cluster

@@ -8,13 +8,13 @@ import pytest
 from msgspec.structs import replace
 
 from manager.orchestrator.core.reload_eligibility import is_reload
-from skep.api.labels.change_mode import MODE_LABEL, SIGNAL_LABEL
+from skep.api.labels.table.secrets import CHANGE_MODE, CHANGE_SIGNAL
 from skep.api.types.secrets import FileTarget, SecretReference
 from skep.api.types.services import ServiceSpec
 from tests.stateful.specs import with_container
 from tests.unit.manager.orchestrator.core.world import replicas, spec
 
-LABELS = {MODE_LABEL: "signal", "skep.secrets.env.TOKEN": "token"}
+LABELS = {CHANGE_MODE.name: "signal", "skep.secrets.env.TOKEN": "token"}
 
 
 def reference(secret_id: str, target: str, **file: Any) -> SecretReference:
@@ -42,7 +42,7 @@ KEY, NEW_KEY, TOKEN = reference("k1", "key"), reference("k2", "key"), reference(
         (service(reference("k2", "key", UID="5"), TOKEN), False),
         (service(NEW_KEY, TOKEN, reference("c1", "certificate")), False),
         (service(NEW_KEY, TOKEN, Image="b"), False),
-        (service(NEW_KEY, TOKEN, labels=LABELS | {SIGNAL_LABEL: "USR1"}), False),
+        (service(NEW_KEY, TOKEN, labels=LABELS | {CHANGE_SIGNAL.name: "USR1"}), False),
     ],
 )
 def test_only_other_files_at_the_same_targets_are_a_reload(

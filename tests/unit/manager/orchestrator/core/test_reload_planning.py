@@ -22,7 +22,7 @@ from manager.state.queries.secret_versions import list_versions
 from manager.tasks.list import list_tasks
 from manager.tasks.render import to_api
 from skep.api.filters import Filters
-from skep.api.labels.change_mode import MODE_LABEL
+from skep.api.labels.table.secrets import CHANGE_MODE
 from skep.api.types.assignments import AssignedSecret
 from skep.api.types.contents import PlannedUpdate, UpdateAction
 from skep.api.types.nodes import NodeState
@@ -59,7 +59,7 @@ class Harness:
         spec = replace(
             with_secret(secret_id),
             Mode=mode,
-            Labels={MODE_LABEL: "signal", **(labels or {})},
+            Labels={CHANGE_MODE.name: "signal", **(labels or {})},
             UpdateConfig=UpdateConfig(**{"Parallelism": 1, **update}) if update else None,
         )
         self.service_id = await self.cluster.create(spec)
@@ -142,7 +142,7 @@ async def web() -> AsyncIterator[Harness]:
 
 
 @pytest.mark.parametrize("mode", [THREE, GLOBAL])
-@pytest.mark.parametrize("labels", [{}, {MODE_LABEL: "none"}, CANARY])
+@pytest.mark.parametrize("labels", [{}, {CHANGE_MODE.name: "none"}, CANARY])
 async def test_rotation_and_rollback_keep_the_tasks(
     web: Harness, mode: ServiceMode, labels: dict[str, str]
 ) -> None:
@@ -194,7 +194,7 @@ async def test_clients_see_a_reload_that_has_no_result_yet(web: Harness) -> None
     ("labels", "action"),
     [
         (CANARY, UpdateAction.SIGNAL),
-        ({MODE_LABEL: "none"}, UpdateAction.SWITCH),
+        ({CHANGE_MODE.name: "none"}, UpdateAction.SWITCH),
         ({"skep.secrets.env.KEY": "key"}, UpdateAction.RESTART),
     ],
 )

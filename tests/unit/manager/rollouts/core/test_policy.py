@@ -9,26 +9,26 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from manager.rollouts.core.policy import (
-    PREFIX,
     RolloutPolicy,
     parse_rollout_policy,
     uses_new_syntax,
     validate_labels,
 )
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.table.rollouts import ROLLOUTS
 from skep.api.types.services import ServiceSpec
 
 BASE = {"strategy": "canary", "prometheus": "http://metrics"}
 
 
 def parse_policy(labels: dict[str, str], *, is_stored: bool = False) -> RolloutPolicy:
-    prefixed = {PREFIX + key: text for key, text in (BASE | labels).items()}
+    prefixed = {ROLLOUTS.prefix + key: text for key, text in (BASE | labels).items()}
     validate_labels(prefixed, prefixed if is_stored else {})
     return parse_rollout_policy(ServiceSpec(Name="web", Labels=prefixed))
 
 
 def is_new(labels: dict[str, str]) -> bool:
-    prefixed = {PREFIX + key: text for key, text in (BASE | labels).items()}
+    prefixed = {ROLLOUTS.prefix + key: text for key, text in (BASE | labels).items()}
     return uses_new_syntax(ServiceSpec(Name="web", Labels=prefixed))
 
 
@@ -107,7 +107,10 @@ def test_any_label_is_refused_or_gives_times_that_can_be_stored(
 
 
 def test_service_behind_the_gateway_does_not_wait_for_connections() -> None:
-    labels = {f"{PREFIX}strategy": "canary", f"{PREFIX}max-failed-connections": "1%:50"}
+    labels = {
+        f"{ROLLOUTS.prefix}strategy": "canary",
+        f"{ROLLOUTS.prefix}max-failed-connections": "1%:50",
+    }
 
     limits = [
         parse_rollout_policy(ServiceSpec(Name="web", Labels=labels | more)).analysis.connections

@@ -11,7 +11,7 @@ from manager.secrets.rotate import rotate_secret_or_config
 from manager.services.core.labels import check_service_labels
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.labels.secret_variables import PREFIX
+from skep.api.labels.table.secrets import SECRET_VARIABLE
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.secrets import FileTarget, SecretReference, SecretSpec
 from skep.api.types.services import ServiceSpec
@@ -22,7 +22,7 @@ from tests.fakes.service_cluster import ServiceCluster, service_cluster
 def build_spec(variables: dict[str, str], secret_id: str = "s1", *env: str) -> ServiceSpec:
     reference = SecretReference(File=FileTarget(Name="db"), SecretID=secret_id, SecretName="shop")
     container = ContainerSpec(Image="app", Secrets=[reference], Env=[*env])
-    labels = {PREFIX + name: target for name, target in variables.items()}
+    labels = {SECRET_VARIABLE.prefix + name: target for name, target in variables.items()}
     return ServiceSpec(Name="web", Labels=labels, TaskTemplate=TaskSpec(ContainerSpec=container))
 
 
@@ -83,7 +83,9 @@ async def test_rotation_to_an_unusable_value_is_refused_and_changes_nothing() ->
         assert [secret.id for secret in cluster.store.view().secrets] == [secret_id]
 
 
-@pytest.mark.parametrize("labels", [{f"{PREFIX}A": "other"}, {f"{PREFIX}1A": "db"}])
+@pytest.mark.parametrize(
+    "labels", [{f"{SECRET_VARIABLE.prefix}A": "other"}, {f"{SECRET_VARIABLE.prefix}1A": "db"}]
+)
 def test_invalid_label_that_an_older_release_has_stored_only_causes_a_warning(
     labels: dict[str, str],
 ) -> None:
@@ -92,6 +94,8 @@ def test_invalid_label_that_an_older_release_has_stored_only_causes_a_warning(
 
     (warning,) = check_service_labels(changed, [stored])
 
-    assert warning.startswith(f"label {PREFIX}")
+    assert warning.startswith(f"label {SECRET_VARIABLE.prefix}")
     with pytest.raises(InvalidSpec):
-        check_service_labels(replace(stored, Labels={**labels, f"{PREFIX}B": "typo"}), [stored])
+        check_service_labels(
+            replace(stored, Labels={**labels, f"{SECRET_VARIABLE.prefix}B": "typo"}), [stored]
+        )

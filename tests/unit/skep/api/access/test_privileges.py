@@ -12,9 +12,19 @@ from skep.api.access.principal import Principal, PrincipalKind
 from skep.api.access.privileges import list_label_requirements, list_socket_requirements
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import PermissionDenied
-from skep.api.labels import host_access
 from skep.api.labels.check import LABELS
-from skep.api.labels.limited_socket import CONTAINER_ROLE, CONTAINER_SCOPE, ROLE, SCOPE
+from skep.api.labels.limited_socket import CONTAINER_ROLE, CONTAINER_SCOPE
+from skep.api.labels.table.privileges import (
+    HOST_DEVICE_RULES,
+    HOST_DEVICES,
+    HOST_GPUS,
+    HOST_NAMESPACES,
+    HOST_PRIVILEGED,
+    HOST_SECURITY_OPTIONS,
+    PRIVILEGES,
+    SOCKET_ROLE,
+    SOCKET_SCOPE,
+)
 from skep.api.types.access import (
     AccessPolicy,
     AccessRole,
@@ -38,12 +48,12 @@ POLICY = AccessPolicy(
     ],
 )
 NEEDS = {
-    host_access.PRIVILEGED: ("true", "privileged"),
-    host_access.DEVICES: ("/dev/fuse", "devices"),
-    host_access.DEVICE_RULES: ("c 1:* r", "devices"),
-    host_access.GPUS: ("all", "devices"),
-    host_access.NAMESPACES: ("pid", "host-namespaces"),
-    host_access.SECURITY_OPTIONS: ("seccomp=unconfined", "security-options"),
+    HOST_PRIVILEGED.name: ("true", "privileged"),
+    HOST_DEVICES.name: ("/dev/fuse", "devices"),
+    HOST_DEVICE_RULES.name: ("c 1:* r", "devices"),
+    HOST_GPUS.name: ("all", "devices"),
+    HOST_NAMESPACES.name: ("pid", "host-namespaces"),
+    HOST_SECURITY_OPTIONS.name: ("seccomp=unconfined", "security-options"),
 }
 
 
@@ -55,12 +65,12 @@ def list_allowed_sockets(user: str) -> set[tuple[str, str]]:
     allowed = set()
     for role, scope in product((*ROLES, "later"), ("", "shop", "blog", "later", "*")):
         with suppress(PermissionDenied):
-            require(user, {ROLE: role, SCOPE: scope})
+            require(user, {SOCKET_ROLE.name: role, SOCKET_SCOPE.name: scope})
             allowed.add((role, scope))
     return allowed
 
 
-@pytest.mark.parametrize("label", [key for key in LABELS if key.startswith(host_access.PREFIX)])
+@pytest.mark.parametrize("label", [key for key in LABELS if key.startswith(PRIVILEGES.prefix)])
 def test_each_label_needs_its_entitlement(label: str) -> None:
     value, entitlement = NEEDS[label]
 
@@ -69,12 +79,12 @@ def test_each_label_needs_its_entitlement(label: str) -> None:
 
 
 def test_entitlement_allows_its_labels() -> None:
-    require("gpu", {host_access.GPUS: "all", host_access.DEVICES: "/dev/fuse"})
+    require("gpu", {HOST_GPUS.name: "all", HOST_DEVICES.name: "/dev/fuse"})
 
 
 def test_invalid_stored_label_is_for_administrators_only() -> None:
     with pytest.raises(PermissionDenied, match=r"role admin .* invalid label skep.host.gpus needs"):
-        require("gpu", {host_access.GPUS: "many", host_access.PRIVILEGED: "true"})
+        require("gpu", {HOST_GPUS.name: "many", HOST_PRIVILEGED.name: "true"})
 
 
 def test_deployer_cannot_grant_more_than_they_have() -> None:

@@ -15,6 +15,7 @@ from manager.rollouts.core import policy
 from skep.api.errors import InvalidArgument
 from skep.api.labels.check import LABELS, MistypedLabel, check_labels
 from skep.api.labels.row import LabelScope
+from skep.api.labels.table.rollouts import ROLLOUTS
 from tests.support.allocations import allocates_at_most
 
 
@@ -98,7 +99,7 @@ def test_table_has_every_label_that_the_managers_read() -> None:
     names -= {"skep.acme", "skep.autoscale", "skep.http", "skep.rollout"}
     names -= {"skep.host", "skep.identity", "skep.join-token", "skep.socket", "skep.vault"}
     names -= {"skep.secrets.env"}
-    names |= {policy.PREFIX + key for key in policy._PARSERS}
+    names |= {ROLLOUTS.prefix + key for key in policy._PARSERS}
 
     assert names - LABELS.keys() == set()
 

@@ -5,12 +5,8 @@ from __future__ import annotations
 import pytest
 
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.labels.host_access import (
-    PREFIX,
-    check_host_labels,
-    list_privileges,
-    parse_host_access,
-)
+from skep.api.labels.host_access import check_host_labels, list_privileges, parse_host_access
+from skep.api.labels.table.privileges import PRIVILEGES
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskSpec
@@ -19,9 +15,9 @@ from skep.api.types.tasks import TaskSpec
 def test_lists_tolerate_spaces_quotes_and_repeats() -> None:
     access = parse_host_access(
         {
-            f"{PREFIX}namespaces": '"pid, ipc,\npid,"',
-            f"{PREFIX}security-opt": "label=level:s0:c1,c2,seccomp=unconfined",
-            f"{PREFIX}device-cgroup-rules": "b 8:0 r,c 1:* rw",
+            f"{PRIVILEGES.prefix}namespaces": '"pid, ipc,\npid,"',
+            f"{PRIVILEGES.prefix}security-opt": "label=level:s0:c1,c2,seccomp=unconfined",
+            f"{PRIVILEGES.prefix}device-cgroup-rules": "b 8:0 r,c 1:* rw",
         }
     )
 
@@ -46,7 +42,7 @@ def test_lists_tolerate_spaces_quotes_and_repeats() -> None:
     ],
 )
 def test_label_needs_its_privilege(name: str, value: str, expected: tuple[str, ...]) -> None:
-    assert list_privileges({PREFIX + name: value}) == expected
+    assert list_privileges({PRIVILEGES.prefix + name: value}) == expected
 
 
 @pytest.mark.parametrize(
@@ -67,5 +63,7 @@ def test_label_needs_its_privilege(name: str, value: str, expected: tuple[str, .
 def test_invalid_label_is_refused_with_a_hint(name: str, value: str, message: str) -> None:
     template = TaskSpec(ContainerSpec=ContainerSpec(Hostname="web"))
 
-    with pytest.raises(InvalidSpec, match=f"label {PREFIX}{name}: .*{message}"):
-        check_host_labels(ServiceSpec(Labels={PREFIX + name: value}, TaskTemplate=template))
+    with pytest.raises(InvalidSpec, match=f"label {PRIVILEGES.prefix}{name}: .*{message}"):
+        check_host_labels(
+            ServiceSpec(Labels={PRIVILEGES.prefix + name: value}, TaskTemplate=template)
+        )

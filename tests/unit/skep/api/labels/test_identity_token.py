@@ -6,13 +6,11 @@ import pytest
 
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.identity_token import (
-    AUDIENCE,
-    FILE,
-    LIFETIME,
     TokenSettings,
     check_identity_labels,
     parse_token_settings,
 )
+from skep.api.labels.table.privileges import IDENTITY_AUDIENCE, IDENTITY_FILE, IDENTITY_LIFETIME
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.containers import Mount
 from skep.api.types.secrets import FileTarget, SecretReference
@@ -22,19 +20,21 @@ from skep.api.types.tasks import TaskSpec
 
 def test_audience_alone_gives_the_defaults() -> None:
     assert parse_token_settings({}) is None
-    assert parse_token_settings({AUDIENCE: '"api://a"'}) == TokenSettings("api://a", "token", 3600)
+    assert parse_token_settings({IDENTITY_AUDIENCE.name: '"api://a"'}) == TokenSettings(
+        "api://a", "token", 3600
+    )
 
 
 @pytest.mark.parametrize(
     ("labels", "reason"),
     [
-        ({LIFETIME: "1h"}, "it needs the label skep.identity.audience"),
-        ({AUDIENCE: "a,b"}, "write one audience"),
-        ({AUDIENCE: "skep-sync"}, "reserved for the managers"),
-        ({AUDIENCE: "a", FILE: "../token"}, "without the directory"),
-        ({AUDIENCE: "a", LIFETIME: "9s"}, "from 10s to 24h"),
-        ({AUDIENCE: "a", LIFETIME: "25h"}, "from 10s to 24h"),
-        ({AUDIENCE: "a", LIFETIME: "soon"}, "from 10s to 24h"),
+        ({IDENTITY_LIFETIME.name: "1h"}, "it needs the label skep.identity.audience"),
+        ({IDENTITY_AUDIENCE.name: "a,b"}, "write one audience"),
+        ({IDENTITY_AUDIENCE.name: "skep-sync"}, "reserved for the managers"),
+        ({IDENTITY_AUDIENCE.name: "a", IDENTITY_FILE.name: "../token"}, "without the directory"),
+        ({IDENTITY_AUDIENCE.name: "a", IDENTITY_LIFETIME.name: "9s"}, "from 10s to 24h"),
+        ({IDENTITY_AUDIENCE.name: "a", IDENTITY_LIFETIME.name: "25h"}, "from 10s to 24h"),
+        ({IDENTITY_AUDIENCE.name: "a", IDENTITY_LIFETIME.name: "soon"}, "from 10s to 24h"),
     ],
 )
 def test_invalid_label_is_refused(labels: dict[str, str], reason: str) -> None:
@@ -50,7 +50,9 @@ def test_invalid_label_is_refused(labels: dict[str, str], reason: str) -> None:
     ],
 )
 def test_other_file_in_the_tokens_directory_is_refused(container: ContainerSpec) -> None:
-    spec = ServiceSpec(Labels={AUDIENCE: "a"}, TaskTemplate=TaskSpec(ContainerSpec=container))
+    spec = ServiceSpec(
+        Labels={IDENTITY_AUDIENCE.name: "a"}, TaskTemplate=TaskSpec(ContainerSpec=container)
+    )
 
     with pytest.raises(InvalidSpec, match="the token needs /run/identity"):
         check_identity_labels(spec)

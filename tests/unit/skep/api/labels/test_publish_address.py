@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.labels.publish_address import LABEL, check_publish_address, get_subnets
+from skep.api.labels.publish_address import check_publish_address, get_subnets
+from skep.api.labels.table.networks import PUBLISH_ADDRESS
 from skep.api.types.cluster_networks import PortConfig
 
 PORTS = [
@@ -29,7 +30,7 @@ PORTS = [
     ],
 )
 def test_each_port_gets_its_subnets_and_doubt_opens_none(text: str, expected: list) -> None:
-    results = [get_subnets({LABEL: text}, port, PORTS) for port in PORTS]
+    results = [get_subnets({PUBLISH_ADDRESS.name: text}, port, PORTS) for port in PORTS]
 
     assert [None if nets is None else " ".join(map(str, nets)) for nets in results] == expected
 
@@ -48,4 +49,4 @@ def test_each_port_gets_its_subnets_and_doubt_opens_none(text: str, expected: li
 )
 def test_invalid_label_is_refused(text: str, message: str) -> None:
     with pytest.raises(InvalidSpec, match=message):
-        check_publish_address({LABEL: text}, PORTS)
+        check_publish_address({PUBLISH_ADDRESS.name: text}, PORTS)

@@ -6,11 +6,11 @@ import pytest
 
 from skep.api.errors import InvalidArgument
 from skep.api.labels.secret_variables import (
-    PREFIX,
     VARIABLE_LIMIT_BYTES,
     list_variable_ids,
     to_variable_value,
 )
+from skep.api.labels.table.secrets import SECRET_VARIABLE
 from skep.api.types.configs import ConfigReference
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.secrets import FileTarget, SecretReference
@@ -44,7 +44,7 @@ SPEC = TaskSpec(
     ],
 )
 def test_target_names_a_secret_before_a_config(target: str, expected: set[str]) -> None:
-    assert list_variable_ids(SPEC, {f"{PREFIX}A": target}) == expected
+    assert list_variable_ids(SPEC, {f"{SECRET_VARIABLE.prefix}A": target}) == expected
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from skep.api.labels.host_access import PREFIX, check_host_labels
+from skep.api.labels.host_access import check_host_labels
+from skep.api.labels.table.privileges import PRIVILEGES
 from skep.api.types.services import ReplicatedJob
 from tests.unit.skep.client.compose.conftest import (
     Folder,
@@ -111,7 +112,11 @@ def test_privileges_become_labels(folder: Folder, keys: str, expected: dict[str,
     loaded = folder.load(compose_file(keys))
 
     labels = get_service(loaded).Labels
-    actual = {key.removeprefix(PREFIX): labels[key] for key in labels if key.startswith(PREFIX)}
+    actual = {
+        key.removeprefix(PRIVILEGES.prefix): labels[key]
+        for key in labels
+        if key.startswith(PRIVILEGES.prefix)
+    }
     assert (actual, loaded.warnings) == (expected, ())
     check_host_labels(get_service(loaded))
 

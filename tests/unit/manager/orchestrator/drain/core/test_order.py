@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from manager.orchestrator.drain.core.order import LABEL, check_order_label, explain_stop_first
+from manager.orchestrator.drain.core.order import check_order_label, explain_stop_first
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.table.services import DRAIN_ORDER
 from skep.api.types.cluster_networks import EndpointSpec, PortConfig
 from skep.api.types.containers import Mount
 from skep.api.types.services import ServiceSpec, UpdateConfig
@@ -14,7 +15,7 @@ from tests.stateful.specs import with_container
 from tests.unit.manager.orchestrator.core.world import GLOBAL, replicas, spec
 
 WEB = replace(spec(replicas(1)), EndpointSpec=EndpointSpec(Ports=[PortConfig(TargetPort=80)]))
-START_FIRST = replace(WEB, Labels={LABEL: "start-first"})
+START_FIRST = replace(WEB, Labels={DRAIN_ORDER.name: "start-first"})
 VOLUME = Mount(Type="volume", Source="data", Target="/data")
 BIND = Mount(Type="bind", Source="/srv", Target="/data")
 
@@ -27,7 +28,10 @@ BIND = Mount(Type="bind", Source="/srv", Target="/data")
         (spec(replicas(1), update=UpdateConfig(Order="start-first")), ""),
         (replace(WEB, UpdateConfig=UpdateConfig()), "its update order is stop-first"),
         (replace(START_FIRST, UpdateConfig=UpdateConfig()), ""),
-        (replace(WEB, Labels={LABEL: "stop-first"}), f"its label {LABEL} is stop-first"),
+        (
+            replace(WEB, Labels={DRAIN_ORDER.name: "stop-first"}),
+            f"its label {DRAIN_ORDER} is stop-first",
+        ),
         (with_container(START_FIRST, Mounts=[VOLUME]), "it writes to the volume data"),
         (with_container(WEB, Mounts=[replace(VOLUME, ReadOnly=True)]), ""),
         (with_container(WEB, Mounts=[Mount(Type="volume", Target="/cache")]), ""),
@@ -49,7 +53,7 @@ def test_volume_of_the_old_task_counts_too() -> None:
 @pytest.mark.parametrize(
     ("service", "message"),
     [
-        (replace(WEB, Labels={LABEL: "first"}), "expected start-first or stop-first"),
+        (replace(WEB, Labels={DRAIN_ORDER.name: "first"}), "expected start-first or stop-first"),
         (replace(START_FIRST, Mode=GLOBAL), "only the tasks of replicated services"),
         (with_container(START_FIRST, Mounts=[VOLUME]), "two tasks could write to the volume data"),
     ],

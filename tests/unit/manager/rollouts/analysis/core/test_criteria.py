@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from manager.rollouts.analysis.core.criteria import Criteria, LatencyLimit, read_criteria
+from manager.rollouts.analysis.core.criteria import Criteria, read_criteria
 from manager.services.core.labels import check_service_labels
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.table.rollouts import LatencyLimit
 from skep.api.types.services import ServiceSpec
 
 

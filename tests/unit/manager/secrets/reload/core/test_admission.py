@@ -9,7 +9,8 @@ from manager.secrets.kinds import SECRET
 from manager.secrets.operations import create_object
 from manager.services.core.labels import check_service_labels
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.labels.change_mode import MODE_LABEL, SIGNAL_LABEL, get_change_signal
+from skep.api.labels.change_mode import get_change_signal
+from skep.api.labels.table.secrets import CHANGE_MODE, CHANGE_SIGNAL
 from skep.api.types.containers import Mount
 from skep.api.types.objects import Driver
 from skep.api.types.secrets import SecretSpec
@@ -22,19 +23,19 @@ from tests.unit.manager.orchestrator.core.test_reload_eligibility import (
 )
 from tests.unit.manager.secrets.test_rotate import with_secret
 
-SIGNAL = {MODE_LABEL: "signal"}
+SIGNAL = {CHANGE_MODE.name: "signal"}
 
 
 @pytest.mark.parametrize(
     ("labels", "message"),
     [
-        ({MODE_LABEL: "reload"}, "write restart, signal or none"),
-        ({MODE_LABEL: ""}, "write restart, signal or none"),
-        ({SIGNAL_LABEL: "HUP"}, "has no effect without"),
-        ({MODE_LABEL: "none", SIGNAL_LABEL: "HUP"}, "has no effect without"),
-        (SIGNAL | {SIGNAL_LABEL: "9"}, "a signal that a process can handle"),
-        (SIGNAL | {SIGNAL_LABEL: "sigstop"}, "a signal that a process can handle"),
-        (SIGNAL | {SIGNAL_LABEL: "\x1b[2J"}, r'"\\u001b\[2J": name a signal'),
+        ({CHANGE_MODE.name: "reload"}, "write restart, signal or none"),
+        ({CHANGE_MODE.name: ""}, "write restart, signal or none"),
+        ({CHANGE_SIGNAL.name: "HUP"}, "has no effect without"),
+        ({CHANGE_MODE.name: "none", CHANGE_SIGNAL.name: "HUP"}, "has no effect without"),
+        (SIGNAL | {CHANGE_SIGNAL.name: "9"}, "a signal that a process can handle"),
+        (SIGNAL | {CHANGE_SIGNAL.name: "sigstop"}, "a signal that a process can handle"),
+        (SIGNAL | {CHANGE_SIGNAL.name: "\x1b[2J"}, r'"\\u001b\[2J": name a signal'),
     ],
 )
 def test_invalid_labels_are_rejected(labels: dict[str, str], message: str) -> None:
@@ -44,12 +45,14 @@ def test_invalid_labels_are_rejected(labels: dict[str, str], message: str) -> No
 
 @pytest.mark.parametrize("signal", ["SIGUSR1", "hup", "12", "RTMIN+3"])
 def test_signal_has_the_spellings_of_docker_kill(signal: str) -> None:
-    assert check_service_labels(service(KEY, labels=SIGNAL | {SIGNAL_LABEL: signal}), []) == []
+    assert (
+        check_service_labels(service(KEY, labels=SIGNAL | {CHANGE_SIGNAL.name: signal}), []) == []
+    )
 
 
 @pytest.mark.parametrize("mode", ['"signal"', "Signal", "signal "])
 def test_values_may_have_the_quotes_of_a_yaml_list_and_any_case(mode: str) -> None:
-    labels = {MODE_LABEL: mode, SIGNAL_LABEL: '"USR1"'}
+    labels = {CHANGE_MODE.name: mode, CHANGE_SIGNAL.name: '"USR1"'}
 
     assert check_service_labels(service(KEY, labels=labels), []) == []
     assert get_change_signal(labels) == "USR1"

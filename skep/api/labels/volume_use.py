@@ -1,0 +1,35 @@
+"""Read the label `skep.volume` of the volumes that a service mounts."""
+
+from __future__ import annotations
+
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.table.services import VOLUME_USE
+from skep.api.types.claims import VolumeUse
+from skep.api.types.containers import Mount
+from skep.api.types.services import ServiceSpec
+
+
+def has_volume_label(spec: ServiceSpec) -> bool:
+    """Return whether a service mounts a volume with the label."""
+    container = spec.TaskTemplate.ContainerSpec
+    return container is not None and any(VOLUME_USE.is_set(_labels(m)) for m in container.Mounts)
+
+
+def get_volume_use(mount: Mount) -> VolumeUse | None:
+    """Return a mount's `VolumeUse`; None without the label, or with an invalid value."""
+    return VOLUME_USE.find(_labels(mount))
+
+
+def check_volume_labels(spec: ServiceSpec) -> None:
+    """Validate the label on each of a service's mounts. Errors: InvalidSpec."""
+    container = spec.TaskTemplate.ContainerSpec
+    for mount in container.Mounts if container else ():
+        if VOLUME_USE.is_set(_labels(mount)) and get_volume_use(mount) is None:
+            raise InvalidSpec(
+                f"label {VOLUME_USE} of the volume at {mount.Target}: write one of the values "
+                f"{', '.join(VolumeUse)}"
+            )
+
+
+def _labels(mount: Mount) -> dict[str, str]:
+    return (mount.VolumeOptions and mount.VolumeOptions.Labels) or {}
