@@ -1,28 +1,26 @@
 """Build the orchestrators' view of a service from the store."""
 
 from __future__ import annotations
+
 from collections.abc import Mapping
+
 from manager.orchestrator.claims.core.homes import has_claims
 from manager.orchestrator.claims.core.labels import is_stateful
-from manager.orchestrator.claims.core.overlap import starts_first_by_default
-from manager.orchestrator.claims.core.overlap import with_safe_order
+from manager.orchestrator.claims.core.overlap import starts_first_by_default, with_safe_order
 from manager.orchestrator.claims.core.placement import pin_to_claim
 from manager.orchestrator.core.anchors import find_anchors
 from manager.orchestrator.core.blocked_update import explain_blocked_update
 from manager.orchestrator.core.dependencies import find_wait
 from manager.orchestrator.core.draft import slot_order
 from manager.orchestrator.core.immediate import is_rushed
-from manager.orchestrator.core.omitted_slots import OmittedSlots
-from manager.orchestrator.core.omitted_slots import SlotKey
-from manager.orchestrator.core.releases import find_unrecorded_release
-from manager.orchestrator.core.releases import list_unstarted_versions
+from manager.orchestrator.core.omitted_slots import OmittedSlots, SlotKey
+from manager.orchestrator.core.releases import find_unrecorded_release, list_unstarted_versions
 from manager.orchestrator.core.slots import is_global
 from manager.orchestrator.core.view import ServiceView
 from manager.orchestrator.drain.core.lifecycle import is_moving_tasks
 from manager.scheduler.core.scopes import restrict_nodes
 from manager.state.core.additions import FIELDS
-from manager.state.core.query import Rows
-from manager.state.core.query import View
+from manager.state.core.query import Rows, View
 from manager.state.core.tables import slot_key
 from manager.state.objects.node import Node
 from manager.state.objects.rollout import RolloutState
@@ -30,15 +28,12 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.compatibility import is_withheld
 from manager.state.queries.mounts import list_cluster_mounts
-from manager.state.queries.rollouts import active_rollout
-from manager.state.queries.rollouts import is_latest_update
-from manager.state.queries.rollouts import stable_service
+from manager.state.queries.rollouts import active_rollout, is_latest_update, stable_service
 from manager.state.queries.scopes import find_scope
 from manager.state.queries.stacks import has_new_defaults
 from manager.state.queries.task_state import is_refused_by_scheduler
 from skep.api.compatibility import DRAIN_ORDER
-from skep.api.labels.table.services import DEPENDS_ON
-from skep.api.labels.table.services import REBALANCE
+from skep.api.labels.table.services import DEPENDS_ON, REBALANCE
 
 DEFAULT_HISTORY_LIMIT = 5
 """The default of `--task-history-limit`: terminated tasks kept for each replica."""

@@ -1,7 +1,10 @@
 """Startup dependencies between services: `skep.depends_on=db:healthy,migrate:complete`."""
 
 from __future__ import annotations
+
 from collections.abc import Iterable
+from typing import Final, NamedTuple
+
 from manager.autoscale.core.count import is_scaled_automatically
 from manager.orchestrator.core.anchors import describe_awaited_node
 from manager.orchestrator.core.completion import has_completed
@@ -12,18 +15,18 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.stacks import list_services
 from manager.state.queries.targets import is_target
-from skep.api.labels.table.services import Condition
-from skep.api.labels.table.services import DEPENDS_ON
-from skep.api.labels.table.services import Dependency
-from skep.api.labels.table.services import MAX_DEPENDENCIES_LENGTH
-from skep.api.labels.table.services import SCHEDULE
-from skep.api.labels.table.services import parse_dependency
-from skep.api.labels.table.services import split_dependencies
+from skep.api.labels.table.services import (
+    DEPENDS_ON,
+    MAX_DEPENDENCIES_LENGTH,
+    SCHEDULE,
+    Condition,
+    Dependency,
+    parse_dependency,
+    split_dependencies,
+)
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskState
-from typing import Final
-from typing import NamedTuple
 
 _STACK_LABEL: Final = "com.docker.stack.namespace"
 

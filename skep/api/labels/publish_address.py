@@ -17,8 +17,8 @@ _RELEASES_WITHOUT_SUPPORT: Final = ("0.1.", "0.2.")
 
 
 def check_publish_address(labels: Mapping[str, str], ports: Sequence[PortConfig]) -> None:
-    """Reject a label for a port that is not published. Errors: InvalidSpec."""
-    for entry in PUBLISH_ADDRESS.read(labels):
+    """Reject an invalid label, or one for a port that is not published. Errors: InvalidSpec."""
+    for entry in PUBLISH_ADDRESS.parse(labels):
         if entry.port and not any(_matches(entry, port, _get_number(port)) for port in ports):
             name = f"{entry.port}/{entry.protocol}".rstrip("/")
             raise PUBLISH_ADDRESS.error(

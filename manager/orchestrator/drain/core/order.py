@@ -1,15 +1,14 @@
 """Choose whether a drain starts a task's replacement first, or stops the task first."""
 
 from __future__ import annotations
+
 from manager.allocator.core.vips import get_network_attachments
 from manager.orchestrator.claims.core.labels import is_stateful
-from manager.state.queries.mounts import list_cluster_mounts
-from manager.state.queries.mounts import list_mounts
+from manager.state.queries.mounts import list_cluster_mounts, list_mounts
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.labels.table.services import DRAIN_ORDER
 from skep.api.types.containers import Mount
-from skep.api.types.services import ServiceSpec
-from skep.api.types.services import UpdateOrder
+from skep.api.types.services import ServiceSpec, UpdateOrder
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskSpec
 

@@ -7,8 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from manager.autoscale.core.admission import check_autoscaling
 from manager.autoscale.core.policy import get_policy
+from manager.services.core.labels import check_service_labels
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.check import LABELS
 from skep.api.labels.table.autoscale import AUTOSCALING, ResourceTarget
@@ -52,29 +52,29 @@ def test_label_is_read_leniently(key, text, field, expected):
     [
         ({"cpu": "50%"}, "cpu: it needs skep.autoscale.max"),
         ({"max": 5}, "max: it needs a target"),
-        ({**VALID, "max": 0}, "max: it must be at least 1"),
+        ({**VALID, "max": 0}, "max: write a number of replicas of at least 1, not '0'"),
         ({**VALID, "max": 100_001}, "max: it must be at most 100000"),
         ({**VALID, "min": 6}, "min: 6 is more than skep.autoscale.max, 5"),
-        ({**VALID, "min": -1}, "min: '-1' is not a number of replicas"),
+        ({**VALID, "min": -1}, "min: write a number of replicas, not '-1'"),
         ({**VALID, "min": 0}, "min: CPU and memory cannot wake"),
         ({**VALID, "fallback": 9}, "fallback: 9 is more than"),
-        ({**VALID, "cpu": 70}, "cpu: '70' is not a target: write 70% of the reservation"),
-        ({**VALID, "cpu": "0%"}, "cpu: '0%' is not a target"),
-        ({**VALID, "memory": 80}, "memory: '80' is not a target"),
-        ({**VALID, "tolerance": 10}, "tolerance: '10' is not a tolerance"),
-        ({**VALID, "warm-up": 30}, "warm-up: '30' is not a duration"),
+        ({**VALID, "cpu": 70}, "cpu: write 70% of the reservation"),
+        ({**VALID, "cpu": "0%"}, "cpu: write 70% of the reservation"),
+        ({**VALID, "memory": 80}, "memory: write 80% of the reservation"),
+        ({**VALID, "tolerance": 10}, "tolerance: write a tolerance below 100%"),
+        ({**VALID, "warm-up": 30}, "warm-up: write a duration of at most 24h"),
         ({**VALID, "requests": 10}, "requests: no request would pass the gateway"),
         ({**VALID, "query": "up"}, "query: it needs skep.autoscale.prometheus"),
         ({**VALID, "prometheus.secret": "a"}, "prometheus.secret: it needs"),
         ({**VALID, **QUERY, "query": "sum("}, "query: "),
         ({**VALID, **QUERY, "query": "a" * 5000}, "query: it has 5000 characters"),
-        ({**VALID, **QUERY, "query.target": "inf"}, "query.target: 'inf' is not a positive"),
-        ({**VALID, **QUERY, "prometheus": "me:password@host"}, "prometheus: this is not an"),
+        ({**VALID, **QUERY, "query.target": "inf"}, "query.target: write a positive"),
+        ({**VALID, **QUERY, "prometheus": "me:password@host"}, "prometheus: write an address"),
     ],
 )
 def test_invalid_label_is_refused_with_its_name(autoscale, message):
     with pytest.raises(InvalidSpec) as refusal:
-        check_autoscaling(stack_spec(autoscale))
+        check_service_labels(stack_spec(autoscale), [])
 
     assert refusal.value.reason.startswith(f"label {AUTOSCALING.prefix}{message}")
 
@@ -82,8 +82,8 @@ def test_invalid_label_is_refused_with_its_name(autoscale, message):
 @pytest.mark.parametrize(
     ("spec", "message"),
     [
-        (replace(stack_spec(VALID), Mode=GLOBAL), "use the mode replicated"),
-        (replace(stack_spec(VALID), Mode=job(1, 1)), "use the mode replicated"),
+        (replace(stack_spec(VALID), Mode=GLOBAL), "it needs the mode replicated"),
+        (replace(stack_spec(VALID), Mode=job(1, 1)), "it needs the mode replicated"),
         (without_resources(stack_spec(VALID)), "set --reserve-cpu"),
         (stack_spec(VALID, cpu_limit=0.52), "lower the target, or raise --limit-cpu"),
         (stack_spec({**VALID, "requests": 1}, {"skep.http.port": "80"}), "add skep.http.host"),
@@ -91,19 +91,19 @@ def test_invalid_label_is_refused_with_its_name(autoscale, message):
 )
 def test_policy_that_can_never_work_is_refused_with_the_remedy(spec, message):
     with pytest.raises(InvalidSpec, match=message):
-        check_autoscaling(spec)
+        check_service_labels(spec, [])
 
 
 def test_removing_the_reservation_is_refused_although_the_labels_are_unchanged():
     with pytest.raises(InvalidSpec, match="needs a reservation"):
-        check_autoscaling(without_resources(stack_spec(VALID)), [stack_spec(VALID)])
+        check_service_labels(without_resources(stack_spec(VALID)), [stack_spec(VALID)])
 
 
 def test_invalid_label_that_an_older_release_stored_is_a_warning_and_has_no_effect():
     spec = stack_spec({"max": "many"})
 
-    assert check_autoscaling(spec, [spec]) == [
-        f"label {AUTOSCALING.prefix}max: 'many' is not a number of replicas"
+    assert check_service_labels(spec, [spec]) == [
+        f"label {AUTOSCALING.prefix}max: write a number of replicas of at least 1, not 'many'"
     ]
     assert get_policy(spec) is None
 
@@ -111,4 +111,4 @@ def test_invalid_label_that_an_older_release_stored_is_a_warning_and_has_no_effe
 @given(st.sampled_from(KEYS), st.text('0123456789.%/ msMiBkge-é\n"', max_size=12) | st.text())
 def test_any_value_is_accepted_or_refused(key, text):
     with suppress(InvalidSpec):
-        assert check_autoscaling(stack_spec({**VALID, **QUERY, key: text}, ROUTE)) == []
+        assert check_service_labels(stack_spec({**VALID, **QUERY, key: text}, ROUTE), []) == []

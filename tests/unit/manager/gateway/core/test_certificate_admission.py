@@ -9,7 +9,6 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from engine.gateway.core.haproxy.certificates import normalize
 from manager.gateway.core.certificate_admission import check_certificate
-from manager.gateway.core.labels import MAX_ENTRIES
 from manager.secrets.core.retention import split_surplus
 from manager.secrets.kinds import SECRET
 from manager.secrets.operations import remove_object
@@ -20,7 +19,7 @@ from manager.services.remove import remove_service
 from manager.services.update import roll_back_service
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import InvalidArgument
-from skep.api.types.gateway import MAX_PEM_BYTES
+from skep.api.types.gateway import MAX_HOSTS_PER_LABEL, MAX_PEM_BYTES
 from tests.fakes.acme import https_cluster, https_spec
 from tests.fakes.small_cluster import NOW_NS
 from tests.fakes.web_certificates import WebCertificate, make_certificate
@@ -327,10 +326,12 @@ async def test_managers_accept_exactly_the_chains_that_nodes_serve(serving):
 
 
 async def test_nodes_accept_the_largest_route_that_managers_accept(cluster):
-    hosts = [f"h{number}.example.com" for number in range(2 * MAX_ENTRIES)]
+    hosts = [f"h{number}.example.com" for number in range(2 * MAX_HOSTS_PER_LABEL)]
     await cluster.add_secret("all", make_certificate("*.example.com", start_ns=NOW_NS).pem)
-    previews = {"skep.http.preview-host": ",".join(hosts[MAX_ENTRIES:])}
-    await cluster.services.create(https_spec(",".join(hosts[:MAX_ENTRIES]), "all", **previews))
+    previews = {"skep.http.preview-host": ",".join(hosts[MAX_HOSTS_PER_LABEL:])}
+    await cluster.services.create(
+        https_spec(",".join(hosts[:MAX_HOSTS_PER_LABEL]), "all", **previews)
+    )
 
     [served] = cluster.route().certificates
 

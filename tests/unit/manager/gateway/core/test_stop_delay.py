@@ -37,5 +37,7 @@ def test_delay_follows_the_label_or_the_poll_of_traefik(labels, expected_s):
 
 @pytest.mark.parametrize("text", ["", "20", "-1s", "2h", "1s" * 100])
 def test_invalid_delay_is_refused_by_name(text):
-    with pytest.raises(InvalidSpec, match=r"label skep\.stop-delay: .* is not a duration"):
+    with pytest.raises(
+        InvalidSpec, match=r"label skep\.stop-delay: (write a duration|.*the limit is 100)"
+    ):
         check_service_labels(ServiceSpec(Labels={"skep.stop-delay": text}), [])

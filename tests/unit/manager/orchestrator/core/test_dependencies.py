@@ -6,12 +6,11 @@ import pytest
 from msgspec.structs import replace
 
 from manager.orchestrator.core.dependencies import (
-    check_dependencies,
     parse_dependencies,
     uses_new_syntax,
 )
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.labels.table.services import Condition, Dependency
+from skep.api.labels.table.services import DEPENDS_ON, Condition, Dependency
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
@@ -89,7 +88,7 @@ async def test_cycles_and_invalid_labels_are_rejected() -> None:
 def test_alternative_label_spellings_are_accepted(text: str, is_new: bool) -> None:
     service_spec = named_spec("web", text)
 
-    check_dependencies(service_spec)
+    DEPENDS_ON.parse_service(service_spec)
 
     assert parse_dependencies(service_spec) == [
         Dependency("db", Condition.HEALTHY),

@@ -3,11 +3,14 @@
 import pytest
 from msgspec.structs import replace
 
-from manager.rollouts.core.http_split import COOKIE, HEADER, STICKY, build_split, parse_split_rules
+from manager.rollouts.core.http_split import build_split
 from manager.state.objects.rollout import Analysis, Rollout, RolloutState, Step
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.registry import LABELS
+from skep.api.labels.table.rollouts import ROLLOUT_COOKIE, ROLLOUT_HEADER, ROLLOUT_STICKY
 from skep.api.types.gateway import RequestField
 
+HEADER, COOKIE, STICKY = ROLLOUT_HEADER.name, ROLLOUT_COOKIE.name, ROLLOUT_STICKY.name
 ROLLOUT = Rollout(id="web", canary=2, steps=[Step(0), Step(100)], state=RolloutState.HOLDING)
 BY_HEADER = {HEADER: "X-Canary"}
 
@@ -22,7 +25,7 @@ BY_HEADER = {HEADER: "X-Canary"}
     ],
 )
 def test_match_is_a_name_with_an_optional_value(label, text, expected):
-    assert parse_split_rules({label: text}).matches == (expected,)
+    assert build_split(ROLLOUT, {label: text}, []).matches == (expected,)
 
 
 @pytest.mark.parametrize(
@@ -46,7 +49,7 @@ def test_sticky_sessions_use_a_cookie_or_header(text, expected, sets_cookie):
 )
 def test_invalid_label_is_refused_by_name(label, text):
     with pytest.raises(InvalidSpec, match=f"label {label}: "):
-        parse_split_rules({label: text})
+        LABELS[label].parse_text(text)
 
 
 def test_header_routes_to_the_new_side_at_share_zero():

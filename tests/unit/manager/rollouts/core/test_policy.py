@@ -60,7 +60,7 @@ def test_unambiguous_alternative_spelling_is_accepted(key: str, written: str, me
 
 @pytest.mark.parametrize("text", ["", "5", "5 months", "-5m", "m", "9" * 400 + "s"], ids=range(6))
 def test_unclear_duration_is_refused(text: str) -> None:
-    with pytest.raises(InvalidSpec, match="is not a duration"):
+    with pytest.raises(InvalidSpec, match="write a duration"):
         parse_policy({"bake": text})
 
 
@@ -69,7 +69,7 @@ def test_explicit_rolling_strategy_switches_other_labels_off() -> None:
 
 
 def test_refusal_of_an_address_does_not_repeat_it() -> None:
-    with pytest.raises(InvalidSpec, match="not an address") as refusal:
+    with pytest.raises(InvalidSpec, match="write an address") as refusal:
         parse_policy({"webhook": "htp://ci:secret@host"})
 
     assert "secret" not in refusal.value.message

@@ -189,7 +189,7 @@ async def test_service_with_its_own_label_uses_none_of_the_swarms(
     ("labels", "expected"),
     [
         ({"notify": "ftp://ann:s3cret@host"}, "notify: write an address"),
-        ({"notify": RECEIVER, "notify.format": "xml"}, "expected json or slack"),
+        ({"notify": RECEIVER, "notify.format": "xml"}, "write json or slack"),
         ({"notify.format": "slack"}, "it needs skep.rollout.notify"),
         ({"notify.secret": "missing"}, "secret not found: missing"),
         ({"notify.secret": "token"}, "it has no address"),

@@ -10,8 +10,16 @@ from msgspec.structs import replace
 
 import manager
 from manager.app import ROUTERS
-from manager.upgrades.core.features import FEATURES, Feature, WriteRequest, find_missing_feature
+from manager.upgrades.core.features import (
+    FEATURES,
+    Feature,
+    WriteRequest,
+    find_missing_feature,
+    get_schema,
+)
 from skep.api.formats import CLUSTER_SCHEMA
+from skep.api.labels.check import SCOPE_BY_SPEC_TYPE
+from skep.api.labels.registry import LABELS
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskSpec
@@ -24,12 +32,6 @@ FIRST_ROUTES = re.compile(
     r"/(services|secrets|configs|networks|nodes)/(create|prune|x|x/update)"
     r"|/swarm/(update|leave|unlock)|/cluster/backup"
 )
-FIRST_LABELS = {
-    "skep.ingress.health-port", "skep.ingress.policy", "skep.overlay.key-rotation",
-    "skep.overlay.port", "skep.rebalance",
-}  # fmt: skip
-# Managers write these labels; they enable no feature in a request.
-OWN_LABELS = {"skep.replaced-at", "skep.version-of"}
 
 
 @pytest.mark.parametrize(
@@ -94,10 +96,21 @@ def test_every_write_route_after_the_first_release_has_a_row():
     } == set()
 
 
-def test_every_label_after_the_first_release_has_a_row():
-    sources = "".join(path.read_text() for path in Path(manager.__file__).parent.rglob("*.py"))
-    added = set(re.findall(r'"(skep\.[a-z][a-z_.-]*)"', sources)) - FIRST_LABELS - OWN_LABELS
+@pytest.mark.parametrize("label", [row for row in LABELS.values() if not row.is_internal], ids=str)
+def test_label_needs_the_managers_of_its_release(label):
+    schema = get_schema(label)
+    for spec_type in (t for t, scope in SCOPE_BY_SPEC_TYPE.items() if scope in label.scopes):
+        write = WriteRequest("", spec_type(Labels={label.name: "x"}))
 
-    assert {
-        key for key in added if not any(feature.has_label(key) for feature in FEATURES)
-    } == set()
+        assert find_missing_feature(write, schema - 1) is not None
+        assert find_missing_feature(write, schema) is None
+
+
+def test_newer_spelling_needs_managers_that_convert_it():
+    spec = ServiceSpec(Labels={"skep.rebalance": "true"})
+    forced = replace(spec, TaskTemplate=TaskSpec(ForceUpdate=1))
+
+    feature = find_missing_feature(WriteRequest("/services/create", spec), 3)
+
+    assert feature.name == "newer spellings of switches and durations"
+    assert find_missing_feature(WriteRequest(UPDATE, forced, spec), 3) is None

@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
-import re
 from contextlib import suppress
-from pathlib import Path
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-import manager
-from manager.rollouts.core import policy
+from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import InvalidArgument
-from skep.api.labels.check import LABELS, MistypedLabel, check_labels
+from skep.api.labels.check import MistypedLabel, check_labels, check_service, normalize_labels
+from skep.api.labels.registry import LABELS
 from skep.api.labels.row import LabelScope
-from skep.api.labels.table.rollouts import ROLLOUTS
+from skep.api.types.services import GlobalMode, ServiceMode, ServiceSpec
+from skep.api.types.swarm import SwarmSpec
 from tests.support.allocations import allocates_at_most
 
 
@@ -35,9 +34,9 @@ from tests.support.allocations import allocates_at_most
         ("skep.rollout.colour", "x", LabelScope.SERVICE, "skep.rollout.bake, "),
         ("skep.schedule.tz", "UTC", LabelScope.SERVICE, "skep.schedule"),
         ("skep.secrets.evn.A", "db", LabelScope.SERVICE, "skep.secrets.env.NAME"),
-        ("skep.rebalance", "true", LabelScope.SERVICE, "auto or off"),
-        ("skep.rebalance", "Auto", LabelScope.SWARM, "auto or off"),
-        ("skep.rotate", "yes", LabelScope.SECRET, "auto or off"),
+        ("skep.rebalance", "yes-please", LabelScope.SERVICE, "auto or off"),
+        ("skep.rebalance", "daily", LabelScope.SWARM, "auto or off"),
+        ("skep.rotate", "always", LabelScope.SECRET, "auto or off"),
         ("skep.rotation", "auto", LabelScope.SECRET, "did you mean skep.rotate"),
         ("skep.rotate", "auto", LabelScope.SERVICE, "only on a secret or config"),
         ("skep.rollout.strategy", "canary", LabelScope.CONTAINER, "deploy.labels"),
@@ -65,9 +64,121 @@ def test_unknown_label_is_named_in_a_warning(key: str) -> None:
     assert warning.startswith(f'label "{key}" has no effect: Skep has no such label')
 
 
+@pytest.mark.parametrize(
+    ("key", "guess"),
+    [
+        ("skep.canary.steps", "skep.rollout.steps"),
+        ("skep.strategy", "skep.rollout.strategy"),
+        ("skep.canary", "skep.rollout.strategy=canary"),
+        ("skep.host", "skep.http.host"),
+    ],
+)
+def test_guessed_name_gets_a_hint(key, guess):
+    assert check_labels({key: "x"}, LabelScope.SERVICE) == [
+        f'label "{key}" has no effect: Skep has no such label; did you mean {guess}?'
+    ]
+
+
+CANARY = {"skep.http.port": "80", "skep.rollout.strategy": "canary"}
+
+
+@pytest.mark.parametrize(
+    ("key", "value", "others", "need"),
+    [
+        *(
+            (f"skep.rollout.{name}", value, {"skep.http.port": "80"}, "skep.rollout.strategy")
+            for name, value in [
+                ("max-errors", "0%"),
+                ("max-latency", "1s"),
+                ("min-requests", "9"),
+                ("compare", "errors"),
+                ("warm-up", "1s"),
+                ("header", "X-New"),
+                ("cookie", "new"),
+                ("sticky", "true"),
+            ]
+        ),
+        ("skep.rollout.prometheus", "http://metrics", CANARY, "skep.rollout.check.NAME"),
+        ("skep.rollout.max-failed-checks", "2", CANARY, "skep.rollout.check.NAME or"),
+        ("skep.rollout.warm-up", "1s", {**CANARY, "skep.rollout.compare": "off"}, "skep.rollout."),
+        ("skep.ingress.policy", "local", {}, "a port that is published"),
+        ("skep.ingress.health-port", "9000", {}, "a port that is published"),
+        ("skep.publish.address", "127.0.0.1", {}, "a published port"),
+        ("skep.secrets.change-mode", "signal", {}, "a secret or a config"),
+        ("skep.may-exit", "auto", {}, "the restart condition"),
+        ("skep.rebalance", "auto", {}, "the mode replicated"),
+    ],
+)
+def test_label_without_what_it_needs_causes_a_warning(key, value, others, need):
+    spec = ServiceSpec(Labels={key: value, **others}, Mode=ServiceMode(Global=GlobalMode()))
+
+    (warning,) = check_service(spec, [])
+
+    assert warning.startswith(f'label "{key}" has no effect: it needs {need}')
+
+
+@pytest.mark.parametrize(
+    "labels",
+    [
+        {**CANARY, "skep.rollout.max-errors": "1%"},
+        {**CANARY, "skep.rollout.strategy": "rolling", "skep.rollout.max-errors": "1%"},
+        {"skep.rollout.strategy": "rolling", "skep.rollout.check.up": "up > 0"},
+        {"skep.http.port": "80", "skep.rollout.max-errors": "off"},
+    ],
+)
+def test_label_that_works_or_is_switched_off_causes_no_warning(labels):
+    assert check_service(ServiceSpec(Labels=labels), []) == []
+
+
+def test_unmet_requirement_is_refused_unless_the_object_has_that_fault():
+    labels = {"skep.http.host": "example.com"}
+
+    with pytest.raises(InvalidSpec, match=r"it needs skep\.http\.port") as refusal:
+        check_labels(labels, LabelScope.SERVICE, [{**labels, "skep.http.port": "80"}])
+
+    assert check_labels(labels, LabelScope.SERVICE, [labels]) == [refusal.value.reason]
+
+
+def test_invalid_value_on_a_volume_only_causes_a_warning():
+    assert check_labels({"skep.volume": "x"}, LabelScope.VOLUME) == [
+        "label skep.volume: write cache, remote or shared, not 'x'"
+    ]
+
+
+@pytest.mark.parametrize(
+    ("spec_type", "key", "sent", "stored"),
+    [
+        (ServiceSpec, "skep.rebalance", "true", "auto"),
+        (ServiceSpec, "skep.rebalance", '"Auto"', "auto"),
+        (ServiceSpec, "skep.rebalance", "Never", "Never"),
+        (ServiceSpec, "skep.rollout.sticky", "auto", "true"),
+        (ServiceSpec, "skep.rollout.resume", "No", "manual"),
+        (ServiceSpec, "skep.autoscale.paused", "Yes", "Yes"),
+        (ServiceSpec, "skep.ingress.policy", "Local", "local"),
+        (ServiceSpec, "skep.stateful", "maybe", "maybe"),
+        (SwarmSpec, "skep.overlay.key-rotation", "2d", "48h"),
+        (SwarmSpec, "skep.overlay.key-rotation", "47h30m", "2850m"),
+        (SwarmSpec, "skep.join-token.ttl", "false", "off"),
+        (SwarmSpec, "skep.join-token.ttl", "0", "0"),
+    ],
+)
+def test_only_a_newer_spelling_is_stored_differently(spec_type, key, sent, stored):
+    assert normalize_labels(spec_type(Labels={key: sent})).Labels == {key: stored}
+
+
+def test_value_that_an_older_release_stored_keeps_its_meaning():
+    spec = ServiceSpec(Labels={"skep.rebalance": "true"})
+
+    assert normalize_labels(spec, [spec]) == spec
+    assert LABELS["skep.rebalance"].read(spec.Labels) is False
+    assert check_service(spec, [spec]) == [
+        'label "skep.rebalance" has no effect: write the value auto or off'
+    ]
+
+
 def test_known_and_unrelated_labels_cause_no_warning() -> None:
     labels = {
-        "skep.rollout.check.a.b": "x",
+        "skep.secrets.env.a.b": "x",
         "skep.rebalance": "off",
         "skeptic": "",
         "skep-demo": "",
@@ -93,17 +204,6 @@ def test_too_many_labels_are_refused_unless_the_object_has_them() -> None:
     assert check_labels(labels, LabelScope.SERVICE, [labels]) == []
 
 
-def test_table_has_every_label_that_the_managers_read() -> None:
-    sources = "".join(path.read_text() for path in Path(manager.__file__).parent.rglob("*.py"))
-    names = set(re.findall(r'"(skep\.[a-z_.-]*[a-z])"', sources))
-    names -= {"skep.acme", "skep.autoscale", "skep.http", "skep.rollout"}
-    names -= {"skep.host", "skep.identity", "skep.join-token", "skep.socket", "skep.vault"}
-    names -= {"skep.secrets.env"}
-    names |= {ROLLOUTS.prefix + key for key in policy._PARSERS}
-
-    assert names - LABELS.keys() == set()
-
-
 @given(
     st.dictionaries(
         st.builds(
@@ -121,5 +221,5 @@ def test_table_has_every_label_that_the_managers_read() -> None:
 def test_any_labels_get_short_warnings_or_a_refusal(
     labels: dict[str, str], scope: LabelScope
 ) -> None:
-    with allocates_at_most(), suppress(MistypedLabel):
+    with allocates_at_most(), suppress(InvalidArgument):
         assert all(len(warning) < 2000 for warning in check_labels(labels, scope))

@@ -28,7 +28,7 @@ def test_audience_alone_gives_the_defaults() -> None:
 @pytest.mark.parametrize(
     ("labels", "reason"),
     [
-        ({IDENTITY_LIFETIME.name: "1h"}, "it needs the label skep.identity.audience"),
+        ({IDENTITY_LIFETIME.name: "1h"}, "it needs skep.identity.audience"),
         ({IDENTITY_AUDIENCE.name: "a,b"}, "write one audience"),
         ({IDENTITY_AUDIENCE.name: "skep-sync"}, "reserved for the managers"),
         ({IDENTITY_AUDIENCE.name: "a", IDENTITY_FILE.name: "../token"}, "without the directory"),

@@ -44,7 +44,7 @@ def test_each_port_gets_its_subnets_and_doubt_opens_none(text: str, expected: li
         ),
         ("127.0.0.1:80", "does not publish the port 80:"),
         ("127.0.0.1:90/udp", "does not publish the port 90/udp"),
-        ("::1," * 2000, "longer than 4096"),
+        ("::1," * 2000, "the limit is 4096"),
     ],
 )
 def test_invalid_label_is_refused(text: str, message: str) -> None:

@@ -42,7 +42,7 @@ def count_values(cluster: ServiceCluster, service_id: str) -> Counter[str]:
 
 
 def test_task_labels_are_replaced_and_other_labels_are_kept() -> None:
-    labels = with_task_labels({"team": "a", "skep.identity.x": "1"}, {"team": "b", LABEL: "HUP"})
+    labels = with_task_labels({"team": "a", "skep.identity.file": "1"}, {"team": "b", LABEL: "HUP"})
 
     assert labels == {"team": "a", LABEL: "HUP"}
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from manager.orchestrator.drain.core.order import check_order_label, explain_stop_first
+from manager.orchestrator.drain.core.order import explain_stop_first
+from manager.services.core.labels import check_service_labels
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.table.services import DRAIN_ORDER
 from skep.api.types.cluster_networks import EndpointSpec, PortConfig
@@ -53,14 +54,14 @@ def test_volume_of_the_old_task_counts_too() -> None:
 @pytest.mark.parametrize(
     ("service", "message"),
     [
-        (replace(WEB, Labels={DRAIN_ORDER.name: "first"}), "expected start-first or stop-first"),
+        (replace(WEB, Labels={DRAIN_ORDER.name: "first"}), "write start-first or stop-first"),
         (replace(START_FIRST, Mode=GLOBAL), "only the tasks of replicated services"),
         (with_container(START_FIRST, Mounts=[VOLUME]), "two tasks could write to the volume data"),
     ],
 )
 def test_label_that_a_drain_cannot_follow_is_refused(service: ServiceSpec, message: str) -> None:
     with pytest.raises(InvalidSpec, match=message):
-        check_order_label(service)
+        check_service_labels(service, [])
 
 
 def test_old_compatibility_level_starts_first_only_with_the_label() -> None:

@@ -54,7 +54,7 @@ def test_labels_are_parsed(key: str, text: str, expected: Criteria) -> None:
 def test_an_invalid_label_is_refused_by_name(key: str, text: str) -> None:
     spec = ServiceSpec(Labels={"skep.http.port": "80", f"skep.rollout.{key}": text})
 
-    with pytest.raises(InvalidSpec, match=f"label skep.rollout.{key}: expected"):
+    with pytest.raises(InvalidSpec, match=f"label skep.rollout.{key}: write"):
         check_service_labels(spec, [])
 
 

@@ -31,11 +31,11 @@ SIGNAL = {CHANGE_MODE.name: "signal"}
     [
         ({CHANGE_MODE.name: "reload"}, "write restart, signal or none"),
         ({CHANGE_MODE.name: ""}, "write restart, signal or none"),
-        ({CHANGE_SIGNAL.name: "HUP"}, "has no effect without"),
-        ({CHANGE_MODE.name: "none", CHANGE_SIGNAL.name: "HUP"}, "has no effect without"),
+        ({CHANGE_SIGNAL.name: "HUP"}, "it needs .*change-mode=signal"),
+        ({CHANGE_MODE.name: "none", CHANGE_SIGNAL.name: "HUP"}, "it needs .*change-mode=signal"),
         (SIGNAL | {CHANGE_SIGNAL.name: "9"}, "a signal that a process can handle"),
         (SIGNAL | {CHANGE_SIGNAL.name: "sigstop"}, "a signal that a process can handle"),
-        (SIGNAL | {CHANGE_SIGNAL.name: "\x1b[2J"}, r'"\\u001b\[2J": name a signal'),
+        (SIGNAL | {CHANGE_SIGNAL.name: "\x1b[2J"}, r"write a signal .*, not '\\x1b\[2J'"),
     ],
 )
 def test_invalid_labels_are_rejected(labels: dict[str, str], message: str) -> None:
