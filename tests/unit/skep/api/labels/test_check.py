@@ -13,7 +13,7 @@ from skep.api.errors import InvalidArgument
 from skep.api.labels.check import MistypedLabel, check_labels, check_service, normalize_labels
 from skep.api.labels.registry import LABELS
 from skep.api.labels.row import LabelScope
-from skep.api.types.services import GlobalMode, ServiceMode, ServiceSpec
+from skep.api.types.services import GlobalService, ServiceMode, ServiceSpec
 from skep.api.types.swarm import SwarmSpec
 from tests.support.allocations import allocates_at_most
 
@@ -110,7 +110,7 @@ CANARY = {"skep.http.port": "80", "skep.rollout.strategy": "canary"}
     ],
 )
 def test_label_without_what_it_needs_causes_a_warning(key, value, others, need):
-    spec = ServiceSpec(Labels={key: value, **others}, Mode=ServiceMode(Global=GlobalMode()))
+    spec = ServiceSpec(Labels={key: value, **others}, Mode=ServiceMode(Global=GlobalService()))
 
     (warning,) = check_service(spec, [])
 

@@ -23,7 +23,7 @@ def test_socket_has_its_own_scope_and_the_path_of_docker_by_default() -> None:
 @pytest.mark.parametrize(
     ("labels", "message"),
     [
-        ({SOCKET_SCOPE.name: "*"}, f"needs the label {SOCKET_ROLE}"),
+        ({SOCKET_SCOPE.name: "*"}, f"needs {SOCKET_ROLE}"),
         ({SOCKET_ROLE.name: "a b"}, "name of a role"),
         ({SOCKET_ROLE.name: "viewer", SOCKET_SCOPE.name: "stack:other"}, "name of a scope"),
         ({SOCKET_ROLE.name: "viewer", SOCKET_PATH.name: "docker.sock"}, "absolute path"),
