@@ -150,8 +150,7 @@ async def _serve(
         await swarm.access.set_enabled(is_enabled=False)
     await wait_for_boot_starts(engine.containers, swarm.membership.wait_for_networks)
     headers = build_default_headers(installed_version())
-    shortcut = swarm_wiring.create_shortcut(swarm, live_settings)
-    server = ApiServer(_add_dashboard(app, swarm), listeners, headers, shortcut)
+    server = ApiServer(_add_dashboard(app, swarm), listeners, headers)
     metrics_server = swarm_wiring.create_metrics_server(
         swarm, engine, metrics_listeners, app.access
     )

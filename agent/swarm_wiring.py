@@ -22,12 +22,11 @@ from agent.adapters.interfaces import (
 )
 from agent.adapters.manager_http import ManagerHttp
 from agent.adapters.manager_process import SubprocessLauncher
-from agent.adapters.manager_shortcut import ManagerShortcut
 from agent.adapters.node_file import DiskNodeFile
 from agent.core.addresses import HostInterfaces
 from agent.core.description import build_node_description
 from agent.core.node_state import SavedNodeState
-from agent.core.swarm_status import get_manager_unavailable_error, is_control_available
+from agent.core.swarm_status import is_control_available
 from agent.ports.certificates import SourceAddress
 from agent.routes import audit as audit_routes
 from agent.routes import cluster_volumes
@@ -47,7 +46,6 @@ from agent.swarm.node import SwarmNode
 from agent.swarm.role_change import wait_for_role_change
 from engine.images import distribution
 from engine.ports.cluster import NoCluster
-from engine.settings import LiveSettings
 from engine.system.info import info
 from engine.wiring import Engine
 from skep.api.access.control import AccessControl
@@ -107,20 +105,6 @@ def prepare(config: DaemonConfig) -> SwarmWiring:
     """Create the swarm's components for a daemon that is not in a swarm yet."""
     socket = config.settings.exec_root / "manager.sock"
     return SwarmWiring(config, SwarmMembership(), socket, ManagerHttp(socket), AccessReplica())
-
-
-def create_shortcut(swarm: SwarmWiring, settings: LiveSettings) -> ManagerShortcut:
-    """Return the fast path that forwards simple swarm requests to the manager as raw bytes.
-
-    It would bypass authorization plugins, so it is off while there are any.
-    """
-    return ManagerShortcut(
-        swarm.manager,
-        lambda: (
-            not settings.current.authorization_plugins
-            and get_manager_unavailable_error(swarm.membership.status) is None
-        ),
-    )
 
 
 def install_networks(swarm: SwarmWiring, app: Api, engine: Engine) -> None:

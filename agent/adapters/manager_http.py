@@ -52,29 +52,16 @@ class ManagerHttp:
             finally:
                 self._release(connection, is_request_sent=upload is None or _has_succeeded(upload))
 
-    def acquire(self) -> ManagerConnection | None:
-        """Take an idle connection from the pool; None if there is none."""
-        while self._idle:
-            connection = self._idle.pop()
-            if connection.is_usable:
-                return connection
-        return None
-
-    def release(self, connection: ManagerConnection) -> None:
-        """Put a connection whose last response is complete back into the pool."""
-        self._release(connection, is_request_sent=True)
-
     def close(self) -> None:
         """Close all idle connections."""
         while self._idle:
             self._idle.pop().abort()
 
     async def _acquire_or_connect(self) -> ManagerConnection:
-        connection = self.acquire()
-        return await self.connect() if connection is None else connection
-
-    async def connect(self) -> ManagerConnection:
-        """Open a new connection. Errors: ManagerNotReady."""
+        """Take an idle connection from the pool, or open one. Errors: ManagerNotReady."""
+        while self._idle:
+            if (connection := self._idle.pop()).is_usable:
+                return connection
         loop = asyncio.get_running_loop()
         try:
             async with asyncio.timeout(_CONNECT_TIMEOUT_S):
@@ -193,12 +180,6 @@ class ManagerConnection(asyncio.Protocol):
     # Methods for `ManagerHttp` and its callers.
 
     @property
-    def transport(self) -> asyncio.Transport:
-        """The connection's transport; use it only between requests."""
-        assert self._transport is not None
-        return self._transport
-
-    @property
     def is_usable(self) -> bool:
         """Whether the connection is open, and its last response complete."""
         is_idle = self._is_complete or (self._parser is None and not self._has_headers)
@@ -289,8 +270,9 @@ class ManagerConnection(asyncio.Protocol):
     def _hand_over(self, first_bytes: bytes) -> None:
         """Turn the connection into a raw stream, after the head of a 101 response."""
         self._keep_alive = False
-        self.hijacked = RawStream(self.transport, asyncio.Event())
-        self.transport.set_protocol(self.hijacked)
+        assert self._transport is not None
+        self.hijacked = RawStream(self._transport, asyncio.Event())
+        self._transport.set_protocol(self.hijacked)
         if first_bytes:
             self.hijacked.data_received(first_bytes)
 

@@ -23,7 +23,6 @@ from agent.routes.image_pinning import DigestResolver, needs_pinning, pin_image,
 from skep.api.access.route_index import get_prefix
 from skep.api.access.table import OPERATIONS, find_operation
 from skep.api.http.bodies import BufferedResponse, StreamResponse, read_body, while_connected
-from skep.api.http.header_case import canonical_name
 from skep.api.http.hijack import Duplex, UpgradeResponse
 from skep.api.http.principals import build_principal_headers, get_principal
 from skep.api.http.splice import splice
@@ -42,7 +41,6 @@ _DAEMON_HEADERS = frozenset(
 _NOT_PINNED_WARNING = (
     "with access control, the daemon does not record an image's digest: use API 1.30 or later"
 )
-_STATUSES_WITHOUT_BODY = frozenset({204, 304})
 _SAFE_PATH_CHARACTERS = "/:@!$&'*+(),;=~"
 
 
@@ -121,7 +119,7 @@ async def relay_to_manager(
             body = body or b"".join([chunk async for chunk in response.iter_chunks()])
             body = with_warnings(body, warnings)
         if body is not None:
-            return BufferedResponse(response.status, _render_headers(response, body), body)
+            return BufferedResponse(response.status, _list_buffered_headers(response), body)
         headers = {
             name.decode("latin-1"): value.decode("latin-1")
             for name, value in _filter_response_headers(response)
@@ -178,16 +176,11 @@ def _filter_response_headers(response: ResponseStream) -> list[Header]:
     return [(name, value) for name, value in response.headers if name not in _DAEMON_HEADERS]
 
 
-def _render_headers(response: ResponseStream, body: bytes) -> bytes:
-    """Return the headers of a complete response, which may have arrived in chunks."""
-    headers = [
-        (name, value)
-        for name, value in _filter_response_headers(response)
-        if name != b"content-length"
+def _list_buffered_headers(response: ResponseStream) -> list[Header]:
+    """Return the headers of a complete response, whose body may have changed its length."""
+    return [
+        header for header in _filter_response_headers(response) if header[0] != b"content-length"
     ]
-    if response.status not in _STATUSES_WITHOUT_BODY:
-        headers.append((b"content-length", str(len(body)).encode()))
-    return b"".join(b"%b: %b\r\n" % (canonical_name(name), value) for name, value in headers)
 
 
 class _ResponseBody:

@@ -28,7 +28,6 @@ class TunnelConnection:
         self._stream = stream
         self._request = request
         self._has_more_body = True
-        self._buffered_response = b""
 
     @property
     def disconnected(self) -> asyncio.Event:
@@ -55,31 +54,24 @@ class TunnelConnection:
         else:
             await self._stream.write(message.get("body", b""))
 
-    def send_response(self, status: int, headers: bytes, content: bytes) -> None:
-        """Send the head of a complete response; `finish` sends its content."""
-        self._write_head(status, headers)
-        self._buffered_response = content
-
     async def hijack(self, head: bytes) -> Duplex:
         """Send the head, and hand over the stream. Errors: ConnectionResetError."""
         if self._stream.ended.is_set():
             raise ConnectionResetError("the client has disconnected")
-        self._write_head(HTTPStatus.SWITCHING_PROTOCOLS, head.partition(b"\r\n")[2])
+        lines = (line.partition(b": ") for line in head.splitlines()[1:])
+        headers = headers_to_wire((name, value) for name, _, value in lines)
+        self._stream.write_head(
+            ResponseHead(status=HTTPStatus.SWITCHING_PROTOCOLS, headers=headers)
+        )
         return _HijackedStream(self._stream)
 
     def abort(self) -> None:
         """End the stream, so that the manager notices the incomplete response."""
         self._stream.close()
 
-    async def finish(self) -> None:
-        """Mark the response as complete, unless it was aborted. Errors: ConnectionResetError."""
-        await self._stream.write(self._buffered_response)
+    def finish(self) -> None:
+        """Mark the response as complete, unless it was aborted."""
         self._stream.write_eof()
-
-    def _write_head(self, status: int, header_lines: bytes) -> None:
-        lines = (line.partition(b": ") for line in header_lines.splitlines())
-        headers = headers_to_wire((name, value) for name, _, value in lines)
-        self._stream.write_head(ResponseHead(status=status, headers=headers))
 
 
 class _HijackedStream:

@@ -40,7 +40,7 @@ class TunnelServer:
             except SkepError as error:
                 refusal = JsonResponse({"message": error.message}, error.http)
                 await refusal(scope, connection.receive, connection.send)
-            await connection.finish()
+            connection.finish()
 
     @contextmanager
     def _admit(self, request: RequestHead, stream: TunnelStream) -> Iterator[None]:

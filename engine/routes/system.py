@@ -23,12 +23,10 @@ from skep.api.versions import get_api_version
 router = Router()
 
 _PING_HEADERS = (
-    b"Content-Type: text/plain; charset=utf-8\r\n"
-    b"Content-Length: %d\r\n"
-    b"Builder-Version: 2\r\n"
-    b"Cache-Control: no-cache, no-store, must-revalidate\r\n"
-    b"Pragma: no-cache\r\n"
-    b"Swarm: %b\r\n"
+    (b"content-type", b"text/plain; charset=utf-8"),
+    (b"builder-version", b"2"),
+    (b"cache-control", b"no-cache, no-store, must-revalidate"),
+    (b"pragma", b"no-cache"),
 )
 _IMAGE_CREATE_SINCE = (1, 46)
 _LEGACY_FORMATS_REMOVED_IN = (1, 52)
@@ -41,7 +39,7 @@ async def ping(request: Request) -> Response:
     """Respond with OK; the headers describe the engine to clients."""
     body = b"" if request.method == "HEAD" else b"OK"
     state = get_ping_state(request)
-    return BufferedResponse(200, _PING_HEADERS % (len(body), state.encode()), body)
+    return BufferedResponse(200, [*_PING_HEADERS, (b"swarm", state.encode())], body)
 
 
 @router.get("/version")

@@ -17,7 +17,7 @@ from skep.api.access.control import PageNotFound
 from skep.api.access.operation import Operation, Server
 from skep.api.access.table import find_operation
 from skep.api.errors import Conflict, NotFound, SkepError, Unavailable
-from skep.api.http.bodies import EncodedJsonResponse, read_body, replay_body
+from skep.api.http.bodies import read_body, replay_body
 from skep.api.http.principals import get_principal
 from skep.api.swarm_errors import NoLeader
 from skep.api.versions import format_version
@@ -133,7 +133,7 @@ class LeaderProxy:
             and response.status < HTTPStatus.INTERNAL_SERVER_ERROR
             and not _is_unknown_route(response)
         ):
-            await _send_response(scope, receive, send, response)
+            await _send_response(send, response)
         else:
             await self._app(scope, receive, send)
 
@@ -176,7 +176,7 @@ class LeaderProxy:
                 raise NotLeader from error
             raise
         _check_leader_has_operation(scope, response)
-        await _send_response(scope, receive, send, response)
+        await _send_response(send, response)
 
     async def _forward(self, address: str, request: ApiRequest) -> ApiResponse:
         """Forward a request and return the response; give up if the leader changes.
@@ -243,12 +243,8 @@ def _to_api_request(scope: Scope, body: bytes) -> ApiRequest:
     )
 
 
-async def _send_response(scope: Scope, receive: Receive, send: Send, response: ApiResponse) -> None:
+async def _send_response(send: Send, response: ApiResponse) -> None:
     headers = list(response.headers)
-    buffered = EncodedJsonResponse(response.body, response.status)
-    if headers == buffered.raw_headers:  # the usual case, which takes one write
-        await buffered(scope, receive, send)
-        return
     await send({"type": "http.response.start", "status": response.status, "headers": headers})
     await send({"type": "http.response.body", "body": response.body, "more_body": False})
 

@@ -54,7 +54,7 @@ _LOCAL_PREFIXES = frozenset(
     or (row.server is Server.DAEMON and row.resource in _ENGINE_RESOURCES)
 )
 _HEALTH_PATHS = frozenset(row.path for row in OPERATIONS if Server.HEALTH_PORT in row.server)
-_PING_HEADERS = b"Content-Type: text/plain; charset=utf-8\r\nContent-Length: %d\r\nSwarm: %b\r\n"
+_TEXT_TYPE = (b"content-type", b"text/plain; charset=utf-8")
 _NO_ENGINE_MESSAGE = "this is a manager without an engine: it has no containers, images and volumes"
 
 
@@ -96,7 +96,7 @@ class DockerApiApp:
         async def ping(request: Request) -> Response:
             body = b"" if request.method == "HEAD" else b"OK"
             state = b"locked" if self._is_locked() else b"active/manager"
-            return BufferedResponse(_HTTP_OK, _PING_HEADERS % (len(body), state), body)
+            return BufferedResponse(_HTTP_OK, [_TEXT_TYPE, (b"swarm", state)], body)
 
         @router.get("/version")
         async def version() -> JsonResponse:

@@ -106,7 +106,7 @@ class Sample:
 
         @self._router.post("/detach")
         async def detach(request: Request) -> JsonResponse:
-            rest = RequestBody(request).detach()
+            rest = await RequestBody(request).detach()
             return JsonResponse(rest and rest.remaining_bytes)
 
     async def _endless(self) -> AsyncIterator[bytes]:

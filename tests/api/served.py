@@ -15,7 +15,6 @@ import msgspec
 from skep.api.http.app import Api, build_default_headers
 from skep.api.http.listeners import ListenerAccess, UnixAddress, listen
 from skep.api.http.server import ApiServer
-from skep.api.http.shortcut import Shortcut
 
 
 @dataclass
@@ -82,10 +81,10 @@ def join_chunks(raw: bytes) -> bytes:
 
 
 @asynccontextmanager
-async def serve(app: Api, path: Path, shortcut: Shortcut | None = None) -> AsyncIterator[Client]:
+async def serve(app: Api, path: Path) -> AsyncIterator[Client]:
     """Serve the application while the block runs."""
     server = ApiServer(
-        app, listen([UnixAddress(path)], ListenerAccess()), build_default_headers("0"), shortcut
+        app, listen([UnixAddress(path)], ListenerAccess()), build_default_headers("0")
     )
     await server.start()
     try:

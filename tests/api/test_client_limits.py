@@ -37,8 +37,7 @@ async def client(tmp_path: Path, unsent_bytes: list[int]) -> AsyncIterator[Clien
     @router.get("/large")
     async def get_large(request: Request) -> Response:
         unsent_bytes.append(get_connection(request.scope).transport.get_write_buffer_size())
-        length = b"Content-Length: %d\r\n" % _RESPONSE_BYTES
-        return BufferedResponse(200, length, bytes(_RESPONSE_BYTES))
+        return BufferedResponse(200, [], bytes(_RESPONSE_BYTES))
 
     @router.post("/headers")
     async def list_headers(request: Request) -> Response:

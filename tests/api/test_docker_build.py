@@ -88,13 +88,12 @@ router = Router()
 
 @router.route(("GET", "HEAD"), "/_ping")
 async def _ping(request: Request) -> Response:
-    return BufferedResponse(200, b"Builder-Version: 2\r\nContent-Length: 0\r\n", b"")
+    return BufferedResponse(200, [(b"builder-version", b"2")], b"")
 
 
 @router.get("/version")
 async def _version(request: Request) -> Response:
-    head = b"Content-Type: application/json\r\nContent-Length: %d\r\n" % len(_VERSION)
-    return BufferedResponse(200, head, _VERSION)
+    return BufferedResponse(200, [(b"content-type", b"application/json")], _VERSION)
 
 
 async def test_worker_is_listed(harness: DockerBuildHarness) -> None:

@@ -1,4 +1,4 @@
-"""The task and the idle timer that the requests of a connection share."""
+"""Several requests on one connection, and the timer that closes it when it is idle."""
 
 from __future__ import annotations
 
@@ -24,6 +24,7 @@ class Routes:
 
     def __init__(self) -> None:
         self.tasks: list[asyncio.Task[object]] = []
+        self.waiting = asyncio.Event()
         self.released = asyncio.Event()
         self.app = Api(ALLOW_ALL)
         router = Router()
@@ -43,6 +44,7 @@ class Routes:
 
         @router.get("/wait")
         async def wait() -> Response:
+            self.waiting.set()
             await self.released.wait()
             return EmptyResponse()
 
@@ -72,13 +74,6 @@ async def get_in_turn(client: Client, *paths: str) -> None:
             assert b" 204 " in await asyncio.wait_for(reader.readuntil(b"\r\n\r\n"), 20)
 
 
-async def test_requests_share_a_task_that_ends_with_their_connection(client, routes) -> None:
-    await get_in_turn(client, "/quick", "/quick", "/quick")
-
-    (task,) = set(routes.tasks)
-    await asyncio.wait_for(task, 20)
-
-
 async def test_request_does_not_wait_for_the_cleanup_of_the_previous_one(client, routes) -> None:
     await get_in_turn(client, "/linger", "/quick")
     routes.released.set()
@@ -90,7 +85,7 @@ async def test_request_does_not_wait_for_the_cleanup_of_the_previous_one(client,
 async def test_idle_timer_closes_a_connection_only_between_requests(
     routes, tmp_path, monkeypatch
 ) -> None:
-    monkeypatch.setattr("skep.api.http.server.KEEP_ALIVE_S", 0.2)
+    monkeypatch.setattr("skep.api.http.framing.KEEP_ALIVE_S", 0.2)
     async with serve(routes.app, tmp_path / "api.sock") as client, asyncio.timeout(20):
         busy_reader, busy = await client.open()
         busy.write(b"GET /wait HTTP/1.1\r\n\r\n")
@@ -105,7 +100,7 @@ async def test_idle_timer_closes_a_connection_only_between_requests(
 async def test_idle_timer_closes_a_connection_whose_body_stalls_after_the_response(
     routes, tmp_path, monkeypatch
 ) -> None:
-    monkeypatch.setattr("skep.api.http.server.KEEP_ALIVE_S", 0.2)
+    monkeypatch.setattr("skep.api.http.framing.KEEP_ALIVE_S", 0.2)
     async with serve(routes.app, tmp_path / "api.sock") as client, asyncio.timeout(20):
         reader, writer = await client.open()
         with closing(writer):
@@ -126,6 +121,34 @@ async def test_stop_does_not_wait_for_a_client_to_read_a_finished_response(
         await reader.readuntil(b"\r\n\r\n")
 
         await asyncio.wait_for(server.stop(grace_s=3600), 20)
+
+
+async def test_stop_waits_for_a_pending_response_and_then_closes(routes, tmp_path) -> None:
+    path = tmp_path / "api.sock"
+    server = ApiServer(routes.app, listen([UnixAddress(path)], ListenerAccess()), [])
+    await server.start()
+    reader, writer = await Client(path).open()
+    with closing(writer):
+        async with asyncio.timeout(20):
+            writer.write(b"GET /wait HTTP/1.1\r\n\r\n")
+            await routes.waiting.wait()
+            stopping = asyncio.create_task(server.stop(grace_s=3600))
+            await asyncio.sleep(0)
+            routes.released.set()
+
+            assert await reader.read() == b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n"
+            await stopping
+
+
+async def test_request_follows_a_response_that_filled_the_write_buffer(client) -> None:
+    reader, writer = await client.open()
+    with closing(writer):
+        async with asyncio.timeout(20):
+            writer.write(b"GET /large HTTP/1.1\r\n\r\nGET /quick HTTP/1.1\r\n\r\n")
+            await reader.readuntil(b"\r\n\r\n")
+
+            assert await reader.readexactly(8 << 20) == bytes(8 << 20)
+            assert await reader.readline() == b"HTTP/1.1 204 No Content\r\n"
 
 
 async def test_repeated_request_is_not_affected_by_changes_to_an_earlier_scope(tmp_path) -> None:

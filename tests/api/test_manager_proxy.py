@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -301,14 +302,54 @@ async def test_manager_disconnect_during_request_reports_unknown_outcome(
         await reader.readuntil(b"\r\n\r\n")
         writer.close()
 
-    app = Api(ALLOW_ALL)
-    env = ManagerProxyEnv(
-        lambda: SERVING, wait_for_status, ManagerHttp(tmp_path / "manager.sock"), find_digest
-    )
-    app.add_forwarder(lambda inner: ManagerProxy(inner, env))
-    server = await asyncio.start_unix_server(hang_up, tmp_path / "manager.sock")
-    async with server, serve(app, tmp_path / "api.sock") as client:
+    async with proxy_to(hang_up, tmp_path) as client:
         reply = await client.request("POST", "/services/create", b"{}")
 
     assert 503 == reply.status
     assert "may have taken effect" in reply.json()["message"]
+
+
+@asynccontextmanager
+async def proxy_to(serve_manager: Any, directory: Path) -> AsyncIterator[Client]:
+    """Yield a client of a daemon whose manager is a raw stream server."""
+    app, path = Api(ALLOW_ALL), directory / "manager.sock"
+    env = ManagerProxyEnv(lambda: SERVING, wait_for_status, ManagerHttp(path), find_digest)
+    app.add_forwarder(lambda inner: ManagerProxy(inner, env))
+    server = await asyncio.start_unix_server(serve_manager, path)
+    async with server, serve(app, directory / "api.sock") as client, asyncio.timeout(20):
+        yield client
+
+
+async def test_truncated_response_does_not_look_complete(tmp_path: Path) -> None:
+    async def truncate(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write(b"HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\n...")
+        writer.close()
+
+    async with proxy_to(truncate, tmp_path) as client:
+        reader, writer = await client.open()
+        writer.write(b"GET /services HTTP/1.1\r\n\r\n")
+        head, _, body = (await reader.read()).partition(b"\r\n\r\n")
+        writer.close()
+
+    assert b"Transfer-Encoding: chunked" in head
+    assert body == b"3\r\n...\r\n"  # without the last chunk
+
+
+async def test_client_disconnect_closes_the_connection_to_the_manager(tmp_path: Path) -> None:
+    received, closed = asyncio.Event(), asyncio.Event()
+
+    async def hang(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        received.set()
+        await reader.read()
+        closed.set()
+        writer.close()
+
+    async with proxy_to(hang, tmp_path) as client:
+        _, writer = await client.open()
+        writer.write(b"GET /services HTTP/1.1\r\n\r\n")
+        await received.wait()
+        writer.close()
+
+        assert await closed.wait()

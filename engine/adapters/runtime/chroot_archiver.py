@@ -111,7 +111,7 @@ class ChrootArchiver:
         handle, _ = await self._run_in_rootfs(view, request.path, lambda: None)
         try:
             # The worker reads the client's socket itself if it can, which saves three copies.
-            body = chunks.detach() if isinstance(chunks, RequestBody) else None
+            body = await chunks.detach() if isinstance(chunks, RequestBody) else None
             owner = "{}:{}".format(*request.owner) if request.owner else ""
             namespace = "" if handle.user is None else f"{NAMESPACE_PREFIX}{handle.user}"
             worker = ArchiveWorker(

@@ -7,6 +7,7 @@ import ipaddress
 import re
 import socket
 from collections.abc import Awaitable, Callable
+from http import HTTPStatus
 from types import SimpleNamespace
 from urllib.parse import quote
 
@@ -26,7 +27,7 @@ from skep.api.errors import (
 )
 from skep.api.http.access_middleware import AccessMiddleware
 from skep.api.http.authentication import AuthenticationGate
-from skep.api.http.bodies import BufferedResponse, EmptyResponse
+from skep.api.http.bodies import BufferedResponse, EmptyResponse, EncodedJsonResponse
 from skep.api.http.dispatch import Dispatcher
 from skep.api.http.hijack import get_connection
 from skep.api.http.principals import get_access_request
@@ -37,7 +38,6 @@ log = structlog.get_logger(__name__)
 
 _SLASHES = re.compile(r"/{2,}")
 _DOT_SEGMENT = re.compile(r"/\.(?=/|\Z)")
-_STATUSES_WITHOUT_BODY = frozenset({204, 304})
 _RIGHTS_CHANGED = "the user's rights changed before the response began"
 
 
@@ -122,7 +122,7 @@ class ApiMiddleware:
             _abort_connection(scope)
         except asyncio.CancelledError:
             if not started and _is_revoked_download(scope):
-                await _send_error(send, PermissionDenied(_RIGHTS_CHANGED))
+                await _render_error(PermissionDenied(_RIGHTS_CHANGED))(scope, receive, send)
             else:
                 _abort_connection(scope)
         except Exception as error:
@@ -134,7 +134,7 @@ class ApiMiddleware:
             if started:
                 _abort_connection(scope)
             else:
-                await _send_error(send, failure)
+                await _render_error(failure)(scope, receive, send)
 
 
 def _preprocess(scope: Scope) -> BufferedResponse | None:
@@ -160,7 +160,7 @@ def _redirect_to_clean_path(path: str, query: bytes) -> BufferedResponse:
     location = quote("/" + _DOT_SEGMENT.sub("", path).lstrip("/"), safe="/:@").encode()
     if query:
         location += b"?" + query
-    return BufferedResponse(301, b"Location: %b\r\nContent-Length: 0\r\n" % location, b"")
+    return BufferedResponse(301, [(b"location", location)], b"")
 
 
 def _reject_browser_request(scope: Scope) -> None:
@@ -193,19 +193,14 @@ def _is_local_host(host: str) -> bool:
     return True
 
 
-async def _send_error(send: Send, error: SkepError) -> None:
-    headers: list[tuple[bytes, bytes]] = []
-    content = b""
-    if error.http not in _STATUSES_WITHOUT_BODY:
-        content = msgspec.json.encode({"message": error.message}) + b"\n"
-        headers = [
-            (b"content-type", b"application/json"),
-            (b"content-length", str(len(content)).encode()),
-        ]
+def _render_error(error: SkepError) -> BufferedResponse:
+    if error.http == HTTPStatus.NOT_MODIFIED:
+        return EmptyResponse(error.http)
+    content = msgspec.json.encode({"message": error.message}) + b"\n"
+    response = EncodedJsonResponse(content, error.http)
     if isinstance(error, TooManyFailures | Overloaded):
-        headers.append((b"retry-after", str(error.retry_after_s).encode()))
-    await send({"type": "http.response.start", "status": error.http, "headers": headers})
-    await send({"type": "http.response.body", "body": content, "more_body": False})
+        response.headers["retry-after"] = str(error.retry_after_s)
+    return response
 
 
 def _is_revoked_download(scope: Scope) -> bool:

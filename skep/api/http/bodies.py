@@ -6,7 +6,7 @@ import asyncio
 import inspect
 import json
 import re
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import suppress
 from functools import cache
 from typing import Any, TypeVar
@@ -19,7 +19,7 @@ from starlette.types import Message, Receive, Scope, Send
 from skep.api.errors import InvalidArgument, SkepError
 from skep.api.go_json import build_normalizer, describe_json_error
 from skep.api.http.hijack import get_connection
-from skep.api.http.principals import get_annotations
+from skep.api.http.principals import Header, get_annotations
 from skep.api.http.rendering import find_redactor
 from skep.api.http.routing import Dependency, Depends, Endpoint, find_dependency
 from skep.api.json_keys import KeyScanner, check_value_count, decode_if_canonical, strip_ports
@@ -35,6 +35,7 @@ T = TypeVar("T")
 _ENCODER = msgspec.json.Encoder()
 _JSON_TYPE = re.compile(r"\s*application/json\s*(;.*)?", re.IGNORECASE)
 _EMPTY_BODY_MESSAGE = "invalid JSON: got EOF while reading request body"
+_STATUSES_WITHOUT_BODY = frozenset({204, 304})
 _JSON_BODIES: dict[object, tuple[type[Any], bool]] = {}
 
 
@@ -199,52 +200,13 @@ def _check_content_type(media_type: str) -> None:
 
 
 class BufferedResponse(Response):
-    """A response with a complete body, which Skep's server sends in a single write.
+    """A response with a complete body. `headers` are in ASGI's form, without Content-Length."""
 
-    `header_lines` are the encoded headers, each ending in CRLF.
-    """
-
-    def __init__(self, status: int, header_lines: bytes, content: bytes) -> None:
-        self.status_code = status
-        self.background = None
-        self.body = content
-        self._header_lines = header_lines
-
-    @property
-    def raw_headers(self) -> list[tuple[bytes, bytes]]:  # type: ignore[override] # computed on demand
-        """Return the headers in ASGI's form."""
-        pairs = [line.split(b": ", 1) for line in self._header_lines.split(b"\r\n") if line]
-        return [(name.lower(), value) for name, value in pairs]
-
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Send the response."""
-        connection = get_connection(scope)
-        if connection is None:
-            await super().__call__(scope, receive, send)
-        else:
-            connection.send_response(self.status_code, self._header_lines, bytes(self.body))
-
-
-_JSON_HEADERS = b"Content-Type: application/json\r\nContent-Length: %d\r\n"
-
-
-class JsonResponse(BufferedResponse):
-    """A response with a value of the API's types, encoded as JSON.
-
-    A restricted user gets the value as the classes of its fields allow.
-    """
-
-    def __init__(self, value: Any, status: int = 200) -> None:
-        content = _ENCODER.encode(value) + b"\n"
-        super().__init__(status, _JSON_HEADERS % len(content), content)
-        self._value = value
-
-    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Coroutine[Any, Any, None]:
-        """Send the response."""
-        if (redactor := find_redactor(scope)) is not None:
-            self.body = _ENCODER.encode(redactor.render(self._value)) + b"\n"
-            self._header_lines = _JSON_HEADERS % len(self.body)
-        return super().__call__(scope, receive, send)
+    def __init__(self, status: int, headers: Iterable[Header], content: bytes) -> None:
+        self.status_code, self.background, self.body = status, None, content
+        self.raw_headers = list(headers)
+        if status not in _STATUSES_WITHOUT_BODY:
+            self.raw_headers.append((b"content-length", b"%d" % len(content)))
 
 
 class EncodedJsonResponse(BufferedResponse):
@@ -256,16 +218,34 @@ class EncodedJsonResponse(BufferedResponse):
     def __init__(
         self, content: bytes, status: int = 200, headers: dict[str, str] | None = None
     ) -> None:
-        lines = "".join(f"{name}: {value}\r\n" for name, value in (headers or {}).items())
-        super().__init__(status, _JSON_HEADERS % len(content) + lines.encode(), content)
+        super().__init__(status, [(b"content-type", b"application/json")], content)
+        if headers:
+            self.headers.update(headers)
+
+
+class JsonResponse(EncodedJsonResponse):
+    """A response with a value of the API's types, encoded as JSON.
+
+    A restricted user gets the value as the classes of its fields allow.
+    """
+
+    def __init__(self, value: Any, status: int = 200) -> None:
+        super().__init__(_ENCODER.encode(value) + b"\n", status)
+        self._value = value
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Send the response."""
+        if (redactor := find_redactor(scope)) is not None:
+            self.body = _ENCODER.encode(redactor.render(self._value)) + b"\n"
+            self.headers["content-length"] = str(len(self.body))
+        await super().__call__(scope, receive, send)
 
 
 class EmptyResponse(BufferedResponse):
     """A response without a body."""
 
     def __init__(self, status: int = 204) -> None:
-        has_length = status not in {204, 304}
-        super().__init__(status, b"Content-Length: 0\r\n" if has_length else b"", b"")
+        super().__init__(status, (), b"")
 
 
 class StreamResponse(Response):

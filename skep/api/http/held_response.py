@@ -26,21 +26,13 @@ class HeldResponse:
 
     def __init__(self, send: Send, before_stream: Callable[[], Awaitable[None]]) -> None:
         self.status = 0
+        self.headers: list[Header] = []
         self.body = b""
         self.is_stream = False
         self.is_cut = False
         self._send = send
         self._before_stream = before_stream
-        self._headers: list[Header] = []
-        self._header_lines = b""
         self._messages: list[Message] = []
-        self._direct_connection: Connection | None = None
-
-    @property
-    def headers(self) -> list[Header]:
-        """The response's headers, with names in lower case."""
-        lines = (line.partition(b": ") for line in self._header_lines.splitlines())
-        return [*self._headers, *((name.lower(), value) for name, _, value in lines)]
 
     async def serve(self, app: ASGIApp, scope: Scope, receive: Receive) -> None:
         """Run the application. Errors: those of `app` and `before_stream`."""
@@ -51,33 +43,27 @@ class HeldResponse:
 
     async def release(self) -> None:
         """Send the part of the response that is held."""
-        if self._direct_connection is not None:
-            self._direct_connection.send_response(self.status, self._header_lines, self.body)
         messages, self._messages = self._messages, []
         for message in messages:
             await self._send(message)
 
-    def hold_response(self, connection: Connection, status: int, lines: bytes, body: bytes) -> None:
-        """Keep a response for `Connection.send_response`."""
-        self._direct_connection = connection
-        self.status, self._header_lines, self.body = status, lines, body
-
     async def begin_upgrade(self, head: bytes) -> None:
         """Call `before_stream` for `Connection.hijack`."""
         self.status, self.is_stream = HTTPStatus.SWITCHING_PROTOCOLS.value, True
-        self._header_lines = head.partition(b"\r\n")[2]
+        lines = (line.partition(b": ") for line in head.splitlines()[1:])
+        self.headers = [(name.lower(), value) for name, _, value in lines]
         await self._before_stream()
 
     async def _hold_message(self, message: Message) -> None:
         if message["type"] == "http.response.start":
-            self.status, self._headers = message["status"], list(message.get("headers", ()))
+            self.status, self.headers = message["status"], list(message.get("headers", ()))
             self._messages.append(message)
-            if not self._is_short():
-                self.is_stream = self.is_cut = True
-                await self._before_stream()
-                await self.release()
+            if self._get_length() is None:
+                await self._begin_stream()
             return
         chunk, has_more = message.get("body", b""), message.get("more_body", False)
+        if has_more and not self.is_stream and (self._get_length() or 0) > MAX_HELD_BYTES:
+            await self._begin_stream()
         self.body = (chunk or self.body) if self.is_stream else self.body + chunk
         self.is_cut = has_more
         if self.is_stream and has_more:
@@ -85,15 +71,20 @@ class HeldResponse:
         else:
             self._messages.append(message)
 
-    def _is_short(self) -> bool:
-        length = dict(self._headers).get(b"content-length")
-        if length is None:
-            return self.status in {HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED}
-        return int(length) <= MAX_HELD_BYTES
+    async def _begin_stream(self) -> None:
+        self.is_stream = self.is_cut = True
+        await self._before_stream()
+        await self.release()
+
+    def _get_length(self) -> int | None:
+        if self.status in {HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED}:
+            return 0
+        length = dict(self.headers).get(b"content-length")
+        return None if length is None else int(length)
 
 
 class _HoldingConnection:
-    """A `Connection` whose responses go to a `HeldResponse`."""
+    """A `Connection` that reports an upgrade to a `HeldResponse`."""
 
     def __init__(self, connection: Connection, response: HeldResponse) -> None:
         self._connection = connection
@@ -101,9 +92,6 @@ class _HoldingConnection:
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._connection, name)
-
-    def send_response(self, status: int, headers: bytes, content: bytes) -> None:
-        self._response.hold_response(self._connection, status, headers, content)
 
     async def hijack(self, head: bytes) -> Duplex:
         await self._response.begin_upgrade(head)

@@ -71,10 +71,6 @@ class Connection(Protocol):
         """Set when the client disconnects."""
         ...
 
-    def send_response(self, status: int, headers: bytes, content: bytes) -> None:
-        """Send a complete response; `headers` are lines that end in CRLF."""
-        ...
-
     async def hijack(self, head: bytes) -> Duplex:
         """Send the head (status line and headers) and hand over the connection."""
         ...

@@ -12,6 +12,7 @@ from skep.api.access.principal import Principal
 from skep.api.http.listeners import Listener
 from skep.api.http.protocol import HijackProtocol
 from skep.api.http.server import ApiServer
+from skep.api.http.server_tls import ServerTls
 
 MAX_CONNECTIONS: Final = 64
 
@@ -36,21 +37,21 @@ class LimitedServer(ApiServer):
     ) -> None:
         super().__init__(app, [Listener(sock)], headers)
         self._principal = principal
-        # uvicorn's set lacks the hijacked connections.
+        # The site's set lacks the hijacked connections.
         self._connections: list[HijackProtocol] = []
 
     async def abort(self) -> None:
         """Stop accepting, and end all connections at once."""
         await self._stop_accepting()
         for connection in self._connections:
-            if connection.transport is not None:  # type: ignore[comparison-overlap]  # uvicorn begins with None
-                connection.transport.abort()
+            if hasattr(connection, "transport"):  # unless the client left before it was set up
+                connection.abort()
 
-    def _create_unix_protocol(self) -> asyncio.Protocol:
+    def _create_protocol(self, tls: ServerTls | None) -> asyncio.Protocol:
         self._connections = [c for c in self._connections if not c.disconnected.is_set()]
         if len(self._connections) >= MAX_CONNECTIONS:
             return _Refusal()
-        connection = HijackProtocol(self._config, self._state, {}, fixed_principal=self._principal)
+        connection = HijackProtocol(self._site, {}, fixed_principal=self._principal)
         self._connections.append(connection)
         return connection
 

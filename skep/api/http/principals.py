@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable
-from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
 from starlette.types import Scope
@@ -123,16 +122,6 @@ def build_principal_headers(principal: Principal) -> list[Header]:
 def build_author_header(principal: Principal) -> Header:
     """Return the header from which an older manager reads the author."""
     return _AUTHOR_HEADER, principal.author.encode()
-
-
-def with_principal(request: bytes, principal: Principal) -> bytes:
-    """Return a raw request with the principal's headers inserted first."""
-    return request.replace(b"\r\n", _build_header_lines(principal), 1)
-
-
-@lru_cache(maxsize=64)
-def _build_header_lines(principal: Principal) -> bytes:
-    return b"\r\n" + b"".join(b"%b: %b\r\n" % line for line in build_principal_headers(principal))
 
 
 def find_author(headers: Iterable[Header]) -> str:

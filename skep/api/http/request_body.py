@@ -26,7 +26,7 @@ class RequestBody:
             raise StopAsyncIteration
         return await anext(self._chunks)
 
-    def detach(self) -> DetachedBody | None:
+    async def detach(self) -> DetachedBody | None:
         """End the iteration, and leave the rest of the body to the caller.
 
         The connection then closes after the response. Returns None, and changes nothing, if the
@@ -35,6 +35,6 @@ class RequestBody:
         """
         if not isinstance(self._connection, HijackProtocol):
             return None
-        body = self._connection.detach_body()
+        body = await self._connection.detach_body()
         self._is_detached = body is not None
         return body

@@ -3,27 +3,21 @@
 from __future__ import annotations
 
 import asyncio
-import socket
 import ssl
 from collections.abc import Sequence
 from functools import partial
 
 from starlette.types import ASGIApp
-from uvicorn.config import Config
-from uvicorn.server import ServerState
 
 from skep.api.http.acceptor import Acceptor
+from skep.api.http.framing import Site
 from skep.api.http.listeners import Listener
 from skep.api.http.principals import BEHIND_DAEMON_KEY
 from skep.api.http.protocol import HijackProtocol
-from skep.api.http.response_batch import ResponseBatch
 from skep.api.http.server_tls import GetAuthority, ServerTls
-from skep.api.http.shortcut import Shortcut, ShortcutProtocol
 from skep.api.http.tls import TlsProtocol
 from skep.api.http.unknown_clients import ON_AUTHENTICATED_KEY, UnknownClients
-
-# Long, because closing an idle connection races with the client's reuse of it and fails a request.
-KEEP_ALIVE_S = 3600
+from skep.api.http.uvicorn_connection import Uvicorn
 
 
 class ApiServer:
@@ -34,50 +28,27 @@ class ApiServer:
         app: ASGIApp,
         listeners: Sequence[Listener],
         headers: list[tuple[bytes, bytes]],
-        shortcut: Shortcut | None = None,
         *,
         is_behind_daemon: bool = False,
     ) -> None:
         """Create the server.
 
-        shortcut:          a fast path that forwards simple Unix socket requests, bypassing the
-                           application.
         is_behind_daemon:  accept the principals that the daemon reports for its clients.
         """
         self._request_state = {BEHIND_DAEMON_KEY: True} if is_behind_daemon else {}
-        self._shortcut = shortcut
-        self._batch = ResponseBatch()
         self._listeners = listeners
         self.tls = next(filter(None, (listener.tls for listener in listeners)), None)
         """The TLS settings that the ports share; None without a TLS port."""
         self._unknown_clients = UnknownClients()
         self._acceptors: list[Acceptor] = []
-        self._state = ServerState()
-        self._state.default_headers = headers
-        self._config = Config(
-            app=app,
-            interface="asgi3",
-            http=HijackProtocol,
-            ws="none",
-            lifespan="off",
-            log_config=None,
-            access_log=False,
-            proxy_headers=False,
-            timeout_keep_alive=KEEP_ALIVE_S,
-        )
-        self._config.load()
+        self._site = Site(app, Uvicorn(headers), set())
 
     async def start(self, get_authority: GetAuthority = lambda: None) -> None:
         """Start accepting connections on every listener. TLS ports also trust the users' CA."""
         if self.tls is not None:
             self.tls.start(get_authority)
         for listener in self._listeners:
-            is_unix = listener.socket.family == socket.AF_UNIX
-            factory = (
-                self._create_unix_protocol
-                if is_unix
-                else partial(self._create_protocol, listener.tls)
-            )
+            factory = partial(self._create_protocol, listener.tls)
             self._acceptors.append(Acceptor(listener.socket, factory))
 
     async def stop(self, grace_s: float = 5.0) -> None:
@@ -89,15 +60,15 @@ class ApiServer:
         for listener in self._listeners:
             listener.unlink()
         await self._stop_accepting()
-        for connection in list(self._state.connections):
+        for connection in list(self._site.connections):
             connection.shutdown()
-        if tasks := list(self._state.tasks):
+        if tasks := self._site.uvicorn.tasks:
             await asyncio.wait(tasks, timeout=grace_s)
-        if tasks := [task for task in self._state.tasks if not task.done()]:
+        if tasks := self._site.uvicorn.tasks:
             for task in tasks:
                 task.cancel()
             await asyncio.wait(tasks, timeout=grace_s)
-        for connection in list(self._state.connections):
+        for connection in list(self._site.connections):
             connection.transport.close()
         if self.tls is not None:
             await self.tls.stop()
@@ -106,14 +77,9 @@ class ApiServer:
         for acceptor in self._acceptors:
             await acceptor.close()
 
-    def _create_unix_protocol(self) -> asyncio.Protocol:
-        if self._shortcut is None:
-            return self._create_protocol(None)
-        return ShortcutProtocol(self._config, self._state, {}, self._shortcut, self._batch)
-
     def _create_protocol(self, tls: ServerTls | None) -> asyncio.Protocol:
         request_state: dict[str, object] = {**self._request_state}
-        http = HijackProtocol(self._config, self._state, request_state)
+        http = HijackProtocol(self._site, request_state)
         if tls is None:
             return http
         context = tls.get_context()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
-from http import HTTPStatus
 
 import structlog
 from starlette.requests import ClientDisconnect, Request
@@ -13,7 +12,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from skep.api.access.operation import Transfer
 from skep.api.errors import Forbidden, SkepError, Unavailable
 from skep.api.http.authentication import read_public_body
-from skep.api.http.bodies import get_header
+from skep.api.http.bodies import BufferedResponse, get_header
 from skep.api.http.hijack import get_connection
 from skep.api.http.websocket import WebSocketResponse, check_handshake
 from skep.dashboard.assets import load_file
@@ -79,10 +78,8 @@ class HostedDashboard:
             return
         except SkepError as error:
             response = error.response if isinstance(error, CallRefused) else render_error(error)
-        lines = _format_headers(response.headers)
-        if response.status != HTTPStatus.NO_CONTENT:
-            lines += f"Content-Length: {len(response.body)}\r\n"
-        connection.send_response(response.status, lines.encode(), response.body)
+        headers = [(name.lower().encode(), value.encode()) for name, value in response.headers]
+        await BufferedResponse(response.status, headers, response.body)(scope, receive, send)
 
     async def _respond(self, request: Request) -> DashboardResponse | WebSocketResponse:
         if not _is_for_dashboard(request.scope):

@@ -73,12 +73,6 @@ class LocalConnection:
         else:
             self._chunks.append(message.get("body", b""))
 
-    def send_response(self, status: int, headers: bytes, content: bytes) -> None:
-        """Collect a complete response."""
-        lines = (line.partition(b": ") for line in headers.splitlines())
-        self._headers = {name.lower(): value for name, _, value in lines}
-        self.status, self._chunks = status, [content]
-
     async def hijack(self, head: bytes) -> Duplex:
         """Refuse, since only a WebSocket can carry a raw stream."""
         raise Internal("the connection to this client cannot be hijacked")

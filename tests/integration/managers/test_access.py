@@ -18,7 +18,6 @@ import pytest
 from openapi_spec_validator import validate
 
 from agent.adapters.manager_http import ManagerHttp
-from agent.adapters.manager_shortcut import ManagerShortcut
 from agent.routes.manager_proxy import ManagerProxy, ManagerProxyEnv
 from manager import wiring
 from manager.startup.options import InitConfig, ManagerOptions
@@ -27,9 +26,8 @@ from skep.api.http.app import Api
 from skep.api.http.listeners import TcpAddress
 from skep.api.http.server_tls import TlsFiles
 from skep.process.tasks import race
-from tests.api.served import Client, Reply, serve
+from tests.api.served import Client, Reply, parse_reply, serve
 from tests.api.test_manager_proxy import SERVING, find_digest, wait_for_status
-from tests.api.test_manager_shortcut import read_response
 from tests.fakes.access import FakeAuditLog, local_user
 from tests.integration.cluster.releases import SECOND_RELEASE, unpack_release
 from tests.integration.managers.conftest import MakeManager
@@ -98,18 +96,12 @@ async def wait_for_voters(client: Client) -> bool:
 
 
 @asynccontextmanager
-async def run_daemon(
-    manager: ManagerProcess, audit: FakeAuditLog, *, by_shortcut: bool
-) -> AsyncIterator[Client]:
-    """Serve the daemon's side of the API. It has only one of its two ways to the manager."""
+async def run_daemon(manager: ManagerProcess, audit: FakeAuditLog) -> AsyncIterator[Client]:
+    """Serve the daemon's side of the API."""
     app, http = Api(audit.access), ManagerHttp(manager.socket)
-    shortcut = ManagerShortcut(http, lambda: True) if by_shortcut else None
-    if by_shortcut:
-        http.release(await http.connect())
-    else:
-        env = ManagerProxyEnv(lambda: SERVING, wait_for_status, http, find_digest)
-        app.add_forwarder(lambda inner: ManagerProxy(inner, env))
-    async with serve(app, manager.directory / "api.sock", shortcut) as client:
+    env = ManagerProxyEnv(lambda: SERVING, wait_for_status, http, find_digest)
+    app.add_forwarder(lambda inner: ManagerProxy(inner, env))
+    async with serve(app, manager.directory / "api.sock") as client:
         yield client
         http.close()
 
@@ -117,15 +109,14 @@ async def run_daemon(
 def build_request(method: str, path: str, content: Any = None, headers: str = "") -> bytes:
     body = "" if content is None else json.dumps(content)
     head = f"{method} {path} HTTP/1.1\r\n{headers}{CLIENT_HEADERS}Host: x\r\n{JSON}"
-    return f"{head}Content-Length: {len(body)}\r\n\r\n{body}".encode()
+    return f"{head}Connection: close\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode()
 
 
 async def send(client: Client, *request: Any) -> Reply:
-    """Send a request without `Connection: close`, which would keep it from the shortcut."""
     reader, writer = await client.open()
     writer.write(build_request(*request))
     try:
-        return await read_response(reader)
+        return parse_reply(await reader.read())
     finally:
         writer.close()
 
@@ -144,15 +135,12 @@ def forget(*audits: FakeAuditLog) -> None:
         audit.records.clear()
 
 
-@pytest.mark.parametrize("by_shortcut", [False, True], ids=["proxy", "shortcut"])
-async def test_only_the_manager_that_serves_a_request_checks_it(
-    make_manager: MakeManager, by_shortcut: bool
-) -> None:
+async def test_only_the_manager_that_serves_a_request_checks_it(make_manager: MakeManager) -> None:
     daemon_audit = FakeAuditLog()
     async with (
         run_manager(make_manager(), init=True) as leader,
         run_follower(make_manager(), leader.files) as follower,
-        run_daemon(follower.files, daemon_audit, by_shortcut=by_shortcut) as client,
+        run_daemon(follower.files, daemon_audit) as client,
     ):
         forget(leader.audit, follower.audit)
         leader.audit.refused = {"ServiceDelete"}
@@ -265,7 +253,7 @@ async def test_older_leader_records_the_author(
     await asyncio.to_thread(old_manager.init)
     async with (
         run_follower(make_manager(), old_manager) as follower,
-        run_daemon(follower.files, FakeAuditLog(), by_shortcut=True) as client,
+        run_daemon(follower.files, FakeAuditLog()) as client,
     ):
         assert (await send(client, "POST", "/services/create", service("web"))).status == 201
 

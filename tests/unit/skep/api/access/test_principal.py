@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from skep.api.access.principal import Principal, PrincipalKind, decode_principal, encode_principal
-from skep.api.http.principals import with_principal
+from skep.api.http.principals import build_principal_headers
 
 principals = st.builds(
     Principal, st.sampled_from(PrincipalKind), st.text(), st.none() | st.integers(0, 1 << 32)
@@ -21,12 +21,12 @@ def test_principal_survives_a_round_trip(principal: Principal) -> None:
 
 @given(principals)
 def test_name_cannot_add_a_header(principal: Principal) -> None:
-    request = with_principal(b"POST /x HTTP/1.1\r\nHost: x\r\n\r\nbody\r\n", principal)
+    lines = b"".join(b"%b: %b\r\n" % header for header in build_principal_headers(principal))
 
-    _, first, second, *rest = request.splitlines()
-
-    assert (first[:15], second[:12]) == (b"skep-principal:", b"skep-author:")
-    assert rest == [b"Host: x", b"", b"body"]
+    assert [line.partition(b":")[0] for line in lines.splitlines()] == [
+        b"skep-principal",
+        b"skep-author",
+    ]
 
 
 def test_author_has_only_printable_characters() -> None:

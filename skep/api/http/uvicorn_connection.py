@@ -1,0 +1,129 @@
+"""Run uvicorn's HTTP protocol on a connection that another protocol owns.
+
+uvicorn cannot hand a connection over to a route, and bounds neither heads nor pipelined requests.
+So `FramingProtocol` owns the socket, and uses uvicorn only through asyncio's `Protocol` and
+`Transport` and through ASGI. This file has all that Skep knows about uvicorn.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, Final, cast
+
+from starlette.types import ASGIApp, Receive, Scope, Send
+from uvicorn import Config
+from uvicorn.server import ServerState
+
+_SERVE_KEY: Final = "serve"
+_CONTINUE_STATUS_LINE: Final = b"HTTP/1.1 100 "
+# `FramingProtocol` closes idle connections, since only it knows of a partial request.
+_NEVER_S: Final = 365 * 24 * 3600
+
+
+class Uvicorn:
+    """The configuration and the running requests of one server.
+
+    header_lines: the headers of every response, as lines that end in CRLF.
+    """
+
+    def __init__(self, headers: Sequence[tuple[bytes, bytes]]) -> None:
+        self.header_lines = b"".join(b"%b: %b\r\n" % header for header in headers)
+        self._state = ServerState()
+        self._config = Config(
+            app=_serve_by_connection,
+            interface="asgi3",
+            http="httptools",
+            ws="none",
+            lifespan="off",
+            log_config=None,
+            access_log=False,
+            proxy_headers=False,
+            timeout_keep_alive=_NEVER_S,
+        )
+        self._config.load()
+
+    @property
+    def tasks(self) -> list[asyncio.Task[None]]:
+        """The tasks of the requests that are still running."""
+        return [task for task in self._state.tasks if not task.done()]
+
+    def create_protocol(self, serve: ASGIApp) -> asyncio.Protocol:
+        """Return the protocol for one connection, as `uvicorn.Server` creates it."""
+        create: Callable[..., asyncio.Protocol] = self._config.http_protocol_class
+        return create(config=self._config, server_state=self._state, app_state={_SERVE_KEY: serve})
+
+
+def _serve_by_connection(scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
+    serve: ASGIApp = scope["state"].pop(_SERVE_KEY)
+    return serve(scope, receive, send)
+
+
+class UvicornTransport(asyncio.Transport):
+    """The transport that uvicorn sees. After `detach`, it ignores all calls.
+
+    It capitalizes header names as Docker does, since shell scripts grep for `Api-Version`.
+    """
+
+    def __init__(
+        self, transport: asyncio.Transport, header_lines: bytes, on_flow_change: Callable[[], None]
+    ) -> None:
+        super().__init__()
+        self.is_paused = False
+        self.is_head_pending = True
+        self._transport: asyncio.Transport | None = transport
+        self._header_lines = header_lines
+        self._on_flow_change = on_flow_change
+        self._held_head = b""
+
+    def detach(self) -> None:
+        """Take the connection away from uvicorn."""
+        self._transport, self._on_flow_change = None, lambda: None
+
+    def get_extra_info(self, name: str, default: Any = None) -> Any:
+        """Return a fact about the connection, such as its addresses."""
+        return default if self._transport is None else self._transport.get_extra_info(name, default)
+
+    def write(self, data: bytes | bytearray | memoryview[Any]) -> None:
+        """Send bytes of the response. A head waits for a body of known length, to save a write."""
+        data = cast("bytes", data)
+        if self.is_head_pending and not data.startswith(_CONTINUE_STATUS_LINE):
+            self.is_head_pending = False
+            data = self._complete_head(data)
+            if b"\r\nContent-Length: " in data:
+                self._held_head = data
+                return
+        data, self._held_head = self._held_head + data, b""
+        if data and self._transport is not None and not self._transport.is_closing():
+            self._transport.write(data)
+
+    def flush(self) -> None:
+        """Send the head if it still waits, as that of a HEAD request does."""
+        if self._held_head:
+            self.write(b"")
+
+    def close(self) -> None:
+        """Close the connection once all data is sent."""
+        self.flush()
+        if self._transport is not None:
+            self._transport.close()
+
+    def is_closing(self) -> bool:
+        """Return whether the connection is closed, or about to be."""
+        return self._transport is None or self._transport.is_closing()
+
+    def pause_reading(self) -> None:
+        """Record that the application is behind with the request's body."""
+        self.is_paused = True
+        self._on_flow_change()
+
+    def resume_reading(self) -> None:
+        """Record that the application has caught up."""
+        self.is_paused = False
+        self._on_flow_change()
+
+    def _complete_head(self, head: bytes) -> bytes:
+        status_line, *lines = head.split(b"\r\n")
+        headers = [line.partition(b":") for line in lines]
+        rest = b"\r\n".join([name.title() + colon + value for name, colon, value in headers])
+        return b"%b\r\n%b%b" % (status_line, self._header_lines, rest)
