@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from msgspec import Struct
 
 from agent.core.upgrade import UpgradeFinding
-from manager.gateway.core.stop_delay import get_stop_delay_ns
 from manager.orchestrator.drain.core.order import explain_stop_first
 from manager.upgrades.core.features import WriteRequest, find_missing_feature
 from skep.api import compatibility as changes
@@ -20,6 +19,7 @@ from skep.api.compatibility import (
 )
 from skep.api.labels.check import check_names
 from skep.api.labels.row import LabelScope
+from skep.api.labels.stop_delay import get_stop_delay_ns
 from skep.api.labels.table.http import HTTP_RETRY, HTTP_TARGET_PORT
 from skep.api.labels.table.rollouts import ROLLOUT_STRATEGY
 from skep.api.labels.table.services import SCHEDULE

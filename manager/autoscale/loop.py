@@ -12,7 +12,6 @@ import structlog
 
 from manager.autoscale.core.autoscaler import Autoscaler, Evaluation
 from manager.autoscale.core.count import can_store_decisions, with_decision
-from manager.autoscale.core.policy import AutoscalePolicy, get_policy
 from manager.autoscale.core.reading import Reading
 from manager.autoscale.core.request_rates import Gateways, RequestMeter, find_gateways
 from manager.autoscale.core.resources import collect_usage, iter_task_targets, read_resource
@@ -30,6 +29,7 @@ from manager.state.core.watch import WatchFilter
 from manager.state.objects.service import Service
 from manager.state.queries.rollouts import active_rollout
 from manager.state.replicated_store import ReplicatedStore
+from skep.api.labels.autoscale import AutoscalePolicy, get_policy
 from skep.api.labels.table.autoscale import AUTOSCALE_MAX
 from skep.api.types.autoscale import ScalingDecision
 from skep.api.types.gateway import GatewayReport

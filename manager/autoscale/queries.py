@@ -8,12 +8,12 @@ from typing import Final
 
 import structlog
 
-from manager.autoscale.core.policy import AutoscalePolicy
 from manager.autoscale.core.reading import Reading, read_query_value
 from manager.outbound.credentials import read_credentials
 from manager.outbound.metrics_provider import MetricsProvider
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import SkepError
+from skep.api.labels.autoscale import AutoscalePolicy
 from skep.api.types.autoscale import Metric
 from skep.process.clock import Clock
 from skep.process.printable import sanitize_line

@@ -8,13 +8,13 @@ from dataclasses import dataclass
 from manager.autoscale.core.admission import describe_fault
 from manager.autoscale.core.autoscaler import Evaluation
 from manager.autoscale.core.count import can_store_decisions
-from manager.autoscale.core.policy import get_policy
 from manager.orchestrator.core.replicated import get_replicas
 from manager.routing.env import ClusterEnv
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.refs import resolve_service
 from skep.api.errors import NotFound
+from skep.api.labels.autoscale import get_policy
 from skep.api.labels.table.autoscale import AUTOSCALE_MAX
 from skep.api.types.autoscale import AutoscalerStatus
 from skep.api.types.tasks import TaskState

@@ -15,7 +15,6 @@ from manager.gateway.acme_server import AcmeServer, ConnectAcme
 from manager.gateway.acme_session import AcmeSession, generate_account, generate_key
 from manager.gateway.core import orders
 from manager.gateway.core.acme_settings import AcmeSettings, load_acme_settings
-from manager.gateway.core.certificate_label import list_host_names
 from manager.gateway.core.certificates import are_gateways_attached, get_acme_service_update_ns
 from manager.gateway.core.orders import AcmeError, OrderStatus, OrderStep, RenewalInfo
 from manager.loops.controller import NEVER, run_controller
@@ -30,6 +29,7 @@ from manager.state.objects.service import Service
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import Unavailable
+from skep.api.labels.certificate import list_host_names
 from skep.api.labels.table.http import HTTP_CERTIFICATE
 from skep.process.clock import Clock
 from skep.process.tasks import cancel, race

@@ -14,11 +14,11 @@ from starlette.exceptions import HTTPException
 from manager.overload.middleware import RequestLimit, RequestPacer
 from manager.overload.monitor import LoadMonitor
 from manager.raft.leadership import LeaderClient, Leadership
+from manager.server.feature_gate import FeatureGate
 from manager.server.leader_proxy import LeaderProxy
 from manager.state.core.additions import FIELDS
 from manager.state.objects.rollout import Rollout
 from manager.state.replicated_store import ReplicatedStore
-from manager.upgrades.feature_gate import FeatureGate
 from skep.api.access.control import ALLOW_ALL, AccessControl, PageNotFound
 from skep.api.errors import InvalidArgument, SkepError
 from skep.api.http.access_middleware import AccessMiddleware

@@ -8,7 +8,6 @@ from msgspec.structs import astuple, replace
 
 from manager.access.admission.core import references
 from manager.access.core.sockets import check_socket_grant
-from manager.allocator.core.ingress_labels import health_ports
 from manager.gateway.core.admission import check_hosts
 from manager.routing.env import ClusterEnv
 from manager.secrets.core.label_references import check_named_secrets
@@ -30,6 +29,7 @@ from manager.state.refs import resolve
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.cluster_errors import IngressAttachment, PublishedPortTaken, ReferencesMissing
 from skep.api.errors import Forbidden
+from skep.api.labels.ingress import health_ports
 from skep.api.node_networks import find_predefined_network
 from skep.api.types.cluster_networks import NetworkAttachmentConfig, PortConfig, PublishMode
 from skep.api.types.container_spec import ContainerSpec

@@ -13,13 +13,13 @@ from collections.abc import Iterable
 from msgspec import Struct
 
 from manager.allocator.core.vips import list_service_networks
-from manager.gateway.core.labels import http_settings
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.rollouts import active_rollout, stable_service
+from skep.api.labels.http import http_settings
 from skep.api.node_networks import is_node_local
 from skep.api.types.cluster_networks import PublishMode, ResolutionMode
 from skep.api.types.services import ServiceSpec

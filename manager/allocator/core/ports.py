@@ -12,9 +12,9 @@ from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
-from manager.allocator.core.ingress_labels import health_ports
 from manager.state.objects.service import Service
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.ingress import health_ports
 from skep.api.types.cluster_networks import Endpoint, EndpointSpec, PortConfig, PublishMode
 
 DYNAMIC_PORT_START, DYNAMIC_PORT_END = 30000, 32767

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Container, Iterable, Mapping
 
 from manager.allocator.core.addresses import AddressAllocator, Attachments
-from manager.gateway.core.labels import http_settings
 from manager.state.core.node_local import NODE_LOCAL_NETWORKS
 from manager.state.objects.service import Service
+from skep.api.labels.http import http_settings
 from skep.api.types.cluster_networks import (
     EndpointSpec,
     EndpointVirtualIP,

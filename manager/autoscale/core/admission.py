@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from manager.allocator.core.gateway_networks import is_reachable_by_gateway
-from manager.autoscale.core.policy import AutoscalePolicy, parse_policy
 from manager.autoscale.core.resources import get_limit, iter_task_targets
 from manager.rollouts.core.checks import validate_query
 from manager.state.core.service_spec import REPLICA_LIMIT
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.autoscale import AutoscalePolicy, parse_policy
 from skep.api.labels.table.autoscale import (
     AUTOSCALE_CPU,
     AUTOSCALE_MAX,

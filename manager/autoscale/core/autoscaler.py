@@ -15,11 +15,11 @@ from typing import Final
 
 from msgspec import Struct
 
-from manager.autoscale.core.policy import AutoscalePolicy
 from manager.autoscale.core.reading import Reading, recommend
 from manager.reporting.object_events import ObjectEvent
 from manager.state.core.apply import StoreEvent
 from manager.state.objects.service import Service
+from skep.api.labels.autoscale import AutoscalePolicy
 from skep.api.labels.table.autoscale import AUTOSCALE_MAX, AUTOSCALE_PAUSED
 from skep.api.types.autoscale import Metric, MetricStatus, format_load
 

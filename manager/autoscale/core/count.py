@@ -10,12 +10,12 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.autoscale.core.policy import get_policy
 from manager.orchestrator.core.replicated import get_replicas
 from manager.state.core.additions import FIELDS
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.autoscale import get_policy
 from skep.api.labels.table.autoscale import AUTOSCALE_MAX, AUTOSCALE_MIN, AUTOSCALE_PAUSED
 from skep.api.types.autoscale import ScalingDecision
 from skep.api.types.services import ReplicatedService, ServiceMode, ServiceSpec

@@ -7,7 +7,6 @@ from typing import Final
 
 from msgspec import Struct
 
-from manager.autoscale.core.policy import AutoscalePolicy
 from manager.autoscale.core.reading import Reading
 from manager.reporting.stats_store import StatsStore
 from manager.rollouts.core.changes import split_canary_and_stable
@@ -17,6 +16,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.targets import is_target
+from skep.api.labels.autoscale import AutoscalePolicy
 from skep.api.types.autoscale import Metric
 from skep.api.types.resources import Limit, ResourceObject
 from skep.api.types.tasks import TaskSpec

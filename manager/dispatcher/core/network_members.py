@@ -13,7 +13,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from manager.allocator.core.ingress_labels import health_port, is_local_only
 from manager.allocator.core.port_addresses import map_port_subnets
 from manager.allocator.core.vips import get_network_attachments, group_vip_addresses
 from manager.dispatcher.core.member_names import get_primary_names, has_slot_names, list_dns_names
@@ -31,6 +30,7 @@ from manager.state.objects.task import Task, TaskNetwork
 from manager.state.queries.node_status import is_up, may_get_traffic
 from manager.state.queries.scopes import find_hidden_alias
 from manager.state.queries.targets import is_member
+from skep.api.labels.ingress import health_port, is_local_only
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.labels.table.networks import EARLY_NAMES
 from skep.api.types.cluster_networks import PortConfig, PublishMode

@@ -5,10 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from manager.allocator.core.gateway_networks import list_overlays
-from manager.allocator.core.ingress_labels import health_ports
 from manager.allocator.core.vips import get_network_attachments, is_on_ingress
-from manager.gateway.core.certificate_label import list_host_names, parse_certificate_label
-from manager.gateway.core.labels import http_settings, parse_http_labels
 from manager.state.core.endpoint_keys import ANY_HOST_KEY, format_host_key, list_port_keys
 from manager.state.core.node_local import NODE_LOCAL_NETWORKS
 from manager.state.core.transaction import Transaction
@@ -16,6 +13,9 @@ from manager.state.objects.service import Service
 from manager.state.queries.rollouts import active_rollout, stable_service
 from manager.state.queries.specs_in_use import find_endpoint_users, specs_in_use
 from skep.api.errors import Conflict
+from skep.api.labels.certificate import list_host_names, parse_certificate_label
+from skep.api.labels.http import http_settings, parse_http_labels
+from skep.api.labels.ingress import health_ports
 from skep.api.labels.table.http import HTTP_HOST, HTTP_TARGET_PORT
 from skep.api.labels.tasks import has_same_template
 from skep.api.types.gateway import HTTP_PORT, HTTPS_PORT

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from manager.gateway.core.certificate_label import CertificateSettings, get_certificate_settings
 from manager.gateway.core.certificate_secrets import (
     SecretCertificate,
     load_replaced_bundle,
@@ -27,6 +26,7 @@ from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from manager.state.queries.specs_in_use import specs_in_use
 from skep.api.errors import InvalidArgument
+from skep.api.labels.certificate import CertificateSettings, get_certificate_settings
 from skep.api.labels.table.http import HTTP_CERTIFICATE, HTTP_TARGET_PORT
 from skep.api.types.services import ServiceSpec
 

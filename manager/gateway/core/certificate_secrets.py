@@ -13,13 +13,13 @@ from typing import Final
 
 from msgspec import Struct
 
-from manager.gateway.core.certificate_label import CertificateSettings
 from manager.gateway.core.pem import CertificateBundle, KeyMismatch, UnusablePem, read_bundle
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import NO_DATA_REASON, Secret
 from manager.state.queries.secret_names import find_secret
 from manager.state.queries.secret_versions import list_versions
+from skep.api.labels.certificate import CertificateSettings
 from skep.api.types.services import ServiceSpec
 from skep.process.times import SECOND_NS, to_api_time
 

@@ -12,11 +12,6 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from manager.allocator.core.gateway_networks import select_host_route_network
-from manager.gateway.core.certificate_label import (
-    CertificateSettings,
-    get_certificate_settings,
-    list_host_names,
-)
 from manager.gateway.core.certificate_secrets import load_secret_certificate
 from manager.gateway.core.pem import CertificateBundle
 from manager.state.core.apply import StoreEvent
@@ -34,6 +29,11 @@ from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from manager.state.queries.node_status import is_live
 from manager.state.queries.secret_names import get_original_name
+from skep.api.labels.certificate import (
+    CertificateSettings,
+    get_certificate_settings,
+    list_host_names,
+)
 from skep.api.labels.table.http import ACME, HTTP_CERTIFICATE
 from skep.api.types.gateway import HostCertificate, HttpRoute
 from skep.api.types.nodes import has_engine

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from manager.gateway.core.labels import http_settings
-from manager.gateway.core.stop_delay import get_stop_delay_ns
 from manager.orchestrator.core.immediate import is_immediate
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.queries.compatibility import is_withheld
 from manager.state.queries.stacks import has_new_defaults
 from skep.api.compatibility import TRAEFIK_DELAY
+from skep.api.labels.http import http_settings
+from skep.api.labels.stop_delay import get_stop_delay_ns
 from skep.api.labels.table.http import HTTP_DRAIN
 from skep.api.types.services import UpdateState
 from skep.api.types.tasks import TaskState

@@ -7,9 +7,7 @@ from collections.abc import Collection
 from msgspec.structs import replace
 
 from manager.allocator.core.gateway_networks import publishes_port, select_host_route_network
-from manager.autoscale.core.policy import get_policy
 from manager.gateway.core.certificates import with_certificates
-from manager.gateway.core.labels import http_settings
 from manager.rollouts.core.changes import split_canary_and_stable
 from manager.rollouts.core.http_split import build_split
 from manager.rollouts.core.traffic import effective_share
@@ -19,6 +17,8 @@ from manager.state.objects.service import Service
 from manager.state.queries.compatibility import is_withheld
 from manager.state.queries.rollouts import active_rollout
 from skep.api.compatibility import HTTP_RETRIES
+from skep.api.labels.autoscale import get_policy
+from skep.api.labels.http import http_settings
 from skep.api.types.gateway import HttpRoute, Split
 
 

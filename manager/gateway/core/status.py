@@ -7,7 +7,6 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from manager.gateway.core.acme_settings import load_acme_settings
-from manager.gateway.core.certificate_label import list_host_names, parse_certificate_label
 from manager.gateway.core.certificate_secrets import (
     describe_validity_error,
     format_time,
@@ -19,13 +18,14 @@ from manager.gateway.core.certificates import (
     select_certificate,
     uses_acme,
 )
-from manager.gateway.core.labels import http_settings
 from manager.gateway.core.orders import compute_retry_time_ns
 from manager.state.core.query import View
 from manager.state.objects.certificate import certificate_id
 from manager.state.objects.service import Service
 from manager.state.queries.node_status import is_live
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.certificate import list_host_names, parse_certificate_label
+from skep.api.labels.http import http_settings
 from skep.api.labels.table.http import ACME, HTTP_CERTIFICATE, HTTP_TARGET_PORT
 from skep.api.types.gateway import GatewayReport
 from skep.api.types.gateway_status import GatewayStatus, RouteStatus

@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Any, Final, TypeAlias
 
-from manager.gateway.core.traefik_labels import PORT_OPTION, Options, is_true
+from skep.api.labels.traefik import PORT_OPTION, Options, is_true
 
 Document: TypeAlias = dict[str, Any]
 _OptionTable: TypeAlias = Mapping[str, tuple[str, Callable[[str], object]]]

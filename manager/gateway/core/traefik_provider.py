@@ -17,14 +17,6 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from manager.allocator.core.vips import list_service_networks
-from manager.gateway.core.labels import HttpSettings, http_settings
-from manager.gateway.core.traefik_labels import (
-    HTTP_PROVIDER,
-    Options,
-    TraefikLabels,
-    get_server_port,
-    traefik_labels,
-)
 from manager.gateway.core.traefik_options import (
     ROUTER_OPTIONS,
     SCHEME_OPTION,
@@ -39,6 +31,14 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.targets import is_target_of
+from skep.api.labels.http import HttpSettings, http_settings
+from skep.api.labels.traefik import (
+    HTTP_PROVIDER,
+    Options,
+    TraefikLabels,
+    get_server_port,
+    traefik_labels,
+)
 from skep.api.node_networks import is_node_local
 from skep.api.types.gateway import RequestField, Split
 

@@ -11,8 +11,6 @@ from manager.allocator.core.vips import (
     is_on_ingress,
     list_service_networks,
 )
-from manager.gateway.core.labels import http_settings
-from manager.gateway.core.traefik_labels import HTTP_PROVIDER, TraefikLabels, traefik_labels
 from manager.gateway.core.traefik_options import ROUTER_OPTIONS, SERVICE_OPTIONS, translate
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.replicated import get_replicas
@@ -23,9 +21,11 @@ from manager.state.objects.rollout import Rollout
 from manager.state.objects.service import Service
 from manager.state.queries.node_status import is_up
 from manager.state.queries.rollouts import active_rollout, find_started_rollout, stable_service
+from skep.api.labels.http import http_settings
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.labels.table.rollouts import ROLLOUT_COOKIE, ROLLOUT_HEADER, Strategy
 from skep.api.labels.tasks import has_same_template
+from skep.api.labels.traefik import HTTP_PROVIDER, TraefikLabels, traefik_labels
 from skep.api.types.cluster_networks import EndpointSpec, PublishMode, ResolutionMode
 from skep.api.types.gateway import GatewayReport
 from skep.api.types.nodes import NodeAvailability

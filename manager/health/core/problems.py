@@ -9,9 +9,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.gateway.core.certificate_label import list_host_names
 from manager.reporting.finding import FindingSubject, join_names
 from manager.state.core.query import View
+from skep.api.labels.certificate import list_host_names
 from skep.api.types.node_health import HealthReport, NodeProblem
 from skep.api.types.nodes import NodeState
 from skep.api.types.overview import Finding

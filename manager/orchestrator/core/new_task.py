@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from manager.gateway.core.traefik_labels import get_direct_task_port
 from manager.orchestrator.core.view import ServiceView
 from manager.state.objects.meta import Meta
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from skep.api.labels.traefik import get_direct_task_port
 from skep.api.types.cluster_networks import Endpoint, EndpointSpec
 from skep.api.types.tasks import READY_PORT_LABEL, TaskState, TaskStatus
 from skep.process.times import to_api_time

@@ -15,7 +15,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from manager.gateway.core.stop_delay import get_max_drain_ns
 from manager.orchestrator.core.actions import SetWaitReason
 from manager.orchestrator.core.crash_loops import EARLY_EXIT_NS, count_crashes
 from manager.orchestrator.core.defaults import RestartSettings, restart_policy
@@ -31,6 +30,7 @@ from manager.state.queries.node_status import (
     is_up,
     may_keep_tasks,
 )
+from skep.api.labels.stop_delay import get_max_drain_ns
 from skep.api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, RestartCondition, TaskState
 from skep.process.backoff import Backoff
 from skep.process.times import MINUTE_NS, SECOND_NS, from_api_time

@@ -8,7 +8,6 @@ from typing import TypeAlias
 from msgspec.structs import replace
 
 from manager.gateway.core.ca_labels import CA_LABELS, get_swarm_labels
-from manager.gateway.core.certificate_label import get_certificate_settings
 from manager.gateway.core.certificate_secrets import load_secret_certificate
 from manager.orchestrator.core.dirty import is_canary_task
 from manager.orchestrator.core.reload_progress import list_notified_ids
@@ -21,6 +20,7 @@ from manager.state.objects.task import Task
 from manager.state.queries.rollouts import active_rollout, stable_service
 from manager.state.queries.secret_names import get_original_name, is_older_version
 from manager.state.queries.secret_versions import T
+from skep.api.labels.certificate import get_certificate_settings
 from skep.api.labels.table.http import HTTP_CERTIFICATE
 from skep.api.labels.values import unquote
 from skep.api.types.contents import VersionUse

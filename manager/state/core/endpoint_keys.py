@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from manager.allocator.core.ingress_labels import health_ports
-from manager.gateway.core.certificate_label import list_host_names
+from skep.api.labels.certificate import list_host_names
+from skep.api.labels.ingress import health_ports
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.services import ServiceSpec
 

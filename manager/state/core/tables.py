@@ -15,7 +15,6 @@ from operator import attrgetter
 from typing import Any, Generic, TypeVar
 from zlib import crc32
 
-from manager.gateway.core.certificate_label import get_certificate_settings, list_host_names
 from manager.state.core.endpoint_keys import list_endpoint_keys
 from manager.state.core.errors import NoSuchObject
 from manager.state.core.node_local import NODE_LOCAL_NETWORKS
@@ -52,6 +51,7 @@ from skep.api.cluster_errors import (
     ServiceExists,
 )
 from skep.api.errors import NoSuchNetwork, NotFound
+from skep.api.labels.certificate import get_certificate_settings, list_host_names
 from skep.api.types.nodes import NodeState
 from skep.api.types.services import ServiceSpec
 

@@ -10,9 +10,6 @@ from typing import Final
 from manager.access.admission.core.placeholders import OPENING
 from manager.access.admission.core.quota import parse_quota
 from manager.access.admission.core.review import Review
-from manager.allocator.core.ingress_labels import health_ports
-from manager.gateway.core.certificate_label import get_certificate_settings
-from manager.gateway.core.labels import http_settings
 from manager.scheduler.core.constraint import parse_constraints
 from manager.state.objects.owners import get_owner
 from skep.api.access.fields.networks import list_port_requirements, parse_port_range
@@ -20,6 +17,9 @@ from skep.api.access.rights import Requirement
 from skep.api.access.scopes import ScopeIndex
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import InvalidArgument, PermissionDenied
+from skep.api.labels.certificate import get_certificate_settings
+from skep.api.labels.http import http_settings
+from skep.api.labels.ingress import health_ports
 from skep.api.labels.table.http import HTTP_HOST
 from skep.api.types.access import AccessScope, Entitlement
 from skep.api.types.gateway import HostRule

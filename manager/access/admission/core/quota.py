@@ -16,7 +16,6 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from manager.access.admission.core.review import Review
-from manager.autoscale.core.policy import get_policy
 from manager.orchestrator.core.global_ import meets_constraints
 from manager.orchestrator.core.replicated import get_replicas
 from manager.orchestrator.core.slots import is_global
@@ -33,6 +32,7 @@ from manager.state.queries.specs_in_use import specs_in_use
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import PermissionDenied
 from skep.api.go_text import parse_size
+from skep.api.labels.autoscale import get_policy
 from skep.api.types.access import AccessScope, Quota
 from skep.api.types.resources import NANO_CPUS_PER_CPU, Limit, ResourceObject, ResourceRequirements
 from skep.api.types.services import ServiceSpec

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from manager.access.admission.core.names import check_dns_names, check_volume_name
-from manager.gateway.core.certificate_label import get_certificate_settings
 from manager.orchestrator.core.dependencies import find_service, parse_dependencies
 from manager.secrets.core.label_references import SECRET_LABELS, parse_secret_names
 from manager.state.core.query import View
@@ -18,6 +17,7 @@ from skep.api.access.fields.references import ListedKind, check_reference, get_l
 from skep.api.access.ownership import check_name
 from skep.api.access.rights import Rights
 from skep.api.errors import PermissionDenied
+from skep.api.labels.certificate import get_certificate_settings
 from skep.api.labels.table.rollouts import ROLLOUT_SMOKE
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.services import ServiceSpec

@@ -9,11 +9,11 @@ from collections import defaultdict
 from collections.abc import Callable
 from typing import NamedTuple
 
-from manager.gateway.core.labels import http_settings
 from manager.rollouts.analysis.core.requests import RequestAnalyzer
 from manager.rollouts.core.machine import Verdict, has_step_elapsed
 from manager.state.core.query import View
 from manager.state.objects.rollout import Rollout
+from skep.api.labels.http import http_settings
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.types.gateway import GatewayReport, SideRequestCount
 

@@ -9,9 +9,9 @@ import msgspec
 import pytest
 from starlette.requests import Request
 
+from manager.server.feature_gate import FeatureGate
 from manager.stacks.status import inspect_stack
 from manager.upgrades.core.features import FeatureUnavailable
-from manager.upgrades.feature_gate import FeatureGate
 from skep.api.types.stacks import DeployState, StackDeployRequest
 from tests.fakes import small_cluster
 from tests.unit.manager.stacks.harness import BROKEN, Shop, service, stack

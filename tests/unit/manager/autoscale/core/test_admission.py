@@ -7,9 +7,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from manager.autoscale.core.policy import get_policy
 from manager.services.core.labels import check_service_labels
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.autoscale import get_policy
 from skep.api.labels.check import LABELS
 from skep.api.labels.table.autoscale import AUTOSCALING, ResourceTarget
 from tests.unit.manager.autoscale.simulation import MIB, QUERY, ROUTE, stack_spec

@@ -5,8 +5,8 @@ import math
 import pytest
 
 from manager.autoscale.core.autoscaler import Autoscaler
-from manager.autoscale.core.policy import AutoscalePolicy
 from manager.autoscale.core.reading import Reading, read_query_value
+from skep.api.labels.autoscale import AutoscalePolicy
 from skep.api.types.autoscale import Metric
 
 FAILING = Reading(metric=Metric.QUERY, target=1, error="refused")

@@ -8,7 +8,6 @@ import pytest
 from msgspec.structs import replace
 
 from manager.gateway.core.drain import compute_drain_policy
-from manager.gateway.core.labels import HttpSettings, http_settings, parse_http_labels
 from manager.gateway.core.routes import build_route
 from manager.orchestrator.service_views import build_service_view
 from manager.rollouts.core.machine import RolloutCommand
@@ -28,6 +27,7 @@ from manager.swarm.update import set_level
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.compatibility import CompatibilityLevel
 from skep.api.labels.check import MistypedLabel
+from skep.api.labels.http import HttpSettings, http_settings, parse_http_labels
 from skep.api.types.cluster_networks import NetworkSpec
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState

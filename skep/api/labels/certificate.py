@@ -6,8 +6,8 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from manager.gateway.core.labels import http_settings
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.http import http_settings
 from skep.api.labels.table.http import ACME, HTTP_CERTIFICATE, HTTP_HOST
 
 

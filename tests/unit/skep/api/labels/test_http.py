@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from manager.gateway.core.labels import HttpSettings, http_settings, parse_http_labels
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.http import HttpSettings, http_settings, parse_http_labels
 from skep.api.types.gateway import HostRule, TaskProtocol
 
 

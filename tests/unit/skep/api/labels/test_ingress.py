@@ -4,13 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from manager.allocator.core.ingress_labels import (
-    health_port,
-    health_ports,
-    is_local_only,
-)
 from manager.services.core.labels import check_service_labels
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.ingress import health_port, health_ports, is_local_only
 from skep.api.labels.table.networks import INGRESS_HEALTH_PORT, INGRESS_POLICY
 from skep.api.types.services import ServiceSpec
 

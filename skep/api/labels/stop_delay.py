@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from manager.gateway.core.labels import http_settings
-from manager.gateway.core.traefik_labels import traefik_labels
+from skep.api.labels.http import http_settings
 from skep.api.labels.table.services import STOP_DELAY
+from skep.api.labels.traefik import traefik_labels
 from skep.api.types.services import ServiceSpec
 from skep.process.times import SECOND_NS
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from manager.gateway.core.stop_delay import get_stop_delay_ns
 from manager.services.core.labels import check_service_labels
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.stop_delay import get_stop_delay_ns
 from skep.api.types.services import ServiceSpec
 
 ROUTED = {"traefik.http.routers.web.rule": "Host(`web`)"}
