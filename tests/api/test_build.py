@@ -41,6 +41,7 @@ from skep.registry.core.manifest import OciPlatform
 from tests.api.served import Client, Reply, serve
 from tests.fakes.build_client import FakeBuildClient
 from tests.fakes.clock import FakeClock
+from tests.support.build_context import make_context
 
 IMAGE = f"sha256:{'5' * 64}"
 
@@ -184,17 +185,6 @@ async def client(
         yield connected
 
 
-def context(**files: str) -> bytes:
-    """Return a tar of files."""
-    buffer = io.BytesIO()
-    with tarfile.open(fileobj=buffer, mode="w") as tar:
-        for name, text in files.items():
-            entry = tarfile.TarInfo(name)
-            entry.size = len(text)
-            tar.addfile(entry, io.BytesIO(text.encode()))
-    return buffer.getvalue()
-
-
 async def post(client: Client, content: bytes, headers: str = "", **query: Any) -> Reply:
     target = f"/v1.45/build?{urlencode(query, doseq=True)}"
     return await client.request("POST", target, content, f"Content-Type: x/tar\r\n{headers}")
@@ -209,7 +199,7 @@ async def test_progress_uses_the_classic_builder_format(
 ) -> None:
     file = "FROM a\nENV A=b\nRUN x"
 
-    reply = await post(client, context(Dockerfile=file, f=""), t=["a", "r.io/b:1"])
+    reply = await post(client, make_context(Dockerfile=file, f=""), t=["a", "r.io/b:1"])
 
     assert (200, "application/json") == (reply.status, reply.headers["content-type"])
     download, *others = lines(reply)
@@ -232,7 +222,7 @@ async def test_progress_uses_the_classic_builder_format(
 async def test_all_arguments_reach_the_builder(client: Client, builder: FakeOperations) -> None:
     await post(
         client,
-        context(sub="FROM a"),
+        make_context(sub="FROM a"),
         dockerfile="sub",
         target="t",
         buildargs='{"A": "b", "C": null}',
@@ -281,13 +271,13 @@ async def test_all_arguments_reach_the_builder(client: Client, builder: FakeOper
 
 
 async def test_quiet_build_prints_only_the_image_id(client: Client) -> None:
-    reply = await post(client, context(Dockerfile="FROM a\nRUN x"), q=1)
+    reply = await post(client, make_context(Dockerfile="FROM a\nRUN x"), q=1)
 
     assert [{"stream": f"{IMAGE}\n"}] == lines(reply)
 
 
 async def test_failing_command_ends_the_stream_with_an_error(client: Client) -> None:
-    reply = await post(client, context(Dockerfile="FROM a\nRUN false\nRUN x"), q=1)
+    reply = await post(client, make_context(Dockerfile="FROM a\nRUN false\nRUN x"), q=1)
 
     *before, last = lines(reply)
     assert "RUN false\n" == before[-1]["stream"]
@@ -297,7 +287,7 @@ async def test_failing_command_ends_the_stream_with_an_error(client: Client) -> 
 
 async def test_missing_base_image_is_an_error_of_the_first_step(client: Client) -> None:
     """The request itself succeeds: docker-py distinguishes BuildError from APIError."""
-    reply = await post(client, context(Dockerfile="FROM missing\nRUN x"))
+    reply = await post(client, make_context(Dockerfile="FROM missing\nRUN x"))
 
     assert 200 == reply.status
     message = "pull access denied for missing"
@@ -308,7 +298,7 @@ async def test_missing_base_image_is_an_error_of_the_first_step(client: Client) 
 
 
 async def test_version_2_streams_buildkit_traces(client: Client) -> None:
-    reply = await post(client, context(Dockerfile="FROM a\nRUN x"), version=2)
+    reply = await post(client, make_context(Dockerfile="FROM a\nRUN x"), version=2)
 
     *traces, last = lines(reply)
     assert {"moby.buildkit.trace"} == {line["id"] for line in traces}
@@ -332,7 +322,7 @@ async def test_upload_request_supplies_the_context(client: Client, builder: Fake
 
     build_task = asyncio.create_task(post(client, b"", **query))
     upload_reply = await post(
-        client, context(Dockerfile="FROM a\nRUN x"), buildid="upload-request:b1"
+        client, make_context(Dockerfile="FROM a\nRUN x"), buildid="upload-request:b1"
     )
 
     assert (200, b"") == (upload_reply.status, upload_reply.body)
@@ -358,8 +348,8 @@ async def test_credentials_are_read_from_x_registry_config(
     config = {"https://index.docker.io/v1/": {"username": "ann", "password": "a"}}
     header = base64.urlsafe_b64encode(json.dumps(config).encode()).decode()
 
-    await post(client, context(Dockerfile="FROM a"), f"X-Registry-Config: {header}\r\n")
-    await post(client, context(Dockerfile="FROM a"), "X-Registry-Config: nonsense\r\n")
+    await post(client, make_context(Dockerfile="FROM a"), f"X-Registry-Config: {header}\r\n")
+    await post(client, make_context(Dockerfile="FROM a"), "X-Registry-Config: nonsense\r\n")
 
     assert [RegistryCredentials("ann", "a")] == builder.registry_credentials[:1]
 
@@ -368,11 +358,11 @@ async def test_credentials_are_read_from_x_registry_config(
     ("content", "query", "message"),
     [
         (
-            context(Dockerfile="FROM a\nRUNN x"),
+            make_context(Dockerfile="FROM a\nRUNN x"),
             {},
             "dockerfile parse error on line 2: unknown instruction: RUNN (did you mean RUN?)",
         ),
-        (context(x=""), {}, "Cannot locate specified Dockerfile: Dockerfile"),
+        (make_context(x=""), {}, "Cannot locate specified Dockerfile: Dockerfile"),
         (b"FROM a", {}, "no tar"),
         (
             b"",
@@ -395,7 +385,7 @@ async def test_invalid_input_is_rejected_before_the_build_starts(
 
 
 async def test_client_disconnect_cancels_the_build(client: Client, builder: FakeOperations) -> None:
-    content = context(Dockerfile="FROM a\nRUN sleep")
+    content = make_context(Dockerfile="FROM a\nRUN sleep")
     _, writer = await client.open()
     writer.write(
         f"POST /build HTTP/1.1\r\nHost: x\r\nContent-Length: {len(content)}\r\n\r\n".encode()
@@ -410,7 +400,7 @@ async def test_client_disconnect_cancels_the_build(client: Client, builder: Fake
 
 
 async def test_build_is_canceled_by_its_id(client: Client, builder: FakeOperations) -> None:
-    content = context(Dockerfile="FROM a\nRUN sleep")
+    content = make_context(Dockerfile="FROM a\nRUN sleep")
     build_task = asyncio.create_task(post(client, content, buildid="b1"))
     async with asyncio.timeout(10):
         await builder.sleeping.wait()
@@ -436,7 +426,7 @@ async def test_build_is_canceled_by_its_id(client: Client, builder: FakeOperatio
 async def test_request_that_cannot_be_built_is_a_400(
     client: Client, query: dict[str, str], message: str
 ) -> None:
-    reply = await post(client, context(Dockerfile=""), **query)
+    reply = await post(client, make_context(Dockerfile=""), **query)
 
     assert reply.status == 400
     assert message in json.loads(reply.body)["message"]
@@ -447,6 +437,6 @@ async def test_context_for_a_build_that_never_starts_is_refused(
 ) -> None:
     monkeypatch.setattr("engine.builder.classic.active_builds._UPLOAD_TIMEOUT_S", 0)
 
-    reply = await post(client, context(Dockerfile="FROM a"), buildid="upload-request:lost")
+    reply = await post(client, make_context(Dockerfile="FROM a"), buildid="upload-request:lost")
 
     assert reply.status == 404

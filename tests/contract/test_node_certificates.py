@@ -28,6 +28,7 @@ from skep.pki.errors import BadCertificate
 from skep.pki.tokens import format_unlock_key, new_unlock_key
 from tests.fakes.ca import HOUR_NS, FakeCaClient
 from tests.fakes.clock import FakeClock
+from tests.support.waiting import run_ready_tasks
 
 MANAGERS = ("m1:2377", "m2:2377")
 DAY_S = 24 * 3600.0
@@ -201,7 +202,7 @@ async def test_certificate_is_renewed_at_half_its_life(harness: CertificateHarne
     first = node.credentials
     async with run_renewal(node):
         harness.clock.advance(49 * DAY_S)
-        await settle()
+        await run_ready_tasks()
         assert first == node.credentials
 
         harness.clock.advance(2 * DAY_S)
@@ -213,12 +214,6 @@ async def test_certificate_is_renewed_at_half_its_life(harness: CertificateHarne
     assert first.key != node.credentials.key  # type: ignore[union-attr]
 
 
-async def settle() -> None:
-    """Let all runnable tasks run."""
-    for _ in range(20):
-        await asyncio.sleep(0)
-
-
 async def test_certificate_due_on_arrival_is_not_renewed_in_a_tight_loop(
     harness: CertificateHarness,
 ) -> None:
@@ -227,7 +222,7 @@ async def test_certificate_due_on_arrival_is_not_renewed_in_a_tight_loop(
     async with run_renewal(node):
         harness.clock.advance(51 * DAY_S)
         await advance_until(harness, lambda: len(harness.ca.requests) == 2)
-        await settle()
+        await run_ready_tasks()
         before_s = harness.clock.now_ns() / 1e9
         await advance_until(harness, lambda: len(harness.ca.requests) == 3)
 
@@ -244,7 +239,7 @@ async def test_failed_renewal_is_tried_again_and_the_old_certificate_stays(
         harness.ca.received.clear()
         harness.clock.advance(60 * DAY_S)
         await harness.ca.received.wait()
-        await settle()
+        await run_ready_tasks()
         assert first == node.credentials
 
         harness.ca.dead.clear()
@@ -290,7 +285,7 @@ async def test_clock_far_in_the_past_keeps_the_certificate(harness: CertificateH
     first = node.credentials
     async with run_renewal(node):
         harness.clock.advance(-3650 * DAY_S)
-        await settle()
+        await run_ready_tasks()
 
         assert first == node.credentials
         assert not node.is_expired
@@ -435,7 +430,7 @@ async def test_locked_key_opens_as_soon_as_the_local_manager_serves(
 
     restarted_node = await harness.restart_node()
     async with run_renewal(restarted_node):
-        await settle()
+        await run_ready_tasks()
         assert restarted_node.credentials is None
         harness.is_serving = True
         await advance_until(harness, lambda: restarted_node.credentials is not None)

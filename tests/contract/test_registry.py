@@ -21,15 +21,11 @@ from skep.registry.core.errors import LoginFailed, RegistryRefused
 from skep.registry.core.manifest import Descriptor
 from skep.registry.port import Registry
 from tests.fakes.token_server import TokenRegistry, serve_tokens
+from tests.integration.node.registry import digest_of
 from tests.support.ports import free_port
 
 ANN = AuthConfig(username="ann", password="pw")
 MANIFEST = b'{"schemaVersion":2}'
-
-
-def digest_of(content: bytes) -> str:
-    """Return sha256:<hex>."""
-    return f"sha256:{hashlib.sha256(content).hexdigest()}"
 
 
 @pytest_asyncio.fixture

@@ -40,6 +40,18 @@ async def until(
         raise AssertionError(f"timed out waiting for {what}") from error
 
 
+async def step_until(condition: Callable[[], object], what: str = "the condition") -> None:
+    """Run the event loop one iteration at a time, and stop at the first that meets the condition.
+
+    Unlike `until`, this finds a state that lasts only for a moment, but it cannot wait for I/O.
+    """
+    for _ in range(500):
+        if condition():
+            return
+        await asyncio.sleep(0)
+    raise AssertionError(f"gave up waiting for {what}")
+
+
 async def run_ready_tasks() -> None:
     """Let the event loop's ready tasks run, and the tasks that they wake."""
     for _ in range(50):

@@ -14,6 +14,7 @@ from skep.api.addresses import first_address
 from tests.integration.cluster.cpu_priority import prioritize_containers
 from tests.integration.cluster.docker_cli import needs_docker_cli
 from tests.integration.cluster.doctor import wait_until_doctor_passes
+from tests.integration.cluster.gateway import host_netns
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.lan import run
@@ -134,11 +135,6 @@ def test_tasks_on_three_nodes_resolve_and_reach_each_other(swarm: Cluster) -> No
         assert vip not in task_ips
         assert hostnames == {http_get(netns, vip) for _ in range(24)}
         assert hostnames == {http_get(netns, ip) for ip in task_ips}
-
-
-def host_netns(host: Host) -> Path:
-    """Return the path of a host's network namespace."""
-    return Path("/run/netns", host.network.namespace(host.number))
 
 
 def test_published_port_is_served_on_every_node(swarm: Cluster) -> None:

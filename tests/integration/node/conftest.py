@@ -12,9 +12,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.integration.node.image_store import ImageStoreHarness
 from tests.integration.node.images import BUSYBOX, busybox_archive
 from tests.integration.node.network_harness import run
 from tests.integration.node.node import Node
+from tests.integration.node.registry import BINARY, RegistryServer, run_registry
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -101,3 +103,20 @@ def parent() -> Iterator[str]:
         run("ip", "link", "set", link, "up")
     yield name
     run("ip", "link", "del", name)
+
+
+@pytest.fixture(scope="module")
+def registry() -> Iterator[RegistryServer]:
+    """Yield a registry without authentication."""
+    if BINARY is None:
+        pytest.skip("needs docker-registry")
+    with run_registry() as server:
+        yield server
+
+
+@pytest.fixture
+def images(tmp_path: Path) -> Iterator[ImageStoreHarness]:
+    """Yield an empty image store."""
+    store = ImageStoreHarness(tmp_path)
+    yield store
+    store.snapshotter.close()

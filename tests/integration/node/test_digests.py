@@ -7,14 +7,13 @@ import hashlib
 import io
 import json
 import tarfile
-from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
 from tests.integration.node.images import ImageSpec, busybox_layer, image_config
 from tests.integration.node.node import Node
-from tests.integration.node.registry import BINARY, RegistryServer, run_registry
+from tests.integration.node.registry import RegistryServer
 
 OCI = "application/vnd.oci.image"
 LABELS = {"Labels": {"named": "long"}}
@@ -63,15 +62,6 @@ def layout(name: str, *, damage: bool = False, compress: bool = True) -> bytes:
             entry.size = len(content)
             tar.addfile(entry, io.BytesIO(content))
     return buffer.getvalue()
-
-
-@pytest.fixture(scope="module")
-def registry() -> Iterator[RegistryServer]:
-    """Yield a registry without authentication."""
-    if BINARY is None:
-        pytest.skip("needs docker-registry")
-    with run_registry() as server:
-        yield server
 
 
 @pytest.mark.parametrize("compress", [True, False])

@@ -9,7 +9,7 @@ import json
 import os
 import subprocess
 import tarfile
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 from functools import partial
 from pathlib import Path
 
@@ -38,14 +38,6 @@ from tests.integration.node.images import ImageFile, ImageSpec, docker_archive, 
 API_VERSION = (1, 56)
 BASE = make_layer([ImageFile("etc/base", b"base", 0o644)], directories=("etc",))
 TOP = make_layer([ImageFile("top", b"top")])
-
-
-@pytest.fixture
-def images(tmp_path: Path) -> Iterator[ImageStoreHarness]:
-    """Yield an empty store."""
-    store = ImageStoreHarness(tmp_path)
-    yield store
-    store.snapshotter.close()
 
 
 def make_archive(*tags: str, layers: tuple[bytes, ...] = (BASE, TOP), **config: object) -> bytes:

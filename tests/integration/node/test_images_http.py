@@ -23,14 +23,6 @@ NAME = "registry.example:5000/team/app:1"
 
 
 @pytest.fixture
-async def images(tmp_path: Path) -> AsyncIterator[ImageStoreHarness]:
-    """Yield an empty store."""
-    store = ImageStoreHarness(tmp_path)
-    yield store
-    store.snapshotter.close()
-
-
-@pytest.fixture
 async def client(images: ImageStoreHarness, tmp_path: Path) -> AsyncIterator[Client]:
     """Yield a client of the image routes on that store."""
     app = Api(ALLOW_ALL)

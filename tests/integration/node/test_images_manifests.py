@@ -24,7 +24,7 @@ from skep.registry.core.manifest import OciPlatform
 from tests.integration.node import test_save_formats as formats
 from tests.integration.node.image_store import EMPTY_STORE, ImageStoreHarness, stream_chunks
 from tests.integration.node.images import ImageFile, ImageSpec, docker_archive, make_layer
-from tests.integration.node.registry import BINARY, run_registry
+from tests.integration.node.registry import BINARY
 from tests.integration.node.test_images_index import tag_as_index
 
 pytestmark = pytest.mark.skipif(BINARY is None, reason="needs docker-registry")
@@ -32,12 +32,6 @@ pytestmark = pytest.mark.skipif(BINARY is None, reason="needs docker-registry")
 VERSION = (1, 56)
 LAYERS = {arch: make_layer([ImageFile(arch, b"x")]) for arch in ("amd64", "arm64", "s390x")}
 AMD64, ARM64, S390X = (OciPlatform(os="linux", architecture=arch) for arch in LAYERS)
-
-
-@pytest.fixture(scope="module")
-def registry():
-    with run_registry() as server:
-        yield server
 
 
 @pytest.fixture(scope="module")

@@ -9,7 +9,7 @@ import pytest
 from engine.images.import_ import ImportSpec
 from engine.images.import_url import import_url
 from skep.api.errors import SkepError
-from tests.integration.node.image_store import EMPTY_STORE, ImageStoreHarness
+from tests.integration.node.image_store import EMPTY_STORE
 from tests.integration.node.images import ImageFile, make_layer
 from tests.integration.node.registry import digest_of
 
@@ -24,13 +24,6 @@ RESPONSES = {
     "html": b"200 OK\r\n\r\n" + b"<html>" * 200,
     "garbage": b"nonsense\r\n\r\n",
 }
-
-
-@pytest.fixture
-async def images(tmp_path):
-    store = ImageStoreHarness(tmp_path)
-    yield store
-    store.snapshotter.close()
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ import json
 import os
 import shutil
 import socket
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -51,13 +51,6 @@ pytestmark = [
     pytest.mark.skipif(BINARY is None, reason="needs docker-registry"),
 ]
 AMD64 = OciPlatform(os="linux", architecture="amd64")
-
-
-@pytest.fixture(scope="module")
-def registry() -> Iterator[RegistryServer]:
-    """Yield a registry without authentication."""
-    with run_registry() as server:
-        yield server
 
 
 @pytest_asyncio.fixture

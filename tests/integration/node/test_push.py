@@ -9,7 +9,7 @@ import json
 import os
 import shutil
 import urllib.request
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
@@ -48,13 +48,6 @@ pytestmark = [
     pytest.mark.skipif(BINARY is None, reason="needs docker-registry"),
 ]
 BIG = make_layer([ImageFile("big", os.urandom(24 << 20))])
-
-
-@pytest.fixture(scope="module")
-def registry() -> Iterator[RegistryServer]:
-    """Yield a registry without authentication."""
-    with run_registry() as server:
-        yield server
 
 
 @pytest_asyncio.fixture

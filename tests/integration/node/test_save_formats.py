@@ -7,8 +7,7 @@ import io
 import json
 import lzma
 import tarfile
-from collections.abc import AsyncIterator, Callable, Sequence
-from pathlib import Path
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import pytest
@@ -29,13 +28,6 @@ ENCODERS: dict[str, Callable[[bytes], bytes]] = {
     "xz": lzma.compress,
 }
 OCI = "application/vnd.oci.image"
-
-
-@pytest.fixture
-async def images(tmp_path: Path) -> AsyncIterator[ImageStoreHarness]:
-    store = ImageStoreHarness(tmp_path)
-    yield store
-    store.snapshotter.close()
 
 
 def encode(formats: Sequence[str]) -> list[bytes]:

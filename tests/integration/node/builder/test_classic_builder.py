@@ -6,7 +6,6 @@ import gzip
 import io
 import lzma
 import subprocess
-import tarfile
 import threading
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -19,20 +18,10 @@ from docker.client import DockerClient
 from docker.errors import APIError, BuildError
 
 from tests.integration.node.node import Node
+from tests.support.build_context import make_context
 
 CLASSIC = {"DOCKER_BUILDKIT": "0"}
 COPY_DOCKERFILE = "FROM busybox\nCOPY x /\n"
-
-
-def make_context(**files: str) -> bytes:
-    """Return a tar of files."""
-    buffer = io.BytesIO()
-    with tarfile.open(fileobj=buffer, mode="w") as tar:
-        for name, text in files.items():
-            entry = tarfile.TarInfo(name)
-            entry.size = len(text)
-            tar.addfile(entry, io.BytesIO(text.encode()))
-    return buffer.getvalue()
 
 
 @pytest.fixture

@@ -6,7 +6,6 @@ import json
 import tarfile
 import threading
 import urllib.request
-from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
@@ -16,20 +15,12 @@ import pytest
 from skep.registry.core.media_types import ACCEPTED_MANIFESTS
 from tests.integration.node.builder.conftest import Project
 from tests.integration.node.builder.servers import GitServer, run_git_daemon
-from tests.integration.node.registry import BINARY, RegistryServer, run_registry
+from tests.integration.node.registry import RegistryServer
 from tests.support.docker_plugins import needs_plugins
 
 pytestmark = needs_plugins
 
 DOCKERFILE = "FROM scratch\nCOPY Dockerfile /\n"
-
-
-@pytest.fixture(scope="module")
-def registry() -> Iterator[RegistryServer]:
-    if BINARY is None:
-        pytest.skip("needs docker-registry")
-    with run_registry() as server:
-        yield server
 
 
 def fetch_manifest(

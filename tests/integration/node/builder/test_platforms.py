@@ -16,7 +16,7 @@ from engine.adapters.mounts import detach
 from skep.process.linux import mount
 from tests.integration.node.builder.conftest import Project
 from tests.integration.node.images import BUSYBOX, ImageFile, ImageSpec, docker_archive, make_layer
-from tests.integration.node.registry import BINARY, RegistryServer, run_registry
+from tests.integration.node.registry import RegistryServer
 from tests.support.docker_plugins import needs_plugins
 
 pytestmark = needs_plugins
@@ -30,15 +30,6 @@ COPY --from=compiler /out /
 CMD ["/program"]
 """
 BOTH_PLATFORMS = ("--platform", "linux/amd64,linux/arm64")
-
-
-@pytest.fixture(scope="module")
-def registry() -> Iterator[RegistryServer]:
-    """Yield a registry."""
-    if BINARY is None:
-        pytest.skip("needs docker-registry")
-    with run_registry() as server:
-        yield server
 
 
 def architecture_of(project: Project, *arguments: str) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path
 
@@ -19,7 +19,7 @@ from engine.images.push import push
 from engine.images.remove import remove
 from skep.api.errors import Unsupported
 from tests.integration.node.builder.harness import BuildHarness, running_builder
-from tests.integration.node.registry import BINARY, RegistryServer, run_registry
+from tests.integration.node.registry import BINARY, RegistryServer
 
 pytestmark = [
     pytest.mark.asyncio(loop_scope="module"),
@@ -33,13 +33,6 @@ COPY f /f
 RUN date +%N > /own
 COPY --from=made /time /time
 """
-
-
-@pytest.fixture(scope="module")
-def registry() -> Iterator[RegistryServer]:
-    """Yield a registry."""
-    with run_registry() as server:
-        yield server
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")

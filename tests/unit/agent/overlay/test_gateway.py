@@ -4,7 +4,7 @@ import asyncio
 
 from skep.api.errors import Unavailable, Unsupported
 from skep.api.types.gateway import GatewayReport
-from tests.support.waiting import until
+from tests.support.waiting import step_until
 from tests.unit.agent.overlay.test_sync import OverlayHarness, full_update
 
 
@@ -43,7 +43,7 @@ async def test_report_is_sent_when_it_changes_and_when_a_session_begins():
         await pass_time(harness, 0.6)
     async with harness.session():
         harness.send_update(1, full_update("a"), is_complete=True)
-        await until(lambda: len(harness.manager.gateway_reports) == 3)
+        await step_until(lambda: len(harness.manager.gateway_reports) == 3)
 
     assert harness.manager.gateway_reports == [first, second, second]
     assert harness.plane.repairs == 1

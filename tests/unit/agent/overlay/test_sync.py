@@ -22,7 +22,7 @@ from skep.api.types.overlay import (
 from tests.fakes.clock import FakeClock
 from tests.fakes.dispatchers import FakeManager
 from tests.fakes.overlay_plane import FakeOverlayPlane
-from tests.support.waiting import until
+from tests.support.waiting import step_until
 
 
 def network(network_id: str) -> ClusterNetwork:
@@ -69,9 +69,9 @@ async def test_updates_are_confirmed_once_applied() -> None:
     harness = OverlayHarness()
     async with harness.session():
         harness.send_update(1, full_update("a"), full_update("b"), is_complete=True)
-        await until(lambda: harness.manager.confirmed == [1])
+        await step_until(lambda: harness.manager.confirmed == [1])
         harness.send_update(2, NetworkUpdate(network_id="a", removed_members=("m",)))
-        await until(lambda: harness.manager.confirmed == [1, 2])
+        await step_until(lambda: harness.manager.confirmed == [1, 2])
 
     assert [update.network_id for update in harness.plane.applied] == ["a", "b", "a"]
 
@@ -97,14 +97,14 @@ async def test_updates_arriving_during_apply_are_merged() -> None:
     async with harness.session():
         harness.plane.may_apply.clear()
         harness.send_update(1, full_update("a"), is_complete=True)
-        await until(lambda: harness.plane.network_ids() == {"a"})
+        await step_until(lambda: harness.plane.network_ids() == {"a"})
         for sequence in (2, 3, 4):
             harness.send_update(
                 sequence, NetworkUpdate(network_id="a", removed_members=(f"m{sequence}",))
             )
-        await until(harness.manager.overlay_updates.empty)
+        await step_until(harness.manager.overlay_updates.empty)
         harness.plane.may_apply.set()
-        await until(lambda: harness.manager.confirmed == [1, 4])
+        await step_until(lambda: harness.manager.confirmed == [1, 4])
 
     assert harness.plane.applied[1:] == [
         NetworkUpdate(network_id="a", removed_members=("m2", "m3", "m4"))
@@ -117,14 +117,14 @@ async def test_failed_update_triggers_resync() -> None:
     harness.plane.failing = {"a"}
     async with harness.session():
         harness.send_update(1, full_update("a"), full_update("b"), is_complete=True)
-        await until(lambda: harness.manager.confirmed == [1])
+        await step_until(lambda: harness.manager.confirmed == [1])
         harness.send_update(2, NetworkUpdate(network_id="b", removed_members=("m",)))
-        await until(lambda: harness.manager.confirmed == [1, 2])
+        await step_until(lambda: harness.manager.confirmed == [1, 2])
         harness.plane.failing = set()
         before = harness.manager.overlay_streams
-        await until(lambda: _tick(harness) and harness.manager.overlay_streams == 2)
+        await step_until(lambda: _tick(harness) and harness.manager.overlay_streams == 2)
         harness.send_update(1, full_update("a"), full_update("b"), is_complete=True)
-        await until(lambda: harness.manager.confirmed == [1, 2, 1])
+        await step_until(lambda: harness.manager.confirmed == [1, 2, 1])
         for _ in range(100):
             _tick(harness)
             await asyncio.sleep(0)
@@ -151,14 +151,14 @@ async def test_network_is_dropped_after_its_last_container() -> None:
     harness.plane.used.add("a")
     async with harness.session():
         harness.send_update(1, full_update("a"), is_complete=True)
-        await until(lambda: harness.manager.confirmed == [1])
+        await step_until(lambda: harness.manager.confirmed == [1])
         harness.send_update(2, NetworkUpdate(network_id="a", is_gone=True))
-        await until(lambda: 2 in harness.manager.confirmed)
+        await step_until(lambda: 2 in harness.manager.confirmed)
         harness.clock.advance(3)
-        await until(lambda: True)
+        await step_until(lambda: True)
         assert harness.plane.network_ids() == {"a"}
         harness.plane.used.clear()
-        await until(lambda: _tick(harness) and not harness.plane.network_ids())
+        await step_until(lambda: _tick(harness) and not harness.plane.network_ids())
 
 
 async def test_network_missing_from_complete_update_is_dropped() -> None:
@@ -167,7 +167,7 @@ async def test_network_missing_from_complete_update_is_dropped() -> None:
     await harness.plane.put(network("old"), "10.0.0.1")
     async with harness.session():
         harness.send_update(1, full_update("a"), is_complete=True)
-        await until(lambda: _tick(harness) and harness.plane.network_ids() == {"a"})
+        await step_until(lambda: _tick(harness) and harness.plane.network_ids() == {"a"})
 
 
 async def test_keys_are_applied_and_rotation_is_requested_when_due() -> None:
@@ -179,10 +179,10 @@ async def test_keys_are_applied_and_rotation_is_requested_when_due() -> None:
             OverlayUpdate(is_complete=True, networks=(full_update("a"),), keys=keys, sequence=1)
         )
         harness.send_update(2, NetworkUpdate(network_id="a", removed_members=("m",)))
-        await until(lambda: harness.manager.confirmed[-1:] == [2])
+        await step_until(lambda: harness.manager.confirmed[-1:] == [2])
         assert harness.plane.keys == [keys]
         harness.plane.needs_rekeying = True
-        await until(lambda: _tick(harness) and harness.manager.renewals > 0)
+        await step_until(lambda: _tick(harness) and harness.manager.renewals > 0)
 
     assert "second" not in repr(keys)
 
@@ -195,7 +195,7 @@ async def test_attach_needs_session_and_creates_network() -> None:
 
     async with harness.session():
         harness.send_update(1, is_complete=True)
-        await until(lambda: harness.manager.confirmed == [1])
+        await step_until(lambda: harness.manager.confirmed == [1])
         attachment = await harness.overlays.attach("c", "a_name", ["c"])
 
     assert attachment.addresses == ("10.0.1.2/24",)
@@ -207,23 +207,23 @@ async def test_first_address_release_is_immediate_and_later_ones_are_batched() -
     harness = OverlayHarness()
     async with harness.session():
         harness.send_update(1, is_complete=True)
-        await until(lambda: _tick(harness) and len(harness.manager.kept_attachments) == 1)
+        await step_until(lambda: _tick(harness) and len(harness.manager.kept_attachments) == 1)
         for _ in range(10):
             _tick(harness)
             await asyncio.sleep(0)
         for _ in range(3):
             harness.overlays.on_detached("c")
-            await until(lambda: len(harness.manager.kept_attachments) >= 2)
+            await step_until(lambda: len(harness.manager.kept_attachments) >= 2)
 
         assert 2 == len(harness.manager.kept_attachments)
-        await until(lambda: _tick(harness) and len(harness.manager.kept_attachments) == 3)
+        await step_until(lambda: _tick(harness) and len(harness.manager.kept_attachments) == 3)
 
 
 async def test_awaited_release_skips_the_batching_delay() -> None:
     harness = OverlayHarness()
     async with harness.session():
         harness.send_update(1, is_complete=True)
-        await until(lambda: _tick(harness) and len(harness.manager.kept_attachments) == 1)
+        await step_until(lambda: _tick(harness) and len(harness.manager.kept_attachments) == 1)
 
         for count in (2, 3):
             harness.overlays.on_detached("c")
@@ -254,7 +254,7 @@ async def test_address_release_waits_for_pending_attach() -> None:
     harness.manager.attach = slow  # type: ignore[method-assign,assignment]  # a manager that takes its time
     async with harness.session():
         harness.send_update(1, is_complete=True)
-        await until(lambda: _tick(harness) and len(harness.manager.kept_attachments) == 1)
+        await step_until(lambda: _tick(harness) and len(harness.manager.kept_attachments) == 1)
         attaching = asyncio.ensure_future(harness.overlays.attach("c", "a_name", ["c"]))
         await started.wait()
         harness.overlays.on_detached("c")
@@ -264,7 +264,7 @@ async def test_address_release_waits_for_pending_attach() -> None:
         releases_during_attach = len(harness.manager.kept_attachments)
         response.set_result(AttachmentAddresses(network("a"), ("10.0.1.2/24",)))
         await attaching
-        await until(lambda: _tick(harness) and len(harness.manager.kept_attachments) == 2)
+        await step_until(lambda: _tick(harness) and len(harness.manager.kept_attachments) == 2)
 
     assert 1 == releases_during_attach
 
@@ -305,12 +305,12 @@ async def test_held_network_is_dropped_only_after_its_release() -> None:
     async with harness.session():
         async with harness.overlays.pin_networks([network("held")]):
             harness.send_update(1, full_update("unused"), is_complete=True)
-            await until(lambda: harness.manager.confirmed == [1])
+            await step_until(lambda: harness.manager.confirmed == [1])
             harness.send_update(2, NetworkUpdate(network_id="unused", is_gone=True))
 
-            await until(lambda: advance_until_only("held"))
+            await step_until(lambda: advance_until_only("held"))
 
-        await until(advance_until_only)
+        await step_until(advance_until_only)
 
 
 @pytest.mark.parametrize(
@@ -333,12 +333,12 @@ async def test_settle_retries_while_draining_and_across_leader_change(
     harness.manager.settle_responses += responses
     async with harness.session():
         harness.send_update(1, full_update("a"), is_complete=True)
-        await until(lambda: harness.overlays.is_connected)
+        await step_until(lambda: harness.overlays.is_connected)
 
         settling = asyncio.ensure_future(
             harness.overlays.wait_for_drain("task", serves_http=serves_http)
         )
-        await until(lambda: harness.clock.advance(0.5) or settling.done())
+        await step_until(lambda: harness.clock.advance(0.5) or settling.done())
 
     assert harness.manager.settled_tasks == ["task"] * calls
 
@@ -351,7 +351,7 @@ async def test_http_task_waits_for_a_session_before_it_stops() -> None:
 
     async with harness.session():
         harness.send_update(1, full_update("a"), is_complete=True)
-        await until(lambda: harness.overlays.is_connected)
-        await until(lambda: harness.clock.advance(0.5) or settling.done())
+        await step_until(lambda: harness.overlays.is_connected)
+        await step_until(lambda: harness.clock.advance(0.5) or settling.done())
 
     assert harness.manager.settled_tasks == ["task"]

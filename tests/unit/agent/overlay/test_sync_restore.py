@@ -23,7 +23,7 @@ from skep.api.types.overlay import (
     TargetsChange,
 )
 from skep.process.tasks import cancel
-from tests.support.waiting import until
+from tests.support.waiting import step_until
 from tests.unit.agent.overlay.test_sync import OverlayHarness, full_update
 
 CERTIFICATE = HostCertificate(names=("shop.test",), pem=b"the private key")
@@ -118,7 +118,7 @@ async def test_rebooted_node_warns_until_its_ports_are_open(tmp_path, has_reboot
     reasons = [problem.reason for problem in harness.overlays.list_startup_problems()]
     async with harness.session():
         harness.send_update(1, full_update("a"), is_complete=True)
-        await until(lambda: not harness.overlays.list_startup_problems())
+        await step_until(lambda: not harness.overlays.list_startup_problems())
 
     assert reasons == (["network-starting"] if has_rebooted else [])
 
@@ -175,7 +175,7 @@ async def test_gateway_is_repaired_without_a_session(tmp_path):
 
     await harness.overlays.restore()
 
-    await until(lambda: harness.clock.advance(1) or harness.plane.repairs > 1)
+    await step_until(lambda: harness.clock.advance(1) or harness.plane.repairs > 1)
     await cancel(running)
 
 
@@ -194,7 +194,7 @@ async def test_failed_upkeep_is_repeated_and_does_not_end_the_node(tmp_path, met
     running = asyncio.create_task(harness.overlays.run())
     await harness.overlays.apply_update(FIRST)
 
-    await until(lambda: harness.clock.advance(2) or len(calls) > 1 or running.done())
+    await step_until(lambda: harness.clock.advance(2) or len(calls) > 1 or running.done())
 
     assert not running.done()
     await cancel(running)
@@ -227,7 +227,7 @@ async def test_stop_waits_while_a_disconnected_node_may_return(heartbeat_s, call
     harness.manager.wait_overlays_settled = never_settled
     async with harness.session():
         harness.send_update(1, full_update("a"), is_complete=True)
-        await until(lambda: harness.overlays.is_connected)
+        await step_until(lambda: harness.overlays.is_connected)
         await harness.overlays.wait_for_drain("task")
 
     assert asked == ["task"] * calls

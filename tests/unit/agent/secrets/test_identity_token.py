@@ -11,7 +11,7 @@ from agent.ports.task_records import TaskRecord
 from skep.api.errors import Forbidden, SkepError, Unavailable
 from skep.api.labels.table.privileges import IDENTITY_AUDIENCE, IDENTITY_FILE, IDENTITY_LIFETIME
 from skep.api.types.tasks import TaskState, TaskStatus
-from tests.support.waiting import until
+from tests.support.waiting import step_until
 from tests.unit.agent.secrets.test_reloader import advance_until, restart_daemon
 from tests.unit.agent.tasks.test_worker import TASK, WorkerHarness
 
@@ -57,11 +57,11 @@ async def test_token_is_mounted_refreshed_without_a_signal_and_removed() -> None
         assert get_token(harness) == b"cloud1"
 
         harness.clock.advance(500)
-        await until(lambda: get_token(harness) == b"cloud2")
+        await step_until(lambda: get_token(harness) == b"cloud2")
         assert harness.container.signals == []
 
         harness.container.finish(0)
-        await until(lambda: get_token(harness) is None)
+        await step_until(lambda: get_token(harness) is None)
 
 
 async def test_new_task_waits_for_its_token() -> None:
@@ -69,7 +69,7 @@ async def test_new_task_waits_for_its_token() -> None:
     refuse_tokens(harness, Unavailable("no leader"))
     async with harness.running():
         harness.assign(LABELLED)
-        await until(lambda: get_error(harness) == "waits for its identity token: no leader")
+        await step_until(lambda: get_error(harness) == "waits for its identity token: no leader")
 
         issue_tokens(harness)
         await advance_until(harness, lambda: harness.executor.containers)
@@ -94,7 +94,9 @@ async def test_failing_refresh_keeps_the_file_and_a_new_daemon_clears_the_error(
         await harness.reported(TaskState.RUNNING)
         refuse_tokens(harness, Unavailable("no leader"))
         harness.clock.advance(500)
-        await until(lambda: get_error(harness) == "cannot refresh the identity token: no leader")
+        await step_until(
+            lambda: get_error(harness) == "cannot refresh the identity token: no leader"
+        )
         assert get_token(harness) == b"cloud1"
         known = await harness.reported(TaskState.RUNNING)
 
@@ -104,7 +106,7 @@ async def test_failing_refresh_keeps_the_file_and_a_new_daemon_clears_the_error(
         restarted.assign(replace(LABELLED, Status=known), complete=True)
 
         assert (await restarted.reported(TaskState.RUNNING)).Err == ""
-        await until(lambda: get_token(restarted) is not None)
+        await step_until(lambda: get_token(restarted) is not None)
 
 
 async def test_invalid_labels_of_an_older_release_do_not_stop_the_worker() -> None:

@@ -15,7 +15,7 @@ from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.objects import Driver
 from skep.api.types.secrets import FileTarget, SecretReference
 from skep.api.types.tasks import ReloadStatus, TaskSpec, TaskState, TaskStatus
-from tests.support.waiting import until
+from tests.support.waiting import step_until
 from tests.unit.agent.tasks.test_worker import TASK, WorkerHarness
 
 SIGNAL = {CHANGE_MODE.name: "signal"}
@@ -49,7 +49,7 @@ async def advance_until(harness: WorkerHarness, condition: Callable[[], object])
         harness.clock.advance(SETTLE_S)
         return bool(condition())
 
-    await until(holds, "the condition")
+    await step_until(holds, "the condition")
 
 
 def get_report(harness: WorkerHarness) -> ReloadStatus | None:
@@ -152,7 +152,7 @@ async def test_reload_waits_for_a_secret_that_follows_its_task() -> None:
         secret, task = make_items(2, b"three")
 
         harness.assign(task, complete=True)
-        await until(lambda: harness.records.tasks["t"].task.ReloadNumber == 2, "the request")
+        await step_until(lambda: harness.records.tasks["t"].task.ReloadNumber == 2, "the request")
         harness.manager.assignment_messages.put_nowait(AssignmentsMessage(items=(secret,)))
 
         await wait_healthy(harness, 2)

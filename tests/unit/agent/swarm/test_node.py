@@ -29,7 +29,7 @@ from tests.fakes.node_file import FakeNodeFile
 from tests.fakes.overlay_plane import idle_overlays
 from tests.fakes.relays import FakeRelays
 from tests.fakes.workers import follow_no_events, idle_worker, serve_idle_tunnel
-from tests.support.waiting import until
+from tests.support.waiting import step_until
 from tests.unit.agent.swarm.harness import no_host_networks
 
 ADDRESSES = NodeAddresses("0.0.0.0:2377", "10.0.0.9:2377", "", "10.0.0.9")
@@ -95,7 +95,7 @@ class NodeHarness:
             await self.node.stop()
 
     async def manager_phase(self, phase: ManagerPhase) -> None:
-        await until(lambda: self.node.status.manager is phase, phase.name)
+        await step_until(lambda: self.node.status.manager is phase, phase.name)
 
 
 async def test_a_worker_joins_and_forgets_the_token() -> None:
@@ -145,7 +145,7 @@ async def test_unanswered_join_is_retried_only_after_restart() -> None:
     harness = NodeHarness(JOINING, certificates)
     harness.leader.messages.put_nowait(session_message())
     async with harness.running(ResumeSwarm()) as node:
-        await until(lambda: node.status.error == "nobody")
+        await step_until(lambda: node.status.error == "nobody")
         harness.clock.advance(1)
         await node.wait_ready()
 
@@ -156,7 +156,7 @@ async def test_init_starts_manager_and_loads_its_certificate() -> None:
     harness.leader.messages.put_nowait(session_message(role=MANAGER))
 
     async with harness.running(CreateSwarm(b"{}")) as node:
-        await until(lambda: len(harness.launcher.launched) == 1)
+        await step_until(lambda: len(harness.launcher.launched) == 1)
         certificates.on_disk = MANAGER
         await node.wait_ready()
 
@@ -187,7 +187,7 @@ async def test_promotion_renews_certificate_and_starts_manager() -> None:
 
         assert MANAGER is node.status.role
         assert [(REMOTE,)] == [arguments.join for arguments, _ in harness.launcher.launched]
-        await until(lambda: len(harness.leader.registrations) == 2)
+        await step_until(lambda: len(harness.leader.registrations) == 2)
 
 
 async def test_demotion_stops_manager_and_deletes_its_state() -> None:
@@ -202,7 +202,7 @@ async def test_demotion_stops_manager_and_deletes_its_state() -> None:
         )
         harness.leader.messages.put_nowait(session_message(role=WORKER))
 
-        await until(lambda: "clear manager" in harness.file.history)
+        await step_until(lambda: "clear manager" in harness.file.history)
 
         assert ManagerPhase.ABSENT is node.status.manager
         assert 1 == harness.launcher.launched[0][1].stops
@@ -219,7 +219,7 @@ async def test_node_stop_waits_for_stopping_manager() -> None:
     manager = harness.launcher.launched[0][1]
     manager.may_exit.clear()
     harness.leader.messages.put_nowait(session_message(role=WORKER))
-    await until(lambda: manager.stops == 1)
+    await step_until(lambda: manager.stops == 1)
 
     stopping = asyncio.ensure_future(harness.node.stop())
     for _ in range(20):
@@ -244,12 +244,12 @@ async def test_promotion_during_demotion_starts_fresh_manager() -> None:
         old = harness.launcher.launched[0][1]
         old.may_exit.clear()
         harness.leader.messages.put_nowait(session_message(role=WORKER))
-        await until(lambda: old.stops == 1)
+        await step_until(lambda: old.stops == 1)
         harness.leader.messages.put_nowait(session_message(role=MANAGER))
-        await until(lambda: node.status.role is MANAGER)
+        await step_until(lambda: node.status.role is MANAGER)
         old.may_exit.set()
 
-        await until(lambda: len(harness.launcher.launched) == 2)
+        await step_until(lambda: len(harness.launcher.launched) == 2)
 
         assert "clear manager" in harness.file.history
         assert (REMOTE,) == harness.launcher.launched[1][0].join
@@ -284,7 +284,7 @@ async def test_requests_wait_for_manager_status_after_restart(*, locked: bool) -
 
     async with harness.running(ResumeSwarm()) as node:
         request = asyncio.ensure_future(node.wait_for_status())
-        await until(lambda: len(harness.launcher.launched) == 1)
+        await step_until(lambda: len(harness.launcher.launched) == 1)
         for _ in range(20):
             await asyncio.sleep(0)
         assert not request.done()
@@ -315,7 +315,7 @@ async def test_force_new_cluster_is_not_repeated_on_manager_restart() -> None:
         harness.launcher.launched[0][1].exit(-9)
         await harness.manager_phase(ManagerPhase.STARTING)
         harness.clock.advance(1)
-        await until(lambda: len(harness.launcher.launched) == 2)
+        await step_until(lambda: len(harness.launcher.launched) == 2)
 
     assert [True, False] == [
         arguments.force_new_cluster for arguments, _ in harness.launcher.launched
@@ -327,7 +327,7 @@ async def test_removed_node_reports_error_state() -> None:
     harness.leader.messages.put_nowait(NotFound("node self not found"))
 
     async with harness.running(ResumeSwarm()) as node:
-        await until(lambda: get_local_node_state(node.status) == "error")
+        await step_until(lambda: get_local_node_state(node.status) == "error")
 
         assert "if it was removed from the swarm" in node.status.error
 

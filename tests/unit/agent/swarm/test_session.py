@@ -19,7 +19,7 @@ from skep.process.notifier import Notifier
 from tests.fakes.clock import FakeClock
 from tests.fakes.dispatchers import FakeDispatchers, FakeManager, session_message
 from tests.fakes.relays import FakeRelays
-from tests.support.waiting import run_ready_tasks, until
+from tests.support.waiting import run_ready_tasks, step_until
 
 ONE, TWO = "10.0.0.1:2377", "10.0.0.2:2377"
 BOTH = (("m1", ONE), ("m2", TWO))
@@ -76,11 +76,11 @@ class SessionHarness:
         self, count: int = 1, at: str = ONE, message: SessionMessage | None = None
     ) -> None:
         """Wait for a registration, and make the manager accept it."""
-        await until(lambda: len(self.managers[at].registrations) == count, "a registration")
+        await step_until(lambda: len(self.managers[at].registrations) == count, "a registration")
         self.managers[at].messages.put_nowait(
             message or session_message(f"s{count}", managers=BOTH)
         )
-        await until(lambda: bool(self.received))
+        await step_until(lambda: bool(self.received))
 
 
 @pytest.fixture
@@ -97,7 +97,7 @@ async def test_session_messages_are_passed_to_node(harness: SessionHarness) -> N
     await harness.registered()
     harness.managers[ONE].messages.put_nowait(session_message("s1", renew=True))
 
-    await until(lambda: len(harness.received) == 2)
+    await step_until(lambda: len(harness.received) == 2)
 
     assert [False, True] == [message.renew_certificate for message in harness.received]
 
@@ -105,15 +105,15 @@ async def test_session_messages_are_passed_to_node(harness: SessionHarness) -> N
 async def test_heartbeats_are_sent_within_period(harness: SessionHarness) -> None:
     await harness.registered()
     for count in range(1, 4):
-        await until(lambda n=count: len(harness.heartbeat_delays_s) == n)  # type: ignore[misc] # bound
+        await step_until(lambda n=count: len(harness.heartbeat_delays_s) == n)  # type: ignore[misc] # bound
         harness.clock.advance(5.0)
-        await until(lambda n=count: len(harness.managers[ONE].heartbeats) == n)  # type: ignore[misc] # bound
+        await step_until(lambda n=count: len(harness.managers[ONE].heartbeats) == n)  # type: ignore[misc] # bound
 
     assert ["s1"] * 3 == harness.managers[ONE].heartbeats
 
 
 async def test_leader_redirect_is_followed_immediately(harness: SessionHarness) -> None:
-    await until(lambda: len(harness.managers[ONE].registrations) == 1)
+    await step_until(lambda: len(harness.managers[ONE].registrations) == 1)
     harness.managers[ONE].messages.put_nowait(LeaderRedirect("m2", TWO))
 
     await harness.registered(at=TWO)
@@ -135,7 +135,7 @@ async def test_redirect_loop_backs_off(harness: SessionHarness) -> None:
 
 async def test_unreachable_manager_fails_over_to_another(harness: SessionHarness) -> None:
     harness.managers[ONE].messages.put_nowait(Unavailable("connection refused"))
-    await until(lambda: len(harness.losses) == 1)
+    await step_until(lambda: len(harness.losses) == 1)
 
     harness.clock.advance(0.2)
 
@@ -145,10 +145,10 @@ async def test_unreachable_manager_fails_over_to_another(harness: SessionHarness
 async def test_lost_session_is_resumed_with_its_id(harness: SessionHarness) -> None:
     await harness.registered()
     harness.managers[ONE].messages.put_nowait(None)
-    await until(lambda: len(harness.losses) == 1)
+    await step_until(lambda: len(harness.losses) == 1)
     harness.clock.advance(0.2)
 
-    await until(lambda: len(harness.managers[TWO].registrations) == 1)
+    await step_until(lambda: len(harness.managers[TWO].registrations) == 1)
 
     assert "s1" == harness.managers[TWO].registrations[0].previous_session_id
 
@@ -158,10 +158,10 @@ async def test_heartbeat_of_unknown_session_starts_new_session(harness: SessionH
     harness.managers[ONE].heartbeat_error = NotFound("no such session")
     await asyncio.sleep(0)
     harness.clock.advance(5.0)
-    await until(lambda: len(harness.losses) == 1)
+    await step_until(lambda: len(harness.losses) == 1)
     harness.clock.advance(0.2)
 
-    await until(lambda: len(harness.managers[TWO].registrations) == 1)
+    await step_until(lambda: len(harness.managers[TWO].registrations) == 1)
 
     assert "" == harness.managers[TWO].registrations[0].previous_session_id
 
@@ -172,18 +172,18 @@ async def test_new_certificate_reconnects_to_same_manager(harness: SessionHarnes
 
     harness.renew()
 
-    await until(lambda: len(harness.managers[ONE].registrations) == 2)
+    await step_until(lambda: len(harness.managers[ONE].registrations) == 2)
     assert "s1" == harness.managers[ONE].registrations[1].previous_session_id
     assert [] == harness.losses
 
 
 async def test_certificate_renewed_during_registration_reconnects(harness: SessionHarness) -> None:
-    await until(lambda: len(harness.managers[ONE].registrations) == 1)
+    await step_until(lambda: len(harness.managers[ONE].registrations) == 1)
     harness.renew()
 
     await harness.registered()
 
-    await until(lambda: len(harness.managers[ONE].registrations) == 2)
+    await step_until(lambda: len(harness.managers[ONE].registrations) == 2)
     assert [] == harness.losses
 
 
@@ -195,7 +195,7 @@ async def test_changed_description_registers_again(harness: SessionHarness) -> N
 
     harness.clock.advance(20.0)
 
-    await until(lambda: len(harness.managers[ONE].registrations) == 2)
+    await step_until(lambda: len(harness.managers[ONE].registrations) == 2)
     assert "b" == harness.managers[ONE].registrations[1].description.Hostname
 
 
@@ -203,14 +203,14 @@ async def test_reconnect_backoff_grows(harness: SessionHarness) -> None:
     harness.dispatchers.managers.clear()
     for manager in harness.managers.values():
         manager.messages.put_nowait(Unavailable("gone"))
-    await until(lambda: len(harness.losses) == 1)
+    await step_until(lambda: len(harness.losses) == 1)
 
     for count, wait_s in ((2, 0.1), (3, 0.2), (4, 0.4), (5, 0.8)):
         harness.clock.advance(wait_s - 0.01)
         await asyncio.sleep(0)
         assert count - 1 == len(harness.losses)
         harness.clock.advance(0.02)
-        await until(lambda n=count: len(harness.losses) == n)  # type: ignore[misc] # bound
+        await step_until(lambda n=count: len(harness.losses) == n)  # type: ignore[misc] # bound
 
 
 async def _advance(harness: SessionHarness, seconds: float) -> None:
@@ -342,7 +342,7 @@ async def test_frozen_leader_is_left_for_the_new_one(harness: SessionHarness) ->
     await _advance(harness, 2)
 
     await harness.registered(2, at=TWO)
-    await until(lambda: harness.received[-1].session_id == "s2")
+    await step_until(lambda: harness.received[-1].session_id == "s2")
 
 
 async def test_registration_with_a_slow_leader_is_awaited(harness: SessionHarness) -> None:
@@ -451,7 +451,7 @@ async def test_error_names_the_manager_that_does_not_answer(harness: SessionHarn
 async def test_pause_is_sent_only_with_session(harness: SessionHarness) -> None:
     await harness.session.pause()
     await harness.registered()
-    await until(lambda: bool(harness.managers[ONE].registrations))
+    await step_until(lambda: bool(harness.managers[ONE].registrations))
 
     await harness.session.pause()
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -16,6 +16,7 @@ from agent.swarm.supervisor import Supervisor, SupervisorStatus
 from skep.process.manager_exit import EXIT_CODE_REMOVED
 from tests.fakes.clock import FakeClock
 from tests.fakes.manager_process import FakeLauncher
+from tests.support.waiting import step_until
 
 ARGUMENTS = ManagerArguments(
     state_dir=Path("/state"),
@@ -48,15 +49,8 @@ class SupervisorHarness:
             with suppress(asyncio.CancelledError):
                 await running
 
-    async def until(self, condition: Callable[[], bool]) -> None:
-        for _ in range(100):
-            if condition():
-                return
-            await asyncio.sleep(0)
-        pytest.fail("the condition is never met")
-
     async def until_serving(self, count: int) -> None:
-        await self.until(
+        await step_until(
             lambda: len(self.launcher.launched) == count and self.supervisor.status == SERVING
         )
 
@@ -80,7 +74,7 @@ async def test_removed_manager_is_not_restarted() -> None:
     async with harness.running():
         await harness.until_serving(1)
         harness.launcher.launched[0][1].exit(EXIT_CODE_REMOVED)
-        await harness.until(lambda: harness.supervisor.status.phase is ManagerPhase.ABSENT)
+        await step_until(lambda: harness.supervisor.status.phase is ManagerPhase.ABSENT)
         harness.clock.advance(3600)
         assert "was removed from the cluster" in harness.supervisor.status.error
         assert 1 == len(harness.launcher.launched)
@@ -96,7 +90,7 @@ async def test_crashed_manager_is_restarted_with_backoff() -> None:
         for count, wait_s in ((1, 0.1), (2, 0.2), (3, 0.4)):
             await harness.until_serving(count)
             harness.launcher.launched[-1][1].exit(-9)
-            await harness.until(lambda: harness.supervisor.status.phase is ManagerPhase.STARTING)
+            await step_until(lambda: harness.supervisor.status.phase is ManagerPhase.STARTING)
             assert "the manager ended with -9" == harness.supervisor.status.error
             harness.clock.advance(wait_s - 0.01)
             await asyncio.sleep(0)
@@ -112,7 +106,7 @@ async def test_status_shows_exit_reason() -> None:
     async with harness.running():
         await harness.until_serving(1)
         harness.launcher.launched[-1][1].exit(1, "database or disk is full")
-        await harness.until(lambda: harness.supervisor.status.phase is ManagerPhase.STARTING)
+        await step_until(lambda: harness.supervisor.status.phase is ManagerPhase.STARTING)
 
         assert "the manager ended: database or disk is full" == harness.supervisor.status.error
 
@@ -122,13 +116,13 @@ async def test_backoff_resets_after_long_uptime() -> None:
 
     async with harness.running():
         for count in (1, 2):
-            await harness.until(lambda n=count: len(harness.launcher.launched) == n)  # type: ignore[misc] # bound
+            await step_until(lambda n=count: len(harness.launcher.launched) == n)  # type: ignore[misc] # bound
             await asyncio.sleep(0)
             harness.clock.advance(1)
         await harness.until_serving(3)
         harness.clock.advance(60)
         harness.launcher.launched[-1][1].exit(1)
-        await harness.until(lambda: harness.supervisor.status != SERVING)
+        await step_until(lambda: harness.supervisor.status != SERVING)
         harness.clock.advance(0.11)
         await harness.until_serving(4)
 
@@ -138,12 +132,12 @@ async def test_join_arguments_are_dropped_once_manager_has_served() -> None:
     joining = replace(ARGUMENTS, join=("10.0.0.2:2377",))
 
     async with harness.running(joining):
-        await harness.until(lambda: len(harness.launcher.launched) == 1)
+        await step_until(lambda: len(harness.launcher.launched) == 1)
         await asyncio.sleep(0)
         harness.clock.advance(1)
         await harness.until_serving(2)
         harness.launcher.launched[-1][1].exit(0)
-        await harness.until(lambda: harness.supervisor.status != SERVING)
+        await step_until(lambda: harness.supervisor.status != SERVING)
         harness.clock.advance(1)
         await harness.until_serving(3)
 
@@ -168,7 +162,7 @@ async def test_a_locked_manager_serves_once_it_has_its_key() -> None:
     harness = SupervisorHarness(ManagerReady("node", locked=True))
 
     async with harness.running():
-        await harness.until(lambda: harness.supervisor.status.phase is ManagerPhase.LOCKED)
+        await step_until(lambda: harness.supervisor.status.phase is ManagerPhase.LOCKED)
         harness.supervisor.on_unlocked()
 
         assert SERVING == harness.supervisor.status
@@ -180,10 +174,10 @@ async def test_locked_manager_keeps_last_exit_reason() -> None:
     harness = SupervisorHarness(locked, locked)
 
     async with harness.running():
-        await harness.until(lambda: harness.supervisor.status.phase is ManagerPhase.LOCKED)
+        await step_until(lambda: harness.supervisor.status.phase is ManagerPhase.LOCKED)
         harness.launcher.launched[-1][1].exit(1, "upgrade this manager")
-        await harness.until(lambda: harness.supervisor.status.phase is ManagerPhase.STARTING)
+        await step_until(lambda: harness.supervisor.status.phase is ManagerPhase.STARTING)
         harness.clock.advance(60)
-        await harness.until(lambda: harness.supervisor.status.phase is ManagerPhase.LOCKED)
+        await step_until(lambda: harness.supervisor.status.phase is ManagerPhase.LOCKED)
 
         assert harness.supervisor.status.error == "the manager ended: upgrade this manager"

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 
 from agent.tasks.reporter import Reporter
 from skep.api.types.tasks import TaskState, TaskStatus
-from tests.support.waiting import until
+from tests.support.waiting import step_until
 
 
 class SizeCheckingDispatcher:
@@ -30,7 +30,7 @@ async def test_long_errors_are_split_into_several_batches() -> None:
         reporter.report(f"t{number}", status)
 
     running = asyncio.ensure_future(reporter.run(manager, "s"))  # type: ignore[arg-type] # one call
-    await until(lambda: sum(manager.sizes) == 1500, "all reports")
+    await step_until(lambda: sum(manager.sizes) == 1500, "all reports")
     running.cancel()
 
     assert 100 < max(manager.sizes) < 1000

@@ -38,7 +38,7 @@ from tests.fakes.task_files import FakeTaskFiles
 from tests.fakes.task_logs import FakeTaskLogs
 from tests.fakes.task_records import FakeTaskRecords
 from tests.fakes.task_sockets import FakeTaskSockets
-from tests.support.waiting import until
+from tests.support.waiting import step_until
 
 SPEC = TaskSpec(ContainerSpec=ContainerSpec(Image="busybox"))
 TASK = AssignedTask(ID="t", ServiceName="web", Slot=1, NodeID="n", Spec=SPEC, RegistryAuth="auth")
@@ -101,7 +101,7 @@ class WorkerHarness:
             status = last()
             return status is not None and status.State is state
 
-        await until(has_state, f"state {state.value}, not {last()}")
+        await step_until(has_state, f"state {state.value}, not {last()}")
         status = last()
         assert status is not None
         return status
@@ -126,7 +126,7 @@ async def test_unassigned_stored_tasks_are_not_reported() -> None:
     await records.put([TaskRecord(stored, stored.Status)], [])
     harness = WorkerHarness(records)
     async with harness.running():
-        await until(lambda: NAME in harness.executor.containers, "the stored task to resume")
+        await step_until(lambda: NAME in harness.executor.containers, "the stored task to resume")
         assert [] == harness.manager.reports
 
         harness.assign(replace(TASK, ID="new"), complete=True)
@@ -205,7 +205,7 @@ async def test_exit_before_first_health_check_is_judged_by_exit_code(
     """A migration that is done must not run again because its image has a health check."""
     harness.executor.probed = True
     harness.assign(TASK)
-    await until(
+    await step_until(
         lambda: NAME in harness.executor.containers and harness.container.started, "the start"
     )
 
@@ -266,7 +266,7 @@ async def test_unhealthy_task_is_reported_and_drained_before_stop(harness: Worke
         asyncio.ensure_future(loop) for loop in harness.networks.session_loops(harness.manager, "s")
     ]
     harness.manager.overlay_updates.put_nowait(OverlayUpdate(is_complete=True, sequence=1))
-    await until(lambda: harness.manager.confirmed == [1])
+    await step_until(lambda: harness.manager.confirmed == [1])
     harness.executor.probed = True
     task = replace(TASK, Networks=[AssignedNetwork(NetworkID="net", Addresses=["10.0.1.2/24"])])
     harness.manager.assignment_messages.put_nowait(
@@ -351,7 +351,7 @@ async def test_unassigned_task_is_stopped_and_removed(harness: WorkerHarness) ->
 
     harness.assign(complete=True)
 
-    await until(lambda: harness.executor.removed == [NAME] and not harness.records.tasks)
+    await step_until(lambda: harness.executor.removed == [NAME] and not harness.records.tasks)
     assert 1 == container.stops
 
 
@@ -363,9 +363,9 @@ async def test_failed_removal_is_retried(harness: WorkerHarness) -> None:
     harness.assign(complete=True)
 
     for _ in range(2):
-        await until(lambda: len(harness.clock._sleepers) == 1)
+        await step_until(lambda: len(harness.clock._sleepers) == 1)
         harness.clock.advance(2)
-    await until(lambda: harness.executor.removed == [NAME])
+    await step_until(lambda: harness.executor.removed == [NAME])
 
 
 async def test_tasks_survive_restart_without_managers() -> None:
@@ -378,9 +378,9 @@ async def test_tasks_survive_restart_without_managers() -> None:
     after.executor.containers = before.executor.containers
 
     async with after.running(session=False):
-        await until(lambda: len(after.worker._runner_tasks) == 1)
+        await step_until(lambda: len(after.worker._runner_tasks) == 1)
         after.container.finish(0)
-        await until(lambda: after.records.tasks["t"].status.State is TaskState.COMPLETE)
+        await step_until(lambda: after.records.tasks["t"].status.State is TaskState.COMPLETE)
 
     assert 1 == after.container.started
 
@@ -390,13 +390,13 @@ async def test_exit_while_daemon_was_down_is_reported() -> None:
     async with before.running():
         before.assign(TASK)
         await before.reported(TaskState.RUNNING)
-        await until(lambda: before.records.tasks["t"].status.State is TaskState.RUNNING)
+        await step_until(lambda: before.records.tasks["t"].status.State is TaskState.RUNNING)
     before.container.finish(137)
     after = WorkerHarness(before.records)
     after.executor.containers = before.executor.containers
 
     async with after.running(session=False):
-        await until(lambda: after.records.tasks["t"].status.State is TaskState.FAILED)
+        await step_until(lambda: after.records.tasks["t"].status.State is TaskState.FAILED)
 
     assert after.records.tasks["t"].status.Err == f"task: non-zero exit (137): {NODE_RESTARTED}"
 
@@ -411,13 +411,13 @@ async def test_task_that_may_exit_fails_if_a_shutdown_stopped_it(
     async with before.running():
         before.assign(replace(TASK, ServiceLabels={"skep.may-exit": "auto"}))
         await before.reported(TaskState.RUNNING)
-        await until(lambda: before.records.tasks["t"].status.State is TaskState.RUNNING)
+        await step_until(lambda: before.records.tasks["t"].status.State is TaskState.RUNNING)
     before.container.finish(0, error)
     after = WorkerHarness(before.records)
     after.executor.containers = before.executor.containers
 
     async with after.running(session=False):
-        await until(lambda: after.records.tasks["t"].status.State > TaskState.RUNNING)
+        await step_until(lambda: after.records.tasks["t"].status.State > TaskState.RUNNING)
 
     assert after.records.tasks["t"].status.State is state
 
@@ -433,7 +433,7 @@ async def test_task_that_may_exit_fails_if_a_user_stopped_it(
 
     harness.container.exit.set_result(ExitStatus(0, was_interrupted=True))
 
-    await until(lambda: harness.records.tasks["t"].status.State > TaskState.RUNNING)
+    await step_until(lambda: harness.records.tasks["t"].status.State > TaskState.RUNNING)
     assert harness.records.tasks["t"].status.State is state
 
 
@@ -441,7 +441,7 @@ async def test_new_task_of_a_rollout_is_starting_until_it_listens(harness: Worke
     ports = [PortConfig(TargetPort=80, Protocol="tcp"), PortConfig(TargetPort=53, Protocol="udp")]
     harness.assign(replace(TASK, ServiceLabels={PORT_TIMEOUT_LABEL: "30s"}, Ports=ports))
     await harness.reported(TaskState.STARTING)
-    await until(lambda: harness.container.awaited_ports == ({80}, 30))
+    await step_until(lambda: harness.container.awaited_ports == ({80}, 30))
 
     harness.container.listens.set()
 
@@ -454,7 +454,7 @@ async def test_http_task_is_starting_until_it_listens_on_its_http_port(
     ports = [PortConfig(TargetPort=9000, Protocol="tcp")]
     harness.assign(replace(TASK, ServiceLabels={"skep.http.port": '"8080"'}, Ports=ports))
     await harness.reported(TaskState.STARTING)
-    await until(lambda: harness.container.awaited_ports == ({8080}, 30))
+    await step_until(lambda: harness.container.awaited_ports == ({8080}, 30))
 
     harness.container.listens.set()
 
@@ -468,7 +468,7 @@ async def test_networks_of_former_tasks_are_forgotten_at_a_restart() -> None:
     await harness.records.put([record], [ClusterNetwork(ID="used"), ClusterNetwork(ID="former")])
 
     async with harness.running(session=False):
-        await until(lambda: NAME in harness.executor.containers)
+        await step_until(lambda: NAME in harness.executor.containers)
 
     assert ["used"] == list(harness.records.networks)
 
@@ -490,7 +490,7 @@ async def test_tasks_of_former_node_id_are_deleted() -> None:
     harness = WorkerHarness(records)
 
     async with harness.running(session=False):
-        await until(lambda: not records.tasks)
+        await step_until(lambda: not records.tasks)
 
     assert [] == harness.executor.pulls
 
@@ -580,7 +580,7 @@ async def test_registry_credentials_are_not_stored(harness: WorkerHarness) -> No
 async def test_statuses_are_batched_while_manager_is_slow(harness: WorkerHarness) -> None:
     harness.manager.may_report.clear()
     harness.assign(*(replace(TASK, ID=str(number)) for number in range(50)))
-    await until(
+    await step_until(
         lambda: (
             len(
                 [
@@ -651,7 +651,7 @@ async def test_task_interrupted_before_being_stored_runs_in_next_session() -> No
             asyncio.ensure_future(loop)
             for loop in harness.worker.session_loops(harness.manager, "s1")
         ]
-        await until(lambda: "t" in harness.worker._runners)
+        await step_until(lambda: "t" in harness.worker._runners)
         for loop in loops:
             loop.cancel()
         await asyncio.wait(loops)
@@ -684,7 +684,7 @@ async def test_full_disk_rejects_new_task_and_pauses_node() -> None:
             in (await harness.reported(TaskState.REJECTED, "new")).Err
         )
         await harness.reported(TaskState.SHUTDOWN)
-        await until(lambda: harness.manager.pauses == ["s"])
+        await step_until(lambda: harness.manager.pauses == ["s"])
         assert "this node takes no new tasks: no space left" in harness.worker.error_message
 
 
@@ -698,12 +698,12 @@ async def test_recovered_disk_restarts_session() -> None:
             for loop in harness.worker.session_loops(harness.manager, "s")
         ]
         harness.assign(TASK)
-        await until(lambda: harness.manager.pauses == ["s"])
+        await step_until(lambda: harness.manager.pauses == ["s"])
 
         harness.records.error = None
         harness.clock.advance(10)
 
-        await until(lambda: any(loop.done() for loop in loops))
+        await step_until(lambda: any(loop.done() for loop in loops))
         assert "" == harness.worker.error_message
         for loop in loops:
             loop.cancel()

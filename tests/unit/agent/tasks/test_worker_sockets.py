@@ -8,7 +8,7 @@ from agent.core.task_files import TaskFileMount
 from skep.api.access.principal import Principal, PrincipalKind
 from skep.api.labels.table.privileges import HOST_PRIVILEGED, SOCKET_ROLE
 from skep.api.types.tasks import TaskState
-from tests.support.waiting import until
+from tests.support.waiting import step_until
 from tests.unit.agent.tasks.test_worker import NAME, TASK, WorkerHarness
 
 WITH_SOCKET = replace(TASK, ServiceLabels={SOCKET_ROLE.name: "viewer"}, Owner="shop")
@@ -39,7 +39,7 @@ async def test_restarted_worker_serves_the_socket_again_without_a_manager() -> N
     restarted.executor.containers = harness.executor.containers
 
     async with restarted.running(session=False):
-        await until(lambda: restarted.executor.remounted == [NAME], "the socket to be mounted")
+        await step_until(lambda: restarted.executor.remounted == [NAME], "the socket to be mounted")
 
         assert restarted.sockets.principals == {"t": PRINCIPAL}
 

@@ -24,6 +24,7 @@ from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.types.containers import ContainerCreateRequest, HostConfig
 from tests.fakes import node
 from tests.fakes.node_api import STACK_LABEL, NodeApi
+from tests.support.waiting import run_ready_tasks
 
 SOCKET = "/var/run/docker.sock"
 PATHS = ["/", "/etc", SOCKET, "/srv/web", "/srv/web/link", "/srv/web/../../etc", "/etc/ssl/certs"]
@@ -198,7 +199,7 @@ class World:
         for record in self.api.env.store.all():
             if record.name not in CONTAINERS:
                 await self.api.call("root", f"DELETE /containers/{record.id}?force=1&v=1")
-        await node.settled()
+        await run_ready_tasks()
         for kind in ("volumes", "networks"):
             await self.api.request("root", f"DELETE /{kind}/new")
 

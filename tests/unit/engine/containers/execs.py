@@ -9,6 +9,7 @@ from engine.containers.exec_start import exec_start
 from skep.api.types.exec import ExecCreateRequest, ExecInspectResponse, ExecStartRequest
 from tests.fakes.client import FakeClient
 from tests.fakes.container_io import ContainerHarness
+from tests.support.waiting import run_ready_tasks
 
 LIST = ExecCreateRequest(Cmd=["ls", "-l"], AttachStdout=True, AttachStderr=True)
 SHELL = ExecCreateRequest(Cmd=["sh"], AttachStdin=True, AttachStdout=True, Tty=True)
@@ -22,14 +23,8 @@ async def start_attached(
     session = await exec_start(harness.env, exec_id, ExecStartRequest(Tty=tty))
     assert session is not None
     serving = asyncio.ensure_future(session.serve(client))
-    await settle()
+    await run_ready_tasks()
     return serving
-
-
-async def settle() -> None:
-    """Let all ready tasks on the event loop run."""
-    for _ in range(20):
-        await asyncio.sleep(0)
 
 
 async def inspect(harness: ContainerHarness, exec_id: str) -> ExecInspectResponse:

@@ -8,7 +8,8 @@ from engine.containers.exec_create import exec_create
 from engine.containers.exec_start import exec_start
 from skep.api.errors import NoSuchExec
 from tests.fakes.container_io import CONTAINER_ID, ContainerHarness
-from tests.unit.engine.containers.execs import DETACHED, LIST, inspect, settle
+from tests.support.waiting import run_ready_tasks
+from tests.unit.engine.containers.execs import DETACHED, LIST, inspect
 
 
 async def test_finished_exec_expires_after_five_minutes(harness: ContainerHarness) -> None:
@@ -16,10 +17,10 @@ async def test_finished_exec_expires_after_five_minutes(harness: ContainerHarnes
     exec_id = await exec_create(harness.env, "web", LIST)
     await exec_start(harness.env, exec_id, DETACHED)
     harness.monitor.exit(harness.monitor.execs[0].directory)
-    await settle()
+    await run_ready_tasks()
 
     harness.clock.advance(301)
-    await settle()
+    await run_ready_tasks()
 
     with pytest.raises(NoSuchExec):
         await inspect(harness, exec_id)
@@ -33,7 +34,7 @@ async def test_removing_a_container_removes_its_execs(harness: ContainerHarness)
     harness.store.hide(CONTAINER_ID)
     harness.live.forget(CONTAINER_ID)
     harness.monitor.exit(harness.monitor.execs[0].directory, 137)
-    await settle()
+    await run_ready_tasks()
 
     with pytest.raises(NoSuchExec):
         await inspect(harness, exec_id)

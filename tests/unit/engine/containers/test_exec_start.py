@@ -16,12 +16,12 @@ from skep.api.types.exec import ExecCreateRequest, ExecStartRequest
 from tests.fakes.client import FakeClient
 from tests.fakes.container_io import ContainerHarness
 from tests.support.frame_decoder import FrameDecoder
+from tests.support.waiting import run_ready_tasks
 from tests.unit.engine.containers.execs import (
     DETACHED,
     LIST,
     SHELL,
     inspect,
-    settle,
     start_attached,
 )
 
@@ -125,7 +125,7 @@ async def test_disconnect_during_the_start_closes_the_stream(harness: ContainerH
 
     serving.cancel()
     await asyncio.gather(serving, return_exceptions=True)
-    await settle()
+    await run_ready_tasks()
 
     assert (await inspect(harness, exec_id)).Running
     assert harness.monitor.streams[harness.monitor.execs[0].directory][0].is_closed

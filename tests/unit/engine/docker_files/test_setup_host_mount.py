@@ -11,7 +11,7 @@ from skep.api.errors import Conflict
 
 @pytest.fixture(autouse=True)
 def _private_paths(tmp_path, monkeypatch):
-    monkeypatch.setattr(setup, "_TARGET", tmp_path / "docker/containers")
+    monkeypatch.setattr(setup, "_DOCKER_LOGS", tmp_path / "docker/containers")
     monkeypatch.setattr(setup, "_DOCKER_PID_FILE", tmp_path / "docker.pid")
 
 

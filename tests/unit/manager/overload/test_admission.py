@@ -11,7 +11,7 @@ from manager.overload.admission import AdmissionQueue, QueueLimits
 from skep.api.errors import Overloaded
 from skep.process.time_slice import TimeSlice
 from tests.fakes.clock import FakeClock
-from tests.support.waiting import until
+from tests.support.waiting import step_until
 
 
 def _queue(max_active: int = 1, max_waiting: int = 10, max_wait_s: float = 60) -> AdmissionQueue:
@@ -28,7 +28,7 @@ async def test_caller_past_the_limit_is_refused_and_the_others_are_served_in_ord
     queue, served = _queue(max_waiting=3), []
     async with queue:
         callers = [asyncio.create_task(_pass(queue, served, number)) for number in range(3)]
-        await until(lambda: queue.waiting_count == 3)
+        await step_until(lambda: queue.waiting_count == 3)
         with pytest.raises(Overloaded, match=r"too many requests\): try again in 1 s"):
             await _pass(queue, served, "late")
 
@@ -52,7 +52,7 @@ async def test_cancelled_caller_frees_its_place(iterations: int) -> None:
     queue, served = _queue(), []
     async with queue:
         caller = asyncio.create_task(_pass(queue, served, "cancelled"))
-        await until(lambda: queue.waiting_count == 1)
+        await step_until(lambda: queue.waiting_count == 1)
     for _ in range(iterations - 1):
         await asyncio.sleep(0)
     caller.cancel()

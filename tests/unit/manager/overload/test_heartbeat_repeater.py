@@ -12,7 +12,7 @@ from manager.overload.heartbeat_repeater import MAX_STALL_S, HeartbeatRepeater
 from manager.raft.core.messages import Message, MessageKind
 from skep.process.tasks import cancel
 from tests.fakes.clock import FakeClock
-from tests.support.waiting import until
+from tests.support.waiting import step_until
 
 HEARTBEAT = Message(kind=MessageKind.HEARTBEAT, sender=1, to=2, term=7)
 REPLY = Message(kind=MessageKind.HEARTBEAT_REPLY, sender=2, to=1, term=7)
@@ -70,7 +70,7 @@ async def test_heartbeat_is_repeated_while_the_event_loop_is_blocked() -> None:
     running = asyncio.create_task(repeater.run(None))
     repeater.set_addresses({2: "10.0.0.2:2377"})
     repeater.send(HEARTBEAT)
-    await until(lambda: main.loop_count == 1)
+    await step_until(lambda: main.loop_count == 1)
 
     clock.advance(1)
     copies = [spare.sent.get(timeout=60) for _ in range(2)]

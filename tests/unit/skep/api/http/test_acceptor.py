@@ -5,7 +5,7 @@ import socket
 from contextlib import ExitStack
 
 from skep.api.http.acceptor import Acceptor
-from tests.support.waiting import until
+from tests.support.waiting import step_until
 
 
 async def test_burst_is_accepted_in_one_iteration() -> None:
@@ -20,7 +20,7 @@ async def test_burst_is_accepted_in_one_iteration() -> None:
     with ExitStack() as clients:
         for _ in range(20):
             clients.enter_context(socket.create_connection(listening.getsockname()))
-        await until(lambda: bool(served))
+        await step_until(lambda: bool(served))
 
         await acceptor.close()
 

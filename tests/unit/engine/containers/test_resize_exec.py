@@ -12,7 +12,8 @@ from engine.containers.resize import exec_resize
 from skep.api.errors import Conflict
 from tests.fakes.client import FakeClient
 from tests.fakes.container_io import ContainerHarness
-from tests.unit.engine.containers.execs import DETACHED, SHELL, settle, start_attached
+from tests.support.waiting import run_ready_tasks
+from tests.unit.engine.containers.execs import DETACHED, SHELL, start_attached
 
 
 async def test_resize_waits_for_the_exec_to_start(harness: ContainerHarness) -> None:
@@ -32,7 +33,7 @@ async def test_resizing_a_finished_exec_is_a_conflict(harness: ContainerHarness)
     exec_id = await exec_create(harness.env, "web", SHELL)
     await exec_start(harness.env, exec_id, DETACHED)
     harness.monitor.exit(harness.monitor.execs[0].directory)
-    await settle()
+    await run_ready_tasks()
 
     with pytest.raises(Conflict, match="cannot resize a stopped exec"):
         await exec_resize(harness.env, exec_id, 1, 1)
