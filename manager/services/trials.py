@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from manager.access.admission.core.hidden_values import restore_values
 from manager.access.admission.core.services import only_scales_or_restarts
-from manager.autoscale.core.count import keep_count
+from manager.orchestrator.core.spec_versions import keep_count
 from manager.routing.env import ClusterEnv
 from manager.services.references import resolve_networks
 from manager.state.core.query import View

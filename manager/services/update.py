@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from manager.allocator.core.port_addresses import list_address_warnings, list_ingress_warnings
 from manager.allocator.core.vips import is_on_ingress
-from manager.autoscale.core.count import is_count_change, keep_count, resolve_count, without_count
+from manager.autoscale.core.count import is_count_change, resolve_count, without_count
 from manager.gateway.core.admission import admit_route_change
 from manager.gateway.core.certificate_admission import check_certificate
 from manager.gateway.core.warnings import (
@@ -23,7 +23,12 @@ from manager.orchestrator.core.blocked_update import explain_blocked_update
 from manager.orchestrator.core.cron_schedule import run_if_forced
 from manager.orchestrator.core.dependencies import check_cycles
 from manager.orchestrator.core.kept_secrets import describe_kept_secrets, find_rollback_spec
-from manager.orchestrator.core.spec_versions import _next_job_run, next_spec_version, with_new_spec
+from manager.orchestrator.core.spec_versions import (
+    _next_job_run,
+    keep_count,
+    next_spec_version,
+    with_new_spec,
+)
 from manager.orchestrator.core.update_order import keep_unset_order
 from manager.rollouts.core.admission import admit_rollout
 from manager.rollouts.core.changes import abort, record_service_change

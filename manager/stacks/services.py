@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from manager.autoscale.core.count import is_scaled_automatically, keep_count
 from manager.orchestrator.claims.core.writers import check_writers
 from manager.orchestrator.core.dependencies import meets_condition
-from manager.orchestrator.core.spec_versions import with_new_spec
+from manager.orchestrator.core.spec_versions import keep_count, with_new_spec
 from manager.orchestrator.core.update_order import keep_unset_order
 from manager.orchestrator.core.updater import is_updating
 from manager.rollouts.core.changes import store_rollout, supersede_rollout
@@ -33,6 +32,7 @@ from manager.upgrades.core.features import FeatureUnavailable, WriteRequest, fin
 from skep.api.cluster_errors import ReferencesMissing
 from skep.api.errors import Conflict
 from skep.api.ids import new_object_id
+from skep.api.labels.autoscale import is_scaled_automatically
 from skep.api.labels.check import normalize_labels
 from skep.api.labels.table.services import SCHEDULE, Condition
 from skep.api.types.services import ServiceSpec

@@ -1,6 +1,6 @@
 """The decisions of autoscaling, without I/O.
 
-    policy.py ── labels ──┐
+    the labels' policy ───┐
     resources.py ─────────┤ one Reading        autoscaler.py              count.py
     request_rates.py ─────┼ for each metric ─► tolerance, windows, ─────► stores the count,
     a Prometheus query ───┘                    limits and fallback        and keeps it in updates

@@ -11,6 +11,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from manager.orchestrator.core.replicated import get_replicas
+from manager.orchestrator.core.spec_versions import keep_count, with_count
 from manager.state.core.additions import FIELDS
 from manager.state.core.query import View
 from manager.state.objects.service import Service
@@ -18,32 +19,14 @@ from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.autoscale import get_policy
 from skep.api.labels.table.autoscale import AUTOSCALE_MAX, AUTOSCALE_MIN, AUTOSCALE_PAUSED
 from skep.api.types.autoscale import ScalingDecision
-from skep.api.types.services import ReplicatedService, ServiceMode, ServiceSpec
+from skep.api.types.services import ServiceSpec
 
 MAX_DECISIONS: Final = 10
 
 
-def is_scaled_automatically(spec: ServiceSpec) -> bool:
-    """Return whether a service has an autoscaling policy that is not paused."""
-    policy = get_policy(spec)
-    return policy is not None and not policy.is_paused
-
-
-def keep_count(service: Service | None, spec: ServiceSpec) -> ServiceSpec:
-    """Return an autoscaled spec with the service's count, within bounds; other specs unchanged.
-
-    A new service (None) starts with the count of its spec.
-    """
-    policy = get_policy(spec)
-    if policy is None:
-        return spec
-    replicas = get_replicas(spec if service is None else service.spec)
-    return _with_count(spec, replicas if policy.is_paused else policy.clamp(replicas))
-
-
 def without_count(spec: ServiceSpec) -> ServiceSpec:
     """Return a spec in a form that compares equal before and after the autoscaler changed it."""
-    return spec if get_policy(spec) is None else _with_count(spec, 0)
+    return spec if get_policy(spec) is None else with_count(spec, 0)
 
 
 def is_count_change(old: ServiceSpec, new: ServiceSpec) -> bool:
@@ -60,7 +43,7 @@ def with_decision(service: Service, decision: ScalingDecision) -> Service:
     """Return the service with a new count. Its revision and its update are not affected."""
     return replace(
         service,
-        spec=_with_count(service.spec, decision.To),
+        spec=with_count(service.spec, decision.To),
         scaling_decisions=[*service.scaling_decisions, decision][-MAX_DECISIONS:],
     )
 
@@ -114,7 +97,3 @@ def _is_edited_copy(sent: ServiceSpec) -> bool:
     has a runtime, which a stack file cannot set.
     """
     return bool(sent.TaskTemplate.Runtime)
-
-
-def _with_count(spec: ServiceSpec, replicas: int) -> ServiceSpec:
-    return replace(spec, Mode=ServiceMode(Replicated=ReplicatedService(Replicas=replicas)))

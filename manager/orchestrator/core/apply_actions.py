@@ -10,7 +10,6 @@ from typing import assert_never
 from msgspec.structs import replace
 
 from manager.allocator.core.tasks import allocate_task
-from manager.autoscale.core.count import keep_count
 from manager.orchestrator.claims.core.binding import adopt_slot
 from manager.orchestrator.core.actions import (
     Action,
@@ -28,6 +27,7 @@ from manager.orchestrator.core.actions import (
 from manager.orchestrator.core.kept_secrets import find_rollback_spec
 from manager.orchestrator.core.releases import with_started_release
 from manager.orchestrator.core.reload_progress import request_reload
+from manager.orchestrator.core.spec_versions import keep_count
 from manager.orchestrator.core.task_version import with_wire_version
 from manager.state.core.transaction import Transaction
 from manager.state.objects.task import Task

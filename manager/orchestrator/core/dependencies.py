@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from manager.autoscale.core.count import is_scaled_automatically
 from manager.orchestrator.core.anchors import describe_awaited_node
 from manager.orchestrator.core.completion import has_completed
 from manager.orchestrator.core.releases import has_started
@@ -15,6 +14,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.stacks import list_services
 from manager.state.queries.targets import is_target
+from skep.api.labels.autoscale import is_scaled_automatically
 from skep.api.labels.table.services import (
     DEPENDS_ON,
     MAX_DEPENDENCIES_LENGTH,

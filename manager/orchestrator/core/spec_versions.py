@@ -1,12 +1,16 @@
-"""Give a service a new spec, and keep the current one for a rollback."""
+"""Give a service a new spec: keep the current one for a rollback, and its autoscaled count."""
 
 from __future__ import annotations
 
 from msgspec.structs import replace
 
+from manager.orchestrator.core.replicated import get_replicas
 from manager.state.objects.service import JobRun, Service
+from skep.api.labels.autoscale import get_policy
 from skep.api.labels.table.services import SCHEDULE
 from skep.api.types.services import (
+    ReplicatedService,
+    ServiceMode,
     ServiceSpec,
 )
 
@@ -38,3 +42,20 @@ def _next_job_run(job: JobRun | None, spec: ServiceSpec, now_ns: int) -> JobRun 
     if job is None or SCHEDULE.is_set(spec.Labels):
         return job
     return JobRun(iteration=job.iteration + 1, started_ns=now_ns)
+
+
+def keep_count(service: Service | None, spec: ServiceSpec) -> ServiceSpec:
+    """Return an autoscaled spec with the service's count, within bounds; other specs unchanged.
+
+    A new service (None) starts with the count of its spec.
+    """
+    policy = get_policy(spec)
+    if policy is None:
+        return spec
+    replicas = get_replicas(spec if service is None else service.spec)
+    return with_count(spec, replicas if policy.is_paused else policy.clamp(replicas))
+
+
+def with_count(spec: ServiceSpec, replicas: int) -> ServiceSpec:
+    """Return the spec of a replicated service with this number of replicas."""
+    return replace(spec, Mode=ServiceMode(Replicated=ReplicatedService(Replicas=replicas)))

@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from manager.allocator.core.vips import get_network_attachments
-from manager.autoscale.core.count import is_scaled_automatically
 from manager.orchestrator.core.replicated import get_replicas
 from manager.state.core.node_local import NODE_LOCAL_NETWORKS
 from manager.state.core.transaction import Transaction
@@ -17,6 +16,7 @@ from manager.state.objects.service import Service
 from manager.state.queries.revisions import revisions_of
 from manager.state.queries.rollouts import find_started_rollout, stable_service
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.autoscale import is_scaled_automatically
 from skep.api.labels.tasks import has_same_template
 from skep.api.types.cluster_networks import EndpointSpec, PublishMode, ResolutionMode
 from skep.api.types.services import ServiceSpec

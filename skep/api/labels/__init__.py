@@ -6,6 +6,6 @@ row.py        the type of a row; value_types.py has the types of its values
 check.py      validation: mistyped labels, invalid values, and labels without effect
 tasks.py      the labels whose change replaces a service's tasks
 
-The other modules combine the labels of a feature that both managers and nodes read.
+The other modules combine the labels of a feature that several layers or processes read.
 The `skep` command imports the table, so it must stay light.
 """

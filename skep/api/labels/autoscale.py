@@ -102,3 +102,9 @@ def _check_counts(policy: AutoscalePolicy) -> None:
             "CPU and memory cannot wake a service that has no tasks: "
             f"write 1, or add {AUTOSCALE_REQUESTS} or {AUTOSCALE_QUERY}"
         )
+
+
+def is_scaled_automatically(spec: ServiceSpec) -> bool:
+    """Return whether a service has an autoscaling policy that is not paused."""
+    policy = get_policy(spec)
+    return policy is not None and not policy.is_paused

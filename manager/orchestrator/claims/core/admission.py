@@ -5,9 +5,8 @@ from __future__ import annotations
 from functools import partial
 
 from manager.orchestrator.claims.core.labels import list_slot_volumes
-from manager.rollouts.core.policy import parse_rollout_policy
 from skep.api.labels.table.autoscale import AUTOSCALING
-from skep.api.labels.table.rollouts import Strategy
+from skep.api.labels.table.rollouts import ROLLOUT_STRATEGY, Strategy
 from skep.api.labels.table.services import STATEFUL
 from skep.api.types.services import ServiceSpec, UpdateOrder
 
@@ -25,7 +24,7 @@ def check_stateful_service(spec: ServiceSpec) -> None:
 def _find_update_fault(spec: ServiceSpec) -> str:
     if spec.Mode.Replicated is None:
         return "only a replicated service has slots that can be bound to nodes"
-    strategy = parse_rollout_policy(spec).strategy
+    strategy = ROLLOUT_STRATEGY.parse(spec.Labels)
     if strategy is not Strategy.ROLLING:
         return f"a {strategy} rollout {_TWO_WRITERS}; use rolling updates"
     for noun, config in (("update", spec.UpdateConfig), ("rollback", spec.RollbackConfig)):

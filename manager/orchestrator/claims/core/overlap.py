@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from manager.autoscale.core.count import is_scaled_automatically
 from manager.orchestrator.claims.core.homes import (
     State,
     VolumeUser,
@@ -22,10 +21,10 @@ from manager.orchestrator.core.update_order import (
     has_several_replicas,
     overlaps_by_default,
 )
-from manager.rollouts.core.policy import parse_rollout_policy
 from manager.state.objects.service import Service
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.labels.table.rollouts import Strategy
+from skep.api.labels.autoscale import is_scaled_automatically
+from skep.api.labels.table.rollouts import ROLLOUT_STRATEGY, Strategy
 from skep.api.types.services import ServiceSpec, UpdateConfig, UpdateOrder
 
 
@@ -66,7 +65,8 @@ def check_overlap(state: State, service: Service, user: VolumeUser | None = None
     spec = service.spec
     if not may_have_claims(state, service) or is_stateful(spec):
         return []
-    user, strategy = user or get_service_user(state, service), parse_rollout_policy(spec).strategy
+    user = user or get_service_user(state, service)
+    strategy = ROLLOUT_STRATEGY.parse(spec.Labels)
     if user is None or (strategy is Strategy.ROLLING and not _asks_for_start_first(spec)):
         return []
     if not (source := _find_exclusive(state, service, user)):

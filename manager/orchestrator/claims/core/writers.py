@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from manager.autoscale.core.count import is_scaled_automatically
 from manager.orchestrator.claims.core.homes import State, get_service_user
 from manager.orchestrator.claims.core.mounts import DataKind, describe_data
 from manager.orchestrator.claims.core.overlap import find_exclusive_source
@@ -11,6 +10,7 @@ from manager.orchestrator.core.update_order import has_several_replicas
 from manager.state.objects.service import Service
 from manager.state.queries.stacks import list_revisions
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.autoscale import is_scaled_automatically
 from skep.api.labels.table.services import VOLUME_USE
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.services import ServiceSpec
