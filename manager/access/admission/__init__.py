@@ -10,7 +10,7 @@
     core/names.py          ... their DNS names on shared networks, and the names of their volumes
     core/placeholders.py   ... the values that a template can yield
     core/hidden_values.py  ... the values that an operator sends back as `(hidden)`
-    core/contents.py       the rule for secrets and configs
+    core/secrets_and_configs.py the rule for secrets and configs
     core/networks.py       the rule for networks
     core/limits.py         a scope's host names, ports and Vault paths
     core/quota.py          a scope's use of its quota

@@ -7,10 +7,10 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from manager.access.admission.core.contents import admit_content
 from manager.access.admission.core.networks import admit_cluster, admit_network
 from manager.access.admission.core.quota import check_quotas
 from manager.access.admission.core.review import Review
+from manager.access.admission.core.secrets_and_configs import admit_content
 from manager.access.admission.core.services import admit_one_off, admit_service, choose_confinement
 from manager.orchestrator.claims.core.homes import list_claim_services
 from manager.scheduler.core.scopes import may_run_on

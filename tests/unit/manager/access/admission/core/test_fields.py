@@ -3,9 +3,9 @@
 import pytest
 from msgspec.structs import fields
 
-from manager.access.admission.core.contents import CONTENT_RULES
 from manager.access.admission.core.fields import RULES, list_service_requirements
 from manager.access.admission.core.networks import NETWORK_SPEC_RULES
+from manager.access.admission.core.secrets_and_configs import CONTENT_RULES
 from manager.state.core.service_spec import with_defaults
 from skep.api.access.rights import Requirement
 from skep.api.labels.check import LABELS
