@@ -24,8 +24,8 @@ from manager.outbound.metrics_provider import MetricsProvider
 from manager.rollouts.analysis.check_loop import AnalysisLoop
 from manager.rollouts.analysis.connection_loop import ConnectionAnalysisLoop
 from manager.rollouts.analysis.request_loop import RequestAnalysisLoop
+from manager.rollouts.collector import RolloutMonitor
 from manager.rollouts.loop import RolloutLoop
-from manager.rollouts.metrics_store import RolloutMonitor
 from manager.rollouts.notifications.loop import NotificationLoop
 from manager.rollouts.result_loop import RolloutResultLoop
 from manager.rollouts.series.loop import SeriesLoop

@@ -35,7 +35,7 @@ from manager.raft.members import RaftMembers
 from manager.reporting.stats_store import StatsStore
 from manager.rollouts.analysis.core.reports import GatewayReports
 from manager.rollouts.analysis.core.results import CheckResultCache
-from manager.rollouts.metrics_store import RolloutMonitor
+from manager.rollouts.collector import RolloutMonitor
 from manager.runs.loop import OneOffLoop
 from manager.secrets.sources import (
     SourceClient,

@@ -13,8 +13,8 @@ from manager.monitoring.health_metrics import (
 )
 from manager.orchestrator.core.updater import is_updating
 from manager.reporting.metrics import Gauge
+from manager.rollouts.collector import RolloutMonitor
 from manager.rollouts.metrics import build_rollout_gauges
-from manager.rollouts.metrics_store import RolloutMonitor
 from manager.routing.env import ManagerEnv
 from manager.secrets.metrics import build_secret_gauges
 from manager.services.render import compute_service_status

@@ -2,7 +2,7 @@
 
     loop.py           advances the steps, by the state machine of core/
     analysis/         decides from requests, connections and checks whether the canary is good
-    metrics_store.py  holds the leader's metrics; result_loop.py stores the final ones
+    collector.py      holds the leader's metrics; result_loop.py stores the final ones
     series/           records the traffic over time, for graphs
     notifications/    calls webhooks
     operations.py     inspects, promotes, pauses and aborts

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from manager.rollouts.metrics_store import RolloutMonitor
+from manager.rollouts.collector import RolloutMonitor
 from manager.trust.admission import TrustEnv
 
 

@@ -13,7 +13,7 @@ from typing import Final
 
 from manager.reporting.metrics import Gauge
 from manager.rollouts.analysis.core.results import CheckState
-from manager.rollouts.metrics_store import RolloutMetrics, RolloutMonitor, get_rollout_metrics
+from manager.rollouts.collector import RolloutMetrics, RolloutMonitor, get_rollout_metrics
 from manager.state.core.query import View
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.queries.rollout_reasons import is_halted

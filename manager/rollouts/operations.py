@@ -9,6 +9,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from manager.rollouts.analysis.core.smoke import check_smoke_test_passed
+from manager.rollouts.collector import get_rollout_metrics
 from manager.rollouts.core.changes import (
     split_canary_and_stable,
     store_rollout,
@@ -17,7 +18,6 @@ from manager.rollouts.core.history import get_strategy_name
 from manager.rollouts.core.machine import RolloutCommand, apply_command
 from manager.rollouts.core.state_id import STATE_ID_SCHEMA, compute_state_id, is_failing
 from manager.rollouts.env import RolloutsEnv
-from manager.rollouts.metrics_store import get_rollout_metrics
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import Rollout, RolloutState

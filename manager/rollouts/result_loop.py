@@ -7,8 +7,8 @@ from functools import partial
 import structlog
 
 from manager.loops.controller import NEVER, run_controller
+from manager.rollouts.collector import RolloutMonitor
 from manager.rollouts.core.history import store_metrics
-from manager.rollouts.metrics_store import RolloutMonitor
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View
 from manager.state.core.tables import ROLLOUTS

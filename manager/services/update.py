@@ -30,10 +30,10 @@ from manager.orchestrator.core.spec_versions import (
     with_new_spec,
 )
 from manager.orchestrator.core.update_order import keep_unset_order
+from manager.rollouts.collector import RolloutMonitor
 from manager.rollouts.core.admission import admit_rollout
 from manager.rollouts.core.changes import abort, record_service_change
 from manager.rollouts.env import RolloutsEnv
-from manager.rollouts.metrics_store import RolloutMonitor
 from manager.routing.env import ClusterEnv
 from manager.secrets.expiry.core.expiry import describe_expired_references
 from manager.services.core.services import check_service_spec

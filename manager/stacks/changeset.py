@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
-from manager.rollouts.metrics_store import RolloutMonitor
+from manager.rollouts.collector import RolloutMonitor
 from manager.state.core.transaction import Transaction
 from manager.state.objects.claim import Claim
 from manager.state.objects.stack import DeployStep, StackRevision, StackSnapshot, WatchedService

@@ -13,8 +13,8 @@ from msgspec.structs import replace
 
 from manager.access.admission.core.references import check_new_contents
 from manager.access.core.redaction import hide_service_names
+from manager.rollouts.collector import RolloutMonitor
 from manager.rollouts.env import RolloutsEnv
-from manager.rollouts.metrics_store import RolloutMonitor
 from manager.secrets.complete_spec import complete_spec, move_options_to_labels
 from manager.secrets.sources import find_source
 from manager.stacks.apply import apply_spec

@@ -27,8 +27,8 @@ from manager.rollouts.analysis.connection_loop import ConnectionAnalysisLoop
 from manager.rollouts.analysis.core.reports import GatewayReports
 from manager.rollouts.analysis.core.results import CheckResultCache
 from manager.rollouts.analysis.request_loop import RequestAnalysisLoop
+from manager.rollouts.collector import RolloutMonitor
 from manager.rollouts.loop import RolloutLoop
-from manager.rollouts.metrics_store import RolloutMonitor
 from manager.rollouts.notifications.loop import NotificationLoop
 from manager.rollouts.result_loop import RolloutResultLoop
 from manager.scheduler.loop import ScheduleLoop

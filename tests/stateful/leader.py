@@ -15,7 +15,7 @@ from manager.dispatcher.overlays import OverlayLoop
 from manager.leader.service_loops import create_service_loops
 from manager.rollouts.analysis.core.reports import GatewayReports
 from manager.rollouts.analysis.core.results import CheckResultCache
-from manager.rollouts.metrics_store import RolloutMonitor
+from manager.rollouts.collector import RolloutMonitor
 from manager.runs.loop import OneOffLoop
 from manager.secrets.sources import SourceLoopEnv, create_source_loops
 from manager.state.replicated_store import ReplicatedStore

@@ -9,8 +9,8 @@ from typing import Final
 
 from manager.loops.controller import NEVER, run_controller
 from manager.rollouts.analysis.core.request_counts import RolloutRequestCounts
+from manager.rollouts.collector import RolloutMonitor
 from manager.rollouts.core.changes import split_canary_and_stable
-from manager.rollouts.metrics_store import RolloutMonitor
 from manager.rollouts.series.core.intervals import Traffic
 from manager.rollouts.series.core.recorder import (
     REQUESTS,
