@@ -15,7 +15,7 @@ from manager.dispatcher.rpc import DispatcherService
 from manager.identity.rpc import IdentityService
 from manager.leader.services import CurrentLeaderServices
 from manager.logs.rpc import LogsService
-from manager.raft.node import Consensus
+from manager.raft.node import RaftNode
 from manager.raft.rpc import RaftService
 from manager.relay.cut_off import get_node_name
 from manager.relay.rpc import RelayService
@@ -34,7 +34,7 @@ from skep.process.clock import Clock
 def create_grpc_services(
     env: CaEnv,
     store: ReplicatedStore,
-    consensus: Consensus,
+    consensus: RaftNode,
     status: RaftStatusView,
     leader: CurrentLeaderServices,
     tls: TlsState,
@@ -59,7 +59,7 @@ def create_grpc_services(
         "skep.v1.Overlay": OverlayRpcService(
             leader.create_getter(lambda term: term.overlays),
             leader.create_getter(lambda term: term.network_keys),
-            leader.create_getter(lambda term: term.monitor.reports),
+            leader.create_getter(lambda term: term.collector.reports),
             store,
             clock,
         ),

@@ -28,7 +28,7 @@ from manager.monitoring.prometheus import PrometheusMetrics
 from manager.outbound.http_metrics_provider import HttpMetricsProvider
 from manager.overload.heartbeat_repeater import HeartbeatRepeater
 from manager.overload.monitor import LoadMonitor
-from manager.raft.node import Consensus
+from manager.raft.node import RaftNode
 from manager.raft.storage.keys import Keys
 from manager.raft.transport.grpc_transport import GrpcRaftTransport
 from manager.relay.cut_off import CutOffExplainer
@@ -169,7 +169,7 @@ def _wire(
     create_transport = partial(
         GrpcRaftTransport, raft_log.stored.raft_id, options.advertise, open_channel
     )
-    consensus: Consensus = Consensus(
+    consensus: RaftNode = RaftNode(
         local_member=raft_log.local_member,
         log=storage,
         stored=raft_log.stored,
@@ -221,7 +221,7 @@ def _wire(
         id_tokens=create_verifier(clock),
         open_image_verifier=image_verifier.open,
         health=leader.create_getter(lambda term: term.sessions.health),
-        rollout_monitor=leader.create_getter(lambda term: term.monitor),
+        rollout_collector=leader.create_getter(lambda term: term.collector),
         stats=leader.create_getter(lambda term: term.stats),
         access_feed=leader.create_getter(lambda term: term.access_feed),
         secret_clients=leader.create_getter(lambda term: term.secret_clients),

@@ -25,7 +25,7 @@ async def get_gateway(env: Env, manager: Manager) -> JsonResponse:
 
     The status that each node reports is available only on the leader.
     """
-    monitor = env.rollout_monitor()
-    node_reports = None if monitor is None else dict(monitor.reports.latest)
+    collector = env.rollout_collector()
+    node_reports = None if collector is None else dict(collector.reports.latest)
     view, now_ns = env.store.view(), manager.clock.now_ns()
     return JsonResponse(await asyncio.to_thread(build_gateway_status, view, node_reports, now_ns))

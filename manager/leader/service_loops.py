@@ -24,7 +24,7 @@ from manager.outbound.metrics_provider import MetricsProvider
 from manager.rollouts.analysis.check_loop import AnalysisLoop
 from manager.rollouts.analysis.connection_loop import ConnectionAnalysisLoop
 from manager.rollouts.analysis.request_loop import RequestAnalysisLoop
-from manager.rollouts.collector import RolloutMonitor
+from manager.rollouts.collector import RolloutCollector
 from manager.rollouts.loop import RolloutLoop
 from manager.rollouts.notifications.loop import NotificationLoop
 from manager.rollouts.result_loop import RolloutResultLoop
@@ -54,7 +54,7 @@ def create_service_loops(
     clock: Clock,
     now_ns: Callable[[], int],
     metrics_provider: MetricsProvider,
-    monitor: RolloutMonitor,
+    collector: RolloutCollector,
     open_stream: OpenStream,
     health: HealthReports,
 ) -> Mapping[str, Loop]:
@@ -68,7 +68,11 @@ def create_service_loops(
     def retain_versions(table: Table[T]) -> Loop:
         return on_demand(table, RetentionLoop(store, clock, table).run, is_older_version)
 
-    reports, connections, results = monitor.reports, monitor.connections, monitor.check_results
+    reports, connections, results = (
+        collector.reports,
+        collector.connections,
+        collector.check_results,
+    )
     tracker = CutOffTracker()
     return {
         "cut-off nodes": partial(track_cut_off_nodes, store, clock, health, tracker),
@@ -95,17 +99,17 @@ def create_service_loops(
         "credentials": on_demand(CREDENTIALS, partial(remove_expired_credentials, store, clock)),
         "requests": RequestAnalysisLoop(store, clock, reports).run,
         "connections": ConnectionAnalysisLoop(store, clock, now_ns, connections, results).run,
-        "results": RolloutResultLoop(store, clock, monitor).run,
-        "rollout_series": partial(record_rollout_series, store, clock, now_ns, monitor),
+        "results": RolloutResultLoop(store, clock, collector).run,
+        "rollout_series": partial(record_rollout_series, store, clock, now_ns, collector),
         "analysis": AnalysisLoop(store, clock, metrics_provider, connections, results).run,
         "notifications": NotificationLoop(store, clock, metrics_provider).run,
     }
 
 
 async def record_rollout_series(
-    store: ReplicatedStore, clock: Clock, now_ns: Callable[[], int], monitor: RolloutMonitor
+    store: ReplicatedStore, clock: Clock, now_ns: Callable[[], int], collector: RolloutCollector
 ) -> None:
     """Wait for an active rollout, and record the traffic of rollouts from then on."""
     inherited = {(rollout.id, rollout.canary) for rollout in store.view().rollouts}
     await wait_for_object(store, ROLLOUTS, lambda rollout: not rollout.is_finished)
-    await SeriesLoop(store, clock, now_ns, monitor, inherited).run()
+    await SeriesLoop(store, clock, now_ns, collector, inherited).run()

@@ -35,7 +35,7 @@ from manager.raft.members import RaftMembers
 from manager.reporting.stats_store import StatsStore
 from manager.rollouts.analysis.core.reports import GatewayReports
 from manager.rollouts.analysis.core.results import CheckResultCache
-from manager.rollouts.collector import RolloutMonitor
+from manager.rollouts.collector import RolloutCollector
 from manager.runs.loop import OneOffLoop
 from manager.secrets.sources import (
     SourceClient,
@@ -91,7 +91,7 @@ class LeaderServices:
     log_broker: LogBroker
     overlays: OverlayLoop
     network_keys: NetworkKeyLoop
-    monitor: RolloutMonitor
+    collector: RolloutCollector
     autoscaling: AutoscaleLoop
     one_offs: OneOffLoop
     stats: StatsStore
@@ -133,8 +133,10 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
     log_broker = LogBroker(store, clock, node_broker)
     overlays = OverlayLoop(store, clock, sessions)
     network_keys = NetworkKeyLoop(store, clock, store.now_ns, partial(token_bytes, SECRET_BYTES))
-    monitor = RolloutMonitor(GatewayReports(), sessions.connections, CheckResultCache())
-    autoscaling = AutoscaleLoop(store, clock, sessions.stats, monitor.reports, env.metrics_provider)
+    collector = RolloutCollector(GatewayReports(), sessions.connections, CheckResultCache())
+    autoscaling = AutoscaleLoop(
+        store, clock, sessions.stats, collector.reports, env.metrics_provider
+    )
     certificates = CertificateLoop(
         store, clock, store.now_ns, env.connect_acme, overlays.wait_confirmed
     )
@@ -148,7 +150,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
         log_broker=log_broker,
         overlays=overlays,
         network_keys=network_keys,
-        monitor=monitor,
+        collector=collector,
         autoscaling=autoscaling,
         one_offs=one_offs,
         stats=sessions.stats,
@@ -171,7 +173,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
                 clock,
                 store.now_ns,
                 env.metrics_provider,
-                monitor,
+                collector,
                 env.open_stream,
                 sessions.health,
             ),

@@ -14,7 +14,7 @@ from manager.access.source import follow_access_changes
 from manager.leader.run_loops import TermLoops, run_leader_loops
 from manager.lifecycle.gc_tuning import collect_after_terms
 from manager.overload.monitor import LoadMonitor
-from manager.raft.node import Consensus
+from manager.raft.node import RaftNode
 from manager.raft.proposer import Proposer
 from manager.raft.storage.interface import RaftStorage
 from manager.routing.local_call import serve_local
@@ -71,7 +71,7 @@ class ManagerComponents:
     clock: Clock
     load: LoadMonitor
     storage: RaftStorage
-    consensus: Consensus
+    consensus: RaftNode
     proposer: Proposer
     store: ReplicatedStore
     status: RaftStatusView
@@ -98,7 +98,7 @@ class ManagerComponents:
         """Run until `stop` is set. Calls `serve_api` with the HTTP application once it is ready."""
         try:
             async with asyncio.TaskGroup() as group:
-                # Consensus restores the store from the snapshot, which everything else reads.
+                # Raft restores the store from the snapshot, which everything else reads.
                 tasks = [group.create_task(self.consensus.run())]
                 await self.consensus.wait_started()
                 tasks += [

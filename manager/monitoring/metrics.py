@@ -13,7 +13,7 @@ from manager.monitoring.health_metrics import (
 )
 from manager.orchestrator.core.updater import is_updating
 from manager.reporting.metrics import Gauge
-from manager.rollouts.collector import RolloutMonitor
+from manager.rollouts.collector import RolloutCollector
 from manager.rollouts.metrics import build_rollout_gauges
 from manager.routing.env import ManagerEnv
 from manager.secrets.metrics import build_secret_gauges
@@ -39,12 +39,12 @@ _SERVICE_GAUGES = {
 }
 
 
-async def render_metrics(env: ManagerEnv, view: View, monitor: RolloutMonitor | None) -> bytes:
+async def render_metrics(env: ManagerEnv, view: View, collector: RolloutCollector | None) -> bytes:
     """Return all metrics as text. Counts tasks in a thread, since there may be many."""
     gauges = await asyncio.to_thread(_build_store_gauges, view, env.clock.now_ns())
     gauges += await asyncio.to_thread(env.read_disk_gauges)
     gauges += build_quorum_gauges(env.members.list_local())
-    return env.metrics.render([*gauges, *build_rollout_gauges(view, monitor)])
+    return env.metrics.render([*gauges, *build_rollout_gauges(view, collector)])
 
 
 def _build_store_gauges(view: View, now_ns: int) -> list[Gauge]:

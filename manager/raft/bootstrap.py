@@ -79,7 +79,7 @@ async def force_new_cluster(
 ) -> None:
     """Remove all other members from the configuration, keeping all log entries.
 
-    Call this before creating `Consensus`, and reopen the log afterwards. Entries that were not
+    Call this before creating `RaftNode`, and reopen the log afterwards. Entries that were not
     known to be committed are kept too, since some may have been acknowledged to clients.
     """
     if stored.is_empty:

@@ -40,7 +40,7 @@ _READ_PREFIX_RANGE = 1 << 63
 _LINK_SAMPLE_S = 0.25
 
 
-class Consensus:
+class RaftNode:
     """The local Raft member. All other methods require `run` to be running."""
 
     def __init__(

@@ -39,7 +39,7 @@ class RolloutMetrics(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class RolloutMonitor:
+class RolloutCollector:
     """The rollout metrics that the leader has collected in its term. `series` is by service id."""
 
     reports: GatewayReports
@@ -97,16 +97,16 @@ class RolloutMonitor:
 
 
 def get_rollout_metrics(
-    view: View, rollout: Rollout, monitor: RolloutMonitor | None
+    view: View, rollout: Rollout, collector: RolloutCollector | None
 ) -> RolloutMetrics:
     """Return a rollout's stored final metrics, or else its live metrics.
 
-    `monitor` is None on a follower, which has no live metrics.
+    `collector` is None on a follower, which has no live metrics.
     """
     result = find_result(rollout)
     if result is not None and (result.Sides or result.Checks):
         return RolloutMetrics(result.Sides, result.Checks)
-    return RolloutMetrics([], []) if monitor is None else monitor.measure(view, rollout)
+    return RolloutMetrics([], []) if collector is None else collector.measure(view, rollout)
 
 
 def _iter_placeholder_results(rollout: Rollout) -> Iterator[CheckResult]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from manager.rollouts.collector import RolloutMonitor
+from manager.rollouts.collector import RolloutCollector
 from manager.trust.admission import TrustEnv
 
 
@@ -13,4 +13,4 @@ from manager.trust.admission import TrustEnv
 class RolloutsEnv(TrustEnv):
     """Adds the leader's rollout metrics, for operations that show or change a service's rollout."""
 
-    rollout_monitor: Callable[[], RolloutMonitor | None] = lambda: None
+    rollout_collector: Callable[[], RolloutCollector | None] = lambda: None

@@ -13,7 +13,7 @@ from typing import Final
 
 from manager.reporting.metrics import Gauge
 from manager.rollouts.analysis.core.results import CheckState
-from manager.rollouts.collector import RolloutMetrics, RolloutMonitor, get_rollout_metrics
+from manager.rollouts.collector import RolloutCollector, RolloutMetrics, get_rollout_metrics
 from manager.state.core.query import View
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.queries.rollout_reasons import is_halted
@@ -40,7 +40,7 @@ _GAUGES: Final[dict[str, tuple[str, tuple[str, ...]]]] = {
 }
 
 
-def build_rollout_gauges(view: View, monitor: RolloutMonitor | None) -> list[Gauge]:
+def build_rollout_gauges(view: View, collector: RolloutCollector | None) -> list[Gauge]:
     """Return the gauges that have values."""
     samples_by_gauge = defaultdict(list)
     for rollout in view.rollouts:
@@ -48,7 +48,7 @@ def build_rollout_gauges(view: View, monitor: RolloutMonitor | None) -> list[Gau
         if service is None or service.is_removed:
             continue
         for name, labels, value in _collect_samples(
-            rollout, get_rollout_metrics(view, rollout, monitor)
+            rollout, get_rollout_metrics(view, rollout, collector)
         ):
             if value is not None:
                 samples_by_gauge[name].append(

@@ -67,7 +67,7 @@ def list_rollout_results(env: RolloutsEnv, ref: str) -> list[RolloutResult]:
     results = [] if rollout is None else rollout.history[::-1]
     if rollout is not None and results and results[0].NewRevision == rollout.canary:
         # The final statistics are stored a moment after the rollout ends.
-        metrics = get_rollout_metrics(view, rollout, env.rollout_monitor())
+        metrics = get_rollout_metrics(view, rollout, env.rollout_collector())
         results[0] = replace(results[0], Sides=metrics.sides, Checks=metrics.checks)
     return results
 
@@ -77,10 +77,10 @@ def get_rollout_series(env: RolloutsEnv, ref: str) -> RolloutSeries:
 
     Errors:  NoSuchService.
     """
-    view, monitor = env.store.view(), env.rollout_monitor()
+    view, collector = env.store.view(), env.rollout_collector()
     service = resolve_service(view.services, ref)
     rollout = view.rollouts.get(service.id)
-    recorder = None if monitor is None else monitor.series.get(service.id)
+    recorder = None if collector is None else collector.series.get(service.id)
     if rollout is not None and recorder is not None and recorder.revision == rollout.canary:
         return recorder.to_api()
     unit = "requests" if HTTP_TARGET_PORT.is_set(service.spec.Labels) else "connections"
@@ -115,7 +115,7 @@ async def control_rollout(
         if step not in (0, rollout.step + 1):
             raise StaleRollout("step", step, rollout.step + 1)
         if state_id:
-            checks = get_rollout_metrics(env.store.view(), rollout, env.rollout_monitor()).checks
+            checks = get_rollout_metrics(env.store.view(), rollout, env.rollout_collector()).checks
             if state_id != compute_state_id(rollout, checks):
                 raise UnseenRolloutState(rollout, checks)
         updated = apply_command(rollout, command, tx.now_ns)
@@ -158,7 +158,7 @@ def _to_api(env: RolloutsEnv, view: View, rollout: Rollout) -> RolloutStatus:
     canary_tasks, stable_tasks = split_canary_and_stable(view, service)
     if rollout.state is RolloutState.ABORTED:  # the service has its old spec again
         canary_tasks, stable_tasks = stable_tasks, canary_tasks
-    metrics = get_rollout_metrics(view, rollout, env.rollout_monitor())
+    metrics = get_rollout_metrics(view, rollout, env.rollout_collector())
     return RolloutStatus(
         Service=service.spec.Name,
         Strategy=get_strategy_name(rollout),

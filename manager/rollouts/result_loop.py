@@ -7,7 +7,7 @@ from functools import partial
 import structlog
 
 from manager.loops.controller import NEVER, run_controller
-from manager.rollouts.collector import RolloutMonitor
+from manager.rollouts.collector import RolloutCollector
 from manager.rollouts.core.history import store_metrics
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View
@@ -24,10 +24,10 @@ log = structlog.get_logger(__name__)
 class RolloutResultLoop:
     """Stores the final metrics of rollouts."""
 
-    def __init__(self, store: ReplicatedStore, clock: Clock, monitor: RolloutMonitor) -> None:
+    def __init__(self, store: ReplicatedStore, clock: Clock, collector: RolloutCollector) -> None:
         self._store = store
         self._clock = clock
-        self._monitor = monitor
+        self._collector = collector
         # The last known state of each rollout in progress, by (service id, canary revision).
         self._active_rollouts: dict[tuple[str, int], Rollout] = {}
 
@@ -58,7 +58,7 @@ class RolloutResultLoop:
             if rollout is current and not rollout.is_finished:
                 continue
             try:
-                sides, checks = self._monitor.get_final_metrics(rollout)
+                sides, checks = self._collector.get_final_metrics(rollout)
                 if sides or checks:
                     await self._store.update(
                         partial(store_metrics, rollout=rollout, sides=sides, checks=checks)
@@ -68,8 +68,8 @@ class RolloutResultLoop:
             except Exception:  # an error in one rollout must not affect the others
                 log.exception("rollout.recording_failed", service_id=rollout.id)
             del self._active_rollouts[key]
-            self._monitor.forget(rollout)
-            self._monitor.check_results.retain(
+            self._collector.forget(rollout)
+            self._collector.check_results.retain(
                 {rollout.id for rollout in self._store.view().rollouts}
             )
         return NEVER

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Iterable
 from pathlib import Path
 
-from manager.raft.node import Consensus
+from manager.raft.node import RaftNode
 from manager.reporting.metrics import Gauge
 from manager.state.core.tables import TABLES
 from manager.state.replicated_store import ReplicatedStore
@@ -23,7 +23,7 @@ def read_disk_gauges(state_dir: Path) -> list[Gauge]:
     ]
 
 
-def collect_gauges(consensus: Consensus, store: ReplicatedStore) -> Iterable[Gauge]:
+def collect_gauges(consensus: RaftNode, store: ReplicatedStore) -> Iterable[Gauge]:
     """Yield the current values."""
     status = consensus.status()
     # Maps each gauge's name to its help text and value.

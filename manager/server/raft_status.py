@@ -8,7 +8,7 @@ from manager.dispatcher.core.session_info import FOLLOWER_WEIGHT, WeightedPeer
 from manager.overload.core.lag import LagMeter
 from manager.raft.core.managers import RaftMember
 from manager.raft.member_status import RaftMemberStatus
-from manager.raft.node import Consensus
+from manager.raft.node import RaftNode
 from manager.server.manager_client import ManagerClient
 from manager.state.core.migrate import SCHEMA
 from skep.api.errors import Unavailable
@@ -24,7 +24,7 @@ class RaftStatusView:
     def __init__(
         self,
         node_id: str,
-        consensus: Consensus,
+        consensus: RaftNode,
         client: ManagerClient,
         get_auto_unlock_error: Callable[[], str],
         meter: LagMeter,

@@ -30,7 +30,7 @@ from manager.orchestrator.core.spec_versions import (
     with_new_spec,
 )
 from manager.orchestrator.core.update_order import keep_unset_order
-from manager.rollouts.collector import RolloutMonitor
+from manager.rollouts.collector import RolloutCollector
 from manager.rollouts.core.admission import admit_rollout
 from manager.rollouts.core.changes import abort, record_service_change
 from manager.rollouts.env import RolloutsEnv
@@ -136,8 +136,8 @@ async def update_service(
         updated, run_warnings = run_if_forced(service, updated, job_tasks, tx.now_ns)
         read_meta = replace(service.meta, version_index=_effective_version(env, service, version))
         updated = replace(updated, meta=read_meta)
-        monitor = env.rollout_monitor()
-        update_warnings = store_update(tx, service, updated, principal.author, monitor)
+        collector = env.rollout_collector()
+        update_warnings = store_update(tx, service, updated, principal.author, collector)
         update_warnings += list_update_warnings(tx, service, updated)
         return [*count_warnings, *run_warnings, *update_warnings, *image.record(tx, service.id)]
 
@@ -164,7 +164,7 @@ def store_update(
     service: Service,
     updated: Service,
     author: str,
-    monitor: RolloutMonitor | None,
+    collector: RolloutCollector | None,
     *,
     skips_rollout: bool = False,
 ) -> list[str]:
@@ -194,7 +194,7 @@ def store_update(
             if starts_first_by_default(tx, stored)
             else iter_outage_warnings(service.spec, stored.spec)
         ),
-        *iter_gateway_warnings(tx, stored, {} if monitor is None else monitor.reports.latest),
+        *iter_gateway_warnings(tx, stored, {} if collector is None else collector.reports.latest),
     ]
 
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
-from manager.rollouts.collector import RolloutMonitor
+from manager.rollouts.collector import RolloutCollector
 from manager.state.core.transaction import Transaction
 from manager.state.objects.claim import Claim
 from manager.state.objects.stack import DeployStep, StackRevision, StackSnapshot, WatchedService
@@ -41,7 +41,7 @@ class Changeset:
     tx: Transaction
     stack: str
     author: str
-    monitor: RolloutMonitor | None = None
+    collector: RolloutCollector | None = None
     changes: list[StackChange] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
     faults: list[str] = field(default_factory=list)

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from manager.access.admission.core.references import check_new_contents
 from manager.access.core.redaction import hide_service_names
-from manager.rollouts.collector import RolloutMonitor
+from manager.rollouts.collector import RolloutCollector
 from manager.rollouts.env import RolloutsEnv
 from manager.secrets.complete_spec import complete_spec, move_options_to_labels
 from manager.secrets.sources import find_source
@@ -166,7 +166,7 @@ def _complete_for_trial(spec: SecretSpec) -> SecretSpec:
 async def _plan(env: RolloutsEnv, request: StackDeployRequest, images: StackImages) -> StackPlan:
     try:
         return await env.store.dry_run(
-            lambda tx: _try_deploy(tx, request, images, env.rollout_monitor())
+            lambda tx: _try_deploy(tx, request, images, env.rollout_collector())
         )
     except ChangeTooLarge as error:
         raise InvalidArgument(
@@ -193,7 +193,7 @@ async def deploy_stack(
         if plan.Errors:
             raise StackRefused(stack, plan.Errors)
         images.check_kept(tx)
-        changeset = Changeset(tx, stack, principal.author, env.rollout_monitor())
+        changeset = Changeset(tx, stack, principal.author, env.rollout_collector())
         baseline = take_snapshot(tx, stack, uses_stable_side=True)
         with tx.savepoint():
             written = apply_spec(changeset, images.pin_request(request))
@@ -221,10 +221,10 @@ def _try_deploy(
     tx: Transaction,
     request: StackDeployRequest,
     images: StackImages,
-    monitor: RolloutMonitor | None,
+    collector: RolloutCollector | None,
 ) -> StackPlan:
     stack = request.Spec.Name
-    changeset = Changeset(tx, stack, "", monitor)
+    changeset = Changeset(tx, stack, "", collector)
     baseline = take_snapshot(tx, stack, uses_stable_side=True)
     with tx.savepoint():
         written = apply_spec(changeset, images.pin_request(request))

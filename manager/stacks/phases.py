@@ -215,7 +215,7 @@ def _undo_changes(
     changeset.tx.undo()
     for claim in changeset.adopted:
         store_claim(changeset.tx, claim)
-    rest = Changeset(changeset.tx, changeset.stack, changeset.author, changeset.monitor)
+    rest = Changeset(changeset.tx, changeset.stack, changeset.author, changeset.collector)
     write_objects(rest, _select(request, {("service", name) for name in unchanged}))
     changeset.faults += rest.faults
     changeset.watched, changeset.created_ids = rest.watched, []

@@ -80,7 +80,7 @@ def put_service(changeset: Changeset, saved: SavedService) -> None:
         service,
         updated,
         changeset.author,
-        changeset.monitor,
+        changeset.collector,
         skips_rollout=changeset.skips_canary,
     )
     changeset.hazards += check_writers(tx, service, updated)

@@ -8,7 +8,7 @@ from contextlib import nullcontext, suppress
 
 import structlog
 
-from manager.raft.node import Consensus
+from manager.raft.node import RaftNode
 from manager.raft.storage.keys import Keys
 from manager.server.locked import create_locked_api
 from manager.state.core.errors import LaggedBehind
@@ -81,7 +81,7 @@ class AutolockWatcher:
         self,
         keys: Keys,
         store: ReplicatedStore,
-        consensus: Consensus,
+        consensus: RaftNode,
         clock: Clock,
         auto_unlock: AutoUnlock | None,
         announce: Callable[[str], Awaitable[None]],

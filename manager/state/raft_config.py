@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from manager.raft.node import Consensus
+from manager.raft.node import RaftNode
 from manager.state.core.errors import LaggedBehind
 from manager.state.core.tables import CLUSTERS
 from manager.state.core.watch import WatchFilter
@@ -12,7 +12,7 @@ from manager.state.replicated_store import ReplicatedStore
 from skep.api.raft_timing import TIMING_SCHEMA
 
 
-async def watch_raft_config(store: ReplicatedStore, consensus: Consensus) -> None:
+async def watch_raft_config(store: ReplicatedStore, consensus: RaftNode) -> None:
     """Apply the spec's Raft settings on each change, until cancelled.
 
     The entry that raises the schema to `TIMING_SCHEMA` changes the cluster object too.

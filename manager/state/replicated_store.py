@@ -49,7 +49,7 @@ _UPDATE_WEIGHT: Final = 3
 class ReplicatedStore:
     """The cluster's state on this manager, and the only way to change it.
 
-    Consensus applies committed entries to it. Updates complete only while `run` is running.
+    RaftNode applies committed entries to it. Updates complete only while `run` is running.
 
     wakeups: wakes each watcher once for many entries during a burst of writes.
     """

@@ -23,7 +23,7 @@ import uvloop
 
 from manager.raft.bootstrap import bootstrap_cluster, force_new_cluster
 from manager.raft.member_table import MemberAddress
-from manager.raft.node import Consensus
+from manager.raft.node import RaftNode
 from manager.raft.rpc import RaftService
 from manager.raft.settings import ConsensusSettings
 from manager.raft.storage.interface import StoredLog
@@ -91,7 +91,7 @@ async def open_or_create_log(
 class ClientServer:
     """Serves client requests."""
 
-    def __init__(self, consensus: Consensus, registers: Registers) -> None:
+    def __init__(self, consensus: RaftNode, registers: Registers) -> None:
         self._consensus = consensus
         self._registers = registers
 
@@ -151,7 +151,7 @@ class ClientServer:
         }
 
 
-def build_peer_server(consensus: Consensus, credentials: Credentials) -> RpcServer:
+def build_peer_server(consensus: RaftNode, credentials: Credentials) -> RpcServer:
     """Return the server for the other members."""
     services = {
         "skep.v1.Raft": RaftService(consensus.inbound),
@@ -168,7 +168,7 @@ async def main(options: argparse.Namespace) -> None:
     connect = partial(open_manager_channel, credentials=credentials)
     log, stored, is_new = await open_or_create_log(options, local_member)
     registers = Registers()
-    consensus = Consensus(
+    consensus = RaftNode(
         local_member=local_member,
         log=log,
         stored=stored,

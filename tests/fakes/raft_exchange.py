@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager, suppress
 from manager.raft.bootstrap import bootstrap_cluster
 from manager.raft.core.messages import Message
 from manager.raft.member_table import MemberAddress
-from manager.raft.node import Consensus
+from manager.raft.node import RaftNode
 from manager.raft.settings import ConsensusSettings
 from manager.raft.transport.interface import (
     LinkSample,
@@ -76,18 +76,18 @@ class RaftNetwork:
         self.settings = settings or ConsensusSettings()
         self.clock = FakeClock()
         self.logs: dict[int, FakeLog] = {}
-        self.members: dict[int, Consensus] = {}
+        self.members: dict[int, RaftNode] = {}
         self.registers: dict[int, Registers] = {}
         self.isolated: set[int] = set()
         self.link = LinkSample(round_trip_s=0)
         self.sent: list[Message] = []
         self._running: dict[int, asyncio.Task[None]] = {}
 
-    async def start(self, raft_id: int) -> Consensus:
+    async def start(self, raft_id: int) -> RaftNode:
         """Start a member from its log, which is empty at first."""
         log = self.logs.setdefault(raft_id, FakeLog(raft_id))
         self.registers[raft_id] = Registers()
-        member = self.members[raft_id] = Consensus(
+        member = self.members[raft_id] = RaftNode(
             local_member=member_address(raft_id),
             log=log,
             stored=log.stored(),
@@ -114,7 +114,7 @@ class RaftNetwork:
         task = self._running[raft_id]
         return task.exception() if task.done() else None
 
-    def route(self, sender: int, to: int) -> Consensus | None:
+    def route(self, sender: int, to: int) -> RaftNode | None:
         """Return the receiver of a message; None if it is stopped, or either side is isolated."""
         return None if {sender, to} & self.isolated else self.members.get(to)
 
@@ -128,10 +128,10 @@ class RaftNetwork:
             self.clock.advance(self.settings.tick_s)
         raise AssertionError(f"timed out waiting for {description}")
 
-    async def leader(self, *among: int) -> Consensus:
+    async def leader(self, *among: int) -> RaftNode:
         """Return the member that leads, once one does."""
 
-        def leading() -> list[Consensus]:
+        def leading() -> list[RaftNode]:
             return [
                 member
                 for raft_id, member in self.members.items()

@@ -27,7 +27,7 @@ from manager.rollouts.analysis.connection_loop import ConnectionAnalysisLoop
 from manager.rollouts.analysis.core.reports import GatewayReports
 from manager.rollouts.analysis.core.results import CheckResultCache
 from manager.rollouts.analysis.request_loop import RequestAnalysisLoop
-from manager.rollouts.collector import RolloutMonitor
+from manager.rollouts.collector import RolloutCollector
 from manager.rollouts.loop import RolloutLoop
 from manager.rollouts.notifications.loop import NotificationLoop
 from manager.rollouts.result_loop import RolloutResultLoop
@@ -171,8 +171,10 @@ class ServiceCluster:
         """Start the leader's loops."""
         store, clock = self.store, self.clock
         self.reports = GatewayReports()
-        monitor = RolloutMonitor(self.reports, self.sessions.connections, self.board)
-        self.cluster.env = dataclasses.replace(self.cluster.env, rollout_monitor=lambda: monitor)
+        collector = RolloutCollector(self.reports, self.sessions.connections, self.board)
+        self.cluster.env = dataclasses.replace(
+            self.cluster.env, rollout_collector=lambda: collector
+        )
         self.cut_off = tracker = CutOffTracker()
         loops = [
             self.dispatch.run,
@@ -190,8 +192,8 @@ class ServiceCluster:
             ConnectionAnalysisLoop(
                 store, clock, store.now_ns, self.sessions.connections, self.board
             ).run,
-            RolloutResultLoop(store, clock, monitor).run,
-            lambda: record_rollout_series(store, clock, store.now_ns, monitor),
+            RolloutResultLoop(store, clock, collector).run,
+            lambda: record_rollout_series(store, clock, store.now_ns, collector),
             NotificationLoop(store, clock, self.metrics_provider).run,
             AnalysisLoop(
                 store, clock, self.metrics_provider, self.sessions.connections, self.board

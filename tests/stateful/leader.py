@@ -15,7 +15,7 @@ from manager.dispatcher.overlays import OverlayLoop
 from manager.leader.service_loops import create_service_loops
 from manager.rollouts.analysis.core.reports import GatewayReports
 from manager.rollouts.analysis.core.results import CheckResultCache
-from manager.rollouts.collector import RolloutMonitor
+from manager.rollouts.collector import RolloutCollector
 from manager.runs.loop import OneOffLoop
 from manager.secrets.sources import SourceLoopEnv, create_source_loops
 from manager.state.replicated_store import ReplicatedStore
@@ -65,14 +65,14 @@ class Leader(SmallCluster):
         self.dispatch = DispatchLoop(store, clock, self.sessions)
         self.overlays = OverlayLoop(store, clock, self.sessions)
         self.reports = GatewayReports()
-        monitor = RolloutMonitor(self.reports, self.sessions.connections, CheckResultCache())
-        self.env = replace(self.env, rollout_monitor=lambda: monitor)
+        collector = RolloutCollector(self.reports, self.sessions.connections, CheckResultCache())
+        self.env = replace(self.env, rollout_collector=lambda: collector)
         loops = create_service_loops(
             store,
             clock,
             store.now_ns,
             self.metrics,
-            monitor,
+            collector,
             self.tunnels.open,
             self.sessions.health,
         )

@@ -50,7 +50,7 @@ async def inspect_cluster(
     else:
         status = await get_cluster_status(manager)
         cut_off = "" if status.HasQuorum else await explain_missing_leader()
-    monitor, health = env.rollout_monitor(), env.health()
+    collector, health = env.rollout_collector(), env.health()
     policy = get_access_policy(env.store.view())
     providers = [] if policy is None else policy.Providers
     members = [(member.Hostname or member.NodeID, member) for member in status.Members]
@@ -64,7 +64,7 @@ async def inspect_cluster(
             ManagerLink(name, m.RoundTripSeconds, m.IsLinkSaturated, m.DeposedSecondsAgo)
             for name, m in members
         ],
-        gateway_reports=None if monitor is None else dict(monitor.reports.latest),
+        gateway_reports=None if collector is None else dict(collector.reports.latest),
         health_reports={} if health is None else dict(health.latest),
         audit_problems=audit_problems if env.rights is UNRESTRICTED else (),
         provider_failures={p.Name: env.id_tokens.get_failure(p) for p in providers},

@@ -9,7 +9,7 @@ from typing import Final
 
 from manager.loops.controller import NEVER, run_controller
 from manager.rollouts.analysis.core.request_counts import RolloutRequestCounts
-from manager.rollouts.collector import RolloutMonitor
+from manager.rollouts.collector import RolloutCollector
 from manager.rollouts.core.changes import split_canary_and_stable
 from manager.rollouts.series.core.intervals import Traffic
 from manager.rollouts.series.core.recorder import (
@@ -43,7 +43,7 @@ class _Recording:
 
 
 class SeriesLoop:
-    """Fills `monitor.series`.
+    """Fills `collector.series`.
 
     inherited: the service id and canary revision of each rollout that began before this term.
     """
@@ -53,13 +53,13 @@ class SeriesLoop:
         store: ReplicatedStore,
         clock: Clock,
         now_ns: Callable[[], int],
-        monitor: RolloutMonitor,
+        collector: RolloutCollector,
         inherited: Collection[tuple[str, int]],
     ) -> None:
         self._store = store
         self._clock = clock
         self._now_ns = now_ns
-        self._monitor = monitor
+        self._collector = collector
         self._inherited = inherited
         self._active: dict[str, _Recording] = {}
         self._changed_ids: set[str] = set()
@@ -67,12 +67,12 @@ class SeriesLoop:
 
     async def run(self) -> None:
         """Record until cancelled."""
-        self._monitor.connections.on_report = self._add_connections
+        self._collector.connections.on_report = self._add_connections
         await run_controller(self, self._store, self._clock, WatchFilter(ROLLOUTS))
 
     def resync(self, view: View) -> None:
         """Mark all rollouts as changed."""
-        self._changed_ids = {*self._monitor.series, *(rollout.id for rollout in view.rollouts)}
+        self._changed_ids = {*self._collector.series, *(rollout.id for rollout in view.rollouts)}
 
     def on_event(self, event: StoreEvent) -> None:
         """Mark a rollout as changed."""
@@ -82,7 +82,7 @@ class SeriesLoop:
         """Start, sample, finish and drop series."""
         if not self._active:  # a step of the wall clock must not distort a series
             self._epoch_offset_s = self._now_ns() / 1e9 - self._clock.now_s()
-        view, series, delay_s = self._store.view(), self._monitor.series, NEVER
+        view, series, delay_s = self._store.view(), self._collector.series, NEVER
         for service_id in self._changed_ids | self._active.keys():
             rollout = view.rollouts.get(service_id)
             if rollout is None or service_id not in view.services:
@@ -103,11 +103,11 @@ class SeriesLoop:
 
     def _sample(self, view: View, rollout: Rollout) -> float:
         now_s = self._now_s()
-        if analyzer := self._monitor.reports.ensure_analyzer(view, rollout):
+        if analyzer := self._collector.reports.ensure_analyzer(view, rollout):
             recording = self._ensure_recording(rollout, REQUESTS)
             analyzer.on_increase = partial(self._add_requests, recording.recorder)
         elif rollout.analysis is not None and rollout.analysis.connections is not None:
-            source = build_connection_source(self._monitor.connections.get_period_s())
+            source = build_connection_source(self._collector.connections.get_period_s())
             recording = self._ensure_recording(rollout, source)
             if now_s >= recording.tasks_read_s + SAMPLE_INTERVAL_S / 2:
                 canary, stable = split_canary_and_stable(view, view.services.require(rollout.id))
@@ -127,7 +127,7 @@ class SeriesLoop:
             or recording.recorder.source._replace(max_gap_s=source.max_gap_s) != source
         ):
             is_inherited = (rollout.id, rollout.canary) in self._inherited
-            recorder = self._monitor.series[rollout.id] = SeriesRecorder(
+            recorder = self._collector.series[rollout.id] = SeriesRecorder(
                 rollout.canary, source, self._now_s(), is_inherited=is_inherited
             )
             recording = self._active[rollout.id] = _Recording(recorder)

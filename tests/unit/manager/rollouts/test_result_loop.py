@@ -35,7 +35,7 @@ def status(cluster: ServiceCluster) -> RolloutStatus:
 def stored_results(cluster: ServiceCluster) -> list[RolloutResult]:
     """Return the history as a follower sees it, without the leader's counters."""
     return list_rollout_results(
-        dataclasses.replace(cluster.cluster.env, rollout_monitor=lambda: None), "web"
+        dataclasses.replace(cluster.cluster.env, rollout_collector=lambda: None), "web"
     )
 
 
@@ -169,7 +169,7 @@ async def test_metrics_have_the_state_the_sides_the_checks_and_the_outcomes() ->
         canary = status(cluster).Sides[1]
         await control_rollout(cluster.cluster.env, service_id, RolloutCommand.ABORT)
 
-        gauges = build_rollout_gauges(cluster.store.view(), cluster.cluster.env.rollout_monitor())
+        gauges = build_rollout_gauges(cluster.store.view(), cluster.cluster.env.rollout_collector())
 
         values = {
             (gauge.name.removeprefix("skep_rollout_"), *labels[1:]): value

@@ -22,7 +22,7 @@ from tests.unit.manager.rollouts.test_result_loop import advance_to_gate
 async def get_from_follower(
     cluster: ServiceCluster, leader: Serve | None, path: str
 ) -> tuple[int, Any]:
-    env = dataclasses.replace(cluster.cluster.env, rollout_monitor=lambda: None)
+    env = dataclasses.replace(cluster.cluster.env, rollout_collector=lambda: None)
     leadership = FakeLeadership(is_leader=False, leader_address=None if leader is None else "a:1")
     app = create_test_app(env, leadership, FakeLeader({} if leader is None else {"a:1": leader}))
     response = await serve_local(app, ApiRequest("GET", path, b"", (), b""))

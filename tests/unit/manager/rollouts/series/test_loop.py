@@ -87,7 +87,7 @@ async def test_series_are_dropped_beyond_the_limit_and_with_their_service(monkey
     monkeypatch.setattr(loop, "MAX_FINISHED_SERIES", 1)
     async with service_cluster() as cluster:
         env = cluster.cluster.env
-        recorders = env.rollout_monitor().series
+        recorders = env.rollout_collector().series
         service_id = await start_http_rollout(cluster)
         await cluster.settle(lambda: service_id in recorders)
         recorders["ended-earlier"] = recorders[service_id]
