@@ -1,4 +1,4 @@
-"""Lenient parsers for label values: quoted strings, booleans and durations."""
+"""Lenient parsers for label values: quoted strings and durations."""
 
 from __future__ import annotations
 
@@ -21,10 +21,6 @@ _DAYS: Final = {
     **dict.fromkeys(("d", "day", "days"), 1),
     **dict.fromkeys(("w", "week", "weeks"), 7),
     **dict.fromkeys(("y", "year", "years"), 365),
-}
-_BOOLEANS: Final = {
-    **dict.fromkeys(("true", "yes", "on", "1"), True),
-    **dict.fromkeys(("false", "no", "off", "0"), False),
 }
 
 
@@ -61,11 +57,6 @@ def unquote(text: str) -> str:
     text = text.strip()
     is_quoted = len(text) > 1 and text[0] == text[-1] and text[0] in "\"'"
     return text[1:-1].strip() if is_quoted else text
-
-
-def parse_boolean(text: str) -> bool | None:
-    """Return the value of `true`, `no` and the like, or None if the text is invalid."""
-    return _BOOLEANS.get(text.lower())
 
 
 def parse_duration(text: str) -> int | None:

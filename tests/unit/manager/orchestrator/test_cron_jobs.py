@@ -159,7 +159,7 @@ def test_missed_run_starts_late_or_is_skipped() -> None:
     [
         (cron_spec(at="every day"), "label skep.schedule: Wrong number of fields"),
         (cron_spec(at="0 3 * * *", timezone="Mars"), "no time zone 'Mars'"),
-        (cron_spec(at="0 3 * * *", overlap="x"), "expected skip, wait, replace"),
+        (cron_spec(at="0 3 * * *", overlap="x"), "write skip, wait or replace"),
         (cron_spec(at="@reboot"), "the macros are @yearly"),
         (cron_spec(at="0 0 */31 * 1#5"), "no date matches"),
         (cron_spec(at="9" * 5000 + " * * * *"), "the limit is 1000"),

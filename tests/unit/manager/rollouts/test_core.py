@@ -45,11 +45,11 @@ def test_steps_are_shares_with_a_time_or_a_gate() -> None:
 @pytest.mark.parametrize(
     ("labels", "message"),
     [
-        ({"strategy": "fast"}, "expected rolling or canary or blue-green, not 'fast'"),
+        ({"strategy": "fast"}, "write rolling, canary or blue-green, not 'fast'"),
         ({"strategy": "canary", "steps": "50,10"}, "each share must be larger"),
         ({"strategy": "canary", "steps": "10:soon"}, "'soon' is not a duration"),
         ({"strategy": "canary", "steps": "110"}, "cannot exceed 100"),
-        ({"strategy": "canary", "replicas": "0"}, "neither match, full nor a positive number"),
+        ({"strategy": "canary", "replicas": "0"}, "write match, full or a positive number"),
         ({"steps": "10"}, "it needs skep.rollout.strategy"),
         ({"strategy": "canary", "check.a": "x < 1"}, "it needs skep.rollout.prometheus"),
         (
@@ -60,7 +60,7 @@ def test_steps_are_shares_with_a_time_or_a_gate() -> None:
             {"strategy": "canary", "prometheus": "http://p:9090", "check.a": "sum(x)"},
             "expected a comparison",
         ),
-        ({"strategy": "canary", "prometheus": "file:///etc"}, "is not an address"),
+        ({"strategy": "canary", "prometheus": "file:///etc"}, "write an address"),
     ],
 )
 def test_invalid_label_is_rejected_by_name(labels: dict[str, str], message: str) -> None:

@@ -161,10 +161,10 @@ async def test_results_follow_checks_that_are_added_and_removed() -> None:
 @pytest.mark.parametrize(
     ("label", "value", "expected"),
     [
-        ("max-failed-checks", "-1", "not a number from 0 to 1000"),
-        ("max-failed-checks", "1001", "not a number from 0 to 1000"),
-        ("resume", "yes", "expected manual or auto"),
-        ("webhook.secret", "a,b", "name one secret"),
+        ("max-failed-checks", "-1", "write a number from 0 to 1000"),
+        ("max-failed-checks", "1001", "write a number from 0 to 1000"),
+        ("resume", "later", "write auto or manual"),
+        ("webhook.secret", "a,b", "the name of one secret"),
         ("prometheus.secret", "token", "it needs skep.rollout.prometheus"),
     ],
 )

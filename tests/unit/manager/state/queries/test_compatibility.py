@@ -26,8 +26,9 @@ from manager.state.queries.compatibility import get_level, raise_schema_and_keep
 from manager.swarm.update import set_level
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.compatibility import CompatibilityLevel
-from skep.api.labels.check import MistypedLabel
-from skep.api.labels.http import HttpSettings, http_settings, parse_http_labels
+from skep.api.labels.check import MistypedLabel, check_labels
+from skep.api.labels.http import HttpSettings, http_settings
+from skep.api.labels.row import LabelScope
 from skep.api.types.cluster_networks import NetworkSpec
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState
@@ -147,8 +148,8 @@ async def test_retries_follow_the_label_or_else_the_level(level, retry, repeats)
 def test_retry_label_is_refused_if_invalid_but_ignored_if_an_older_release_stored_it() -> None:
     labels = {"skep.http.port": "80", "skep.http.retry": "3"}
 
-    with pytest.raises(InvalidSpec, match="expected idempotent or never"):
-        parse_http_labels(labels)
+    with pytest.raises(InvalidSpec, match="write idempotent or never"):
+        check_labels(labels, LabelScope.SERVICE)
     assert http_settings(labels) == HttpSettings(port=80)
 
 
