@@ -17,19 +17,22 @@ from manager.gateway.core.warnings import (
     iter_gateway_warnings,
     iter_outage_warnings,
 )
-from manager.orchestrator.claims.core.overlap import check_overlap, starts_first_by_default
 from manager.orchestrator.claims.core.warnings import list_update_warnings
 from manager.orchestrator.core.blocked_update import explain_blocked_update
 from manager.orchestrator.core.cron_schedule import run_if_forced
 from manager.orchestrator.core.dependencies import check_cycles
 from manager.orchestrator.core.kept_secrets import describe_kept_secrets, find_rollback_spec
+from manager.orchestrator.core.overlap import (
+    check_overlap,
+    keep_unset_order,
+    starts_first_by_default,
+)
 from manager.orchestrator.core.spec_versions import (
     _next_job_run,
     keep_count,
     next_spec_version,
     with_new_spec,
 )
-from manager.orchestrator.core.update_order import keep_unset_order
 from manager.rollouts.collector import RolloutCollector
 from manager.rollouts.core.admission import admit_rollout
 from manager.rollouts.core.changes import abort, record_service_change

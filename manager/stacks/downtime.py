@@ -5,19 +5,20 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from manager.orchestrator.claims.core.overlap import (
-    find_exclusive_source,
-    starts_first_by_default,
-    with_safe_order,
-)
 from manager.orchestrator.core.blocked_update import explain_lack_of_room
 from manager.orchestrator.core.defaults import UpdateSettings, get_service_policy
 from manager.orchestrator.core.dependencies import find_service, parse_dependencies
 from manager.orchestrator.core.immediate import is_immediate
-from manager.orchestrator.core.update_order import explain_conflict, explain_no_overlap
+from manager.orchestrator.core.overlap import (
+    explain_conflict,
+    explain_no_overlap,
+    find_exclusive_source,
+    starts_first_by_default,
+    takes_traffic,
+    with_safe_order,
+)
 from manager.orchestrator.core.wanted_slots import count_wanted_tasks
 from manager.orchestrator.drain.core import budget
-from manager.orchestrator.drain.core.order import takes_traffic
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.ended import has_ended_server, list_completed_tasks
 from manager.state.core.transaction import Transaction

@@ -37,13 +37,13 @@ from manager.orchestrator.claims.core.homes import (
     needs_home,
 )
 from manager.orchestrator.claims.core.mounts import DataKind, DataMount, describe_data
-from manager.orchestrator.claims.core.overlap import check_overlap, find_exclusive_source
 from manager.orchestrator.claims.core.placement import (
     advise,
     explain_no_common_node,
     explain_split,
     list_group_claims,
 )
+from manager.orchestrator.core.overlap import check_overlap, find_exclusive_source
 from manager.scheduler.core.constraint import is_met, parse_constraints
 from manager.stacks.changeset import Changeset
 from manager.state.queries.stacks import list_services

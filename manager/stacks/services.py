@@ -6,8 +6,8 @@ from msgspec.structs import replace
 
 from manager.orchestrator.claims.core.writers import check_writers
 from manager.orchestrator.core.dependencies import meets_condition
+from manager.orchestrator.core.overlap import keep_unset_order
 from manager.orchestrator.core.spec_versions import keep_count, with_new_spec
-from manager.orchestrator.core.update_order import keep_unset_order
 from manager.orchestrator.core.updater import is_updating
 from manager.rollouts.core.changes import store_rollout, supersede_rollout
 from manager.rollouts.core.history import get_strategy_name

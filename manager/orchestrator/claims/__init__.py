@@ -5,7 +5,6 @@
     core/choice.py       chooses the first home of data; core/dependency_homes.py proposes some
     core/binding.py      creates and completes claims, in the transactions that change their tasks
     core/placement.py    pins a pending task to its home, and explains a wait
-    core/overlap.py      decides whether an update may run two tasks on one volume
     core/writers.py      refuses a database's second replica, and warns of others
     core/admission.py    checks the labels
     core/hazards.py      foresees data left behind, for plans; core/warnings.py for other clients

@@ -2,7 +2,7 @@
 
     reconcile.py                           runs the steps below on a draft (draft.py)
     replicated.py  global_.py  jobs.py     fill the slots of each mode; restart.py replaces failures
-    updater.py  dirty.py  update_order.py  rolling updates: which tasks, and in which order
+    updater.py  dirty.py  overlap.py       rolling updates: which tasks, and in which order
     handover.py  immediate.py              when an old task stops; rollbacks that do not wait
     canaries.py  global_canaries.py        the tasks of a rollout, in place of the updater
     reload_planning.py                     gives a task new secrets, in place of its replacement

@@ -6,9 +6,9 @@ import asyncio
 from collections.abc import Iterator, Sequence
 
 from manager.orchestrator.claims.core.placement import pin_to_claim
+from manager.orchestrator.core.overlap import explain_stop_first
 from manager.orchestrator.data_loss.core.exposure import get_node_name, is_live
 from manager.orchestrator.data_loss.core.hazards import foresee_idle_moves, foresee_moves
-from manager.orchestrator.drain.core.order import explain_stop_first
 from manager.orchestrator.drain.operations import check_request
 from manager.orchestrator.drain.rehearsal import Outcome, rehearse_drain
 from manager.routing.env import ClusterEnv

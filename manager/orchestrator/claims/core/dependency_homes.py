@@ -16,7 +16,7 @@ from manager.orchestrator.claims.core.homes import (
 )
 from manager.orchestrator.claims.core.mounts import list_data_mounts
 from manager.orchestrator.core.dependencies import find_service, parse_dependencies
-from manager.orchestrator.core.update_order import get_repository, has_several_replicas
+from manager.orchestrator.core.overlap import get_repository, has_several_replicas
 from manager.state.objects.service import Service
 from manager.state.queries.stacks import list_services
 from skep.api.types.services import ServiceSpec

@@ -10,8 +10,8 @@ from manager.orchestrator.claims.core.homes import (
     may_have_claims,
 )
 from manager.orchestrator.claims.core.mounts import describe_data
-from manager.orchestrator.claims.core.overlap import find_exclusive_source
 from manager.orchestrator.claims.core.writers import check_writers
+from manager.orchestrator.core.overlap import find_exclusive_source
 from manager.state.objects.service import Service
 
 

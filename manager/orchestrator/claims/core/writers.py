@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from manager.orchestrator.claims.core.homes import State, get_service_user
 from manager.orchestrator.claims.core.mounts import DataKind, describe_data
-from manager.orchestrator.claims.core.overlap import find_exclusive_source
 from manager.orchestrator.core.dependencies import list_dependencies_on, parse_dependencies
-from manager.orchestrator.core.update_order import has_several_replicas
+from manager.orchestrator.core.overlap import find_exclusive_source, has_several_replicas
 from manager.state.objects.service import Service
 from manager.state.queries.stacks import list_revisions
 from skep.api.cluster_errors import InvalidSpec

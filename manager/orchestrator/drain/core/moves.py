@@ -16,6 +16,7 @@ from manager.orchestrator.claims.core.labels import is_stateful
 from manager.orchestrator.core.draft import ServiceDraft
 from manager.orchestrator.core.global_ import meets_constraints
 from manager.orchestrator.core.handover import can_start
+from manager.orchestrator.core.overlap import explain_stop_first, find_written_source
 from manager.orchestrator.core.restart import reschedule
 from manager.orchestrator.drain.core.budget import (
     count_drain_stops,
@@ -23,7 +24,6 @@ from manager.orchestrator.drain.core.budget import (
     is_available,
 )
 from manager.orchestrator.drain.core.lifecycle import is_moving_tasks
-from manager.orchestrator.drain.core.order import explain_stop_first, find_written_source
 from manager.scheduler.core.filters import names_cut_off_node
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_awaited, is_temporarily_down

@@ -6,12 +6,12 @@ from msgspec.structs import replace
 
 from manager.orchestrator.claims.core.labels import is_stateful_task
 from manager.orchestrator.claims.core.placement import pin_to_claim
+from manager.orchestrator.core.overlap import explain_stop_first
 from manager.orchestrator.drain.core.lifecycle import (
     is_moving_tasks,
     list_mounted_volumes,
     list_remaining_tasks,
 )
-from manager.orchestrator.drain.core.order import explain_stop_first
 from manager.state.core.query import View
 from manager.state.core.tables import slot_key
 from manager.state.objects.node import Node, NodeDrain

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from manager.orchestrator.drain.core.order import explain_stop_first
+from manager.orchestrator.core.overlap import explain_stop_first
 from manager.services.core.labels import check_service_labels
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.table.services import DRAIN_ORDER

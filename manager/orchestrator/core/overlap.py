@@ -1,0 +1,317 @@
+"""Decide whether a task may run beside its replacement (start-first), or must stop first.
+
+    `with_safe_order`          any update stops first if claimed data allows only one writer
+    `starts_first_by_default`  an update without an order, in a stack with the defaults of 0.4.0
+    `explain_stop_first`       a drain, which also follows the label `skep.drain.order`
+
+The order is chosen whenever a task is replaced, and is not written into the spec: it then follows
+every later change of the service, also by `docker service update`.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from manager.allocator.core.vips import get_network_attachments
+from manager.orchestrator.claims.core.homes import (
+    State,
+    VolumeUser,
+    find_mount_claims,
+    get_service_user,
+    list_unnamed_claims,
+    may_have_claims,
+    needs_home,
+)
+from manager.orchestrator.claims.core.labels import is_stateful
+from manager.orchestrator.claims.core.mounts import DataKind, DataMount, describe_data
+from manager.orchestrator.core.defaults import DEFAULT_UPDATE, update_policy
+from manager.orchestrator.core.dependencies import find_service, parse_dependencies
+from manager.orchestrator.core.immediate import is_rushed
+from manager.orchestrator.core.replicated import get_replicas
+from manager.scheduler.core.requirements import host_ports
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.service import Service
+from manager.state.queries.mounts import list_cluster_mounts, list_mounts
+from manager.state.queries.stacks import has_new_defaults, list_services
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.autoscale import is_scaled_automatically
+from skep.api.labels.table.http import HTTP_TARGET_PORT
+from skep.api.labels.table.rollouts import ROLLOUT_STRATEGY, Strategy
+from skep.api.labels.table.services import DRAIN_ORDER
+from skep.api.labels.volume_use import get_volume_use
+from skep.api.types.claims import VolumeUse
+from skep.api.types.containers import Mount
+from skep.api.types.services import ServiceSpec, UpdateConfig, UpdateOrder
+from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.tasks import TaskSpec
+
+_CLOCK_FILES: Final = ("/etc/localtime", "/etc/timezone")
+"""Compose files often mount them without `ro`. Other system paths, such as devices, do conflict."""
+
+
+def with_safe_order(state: State, service: Service) -> Service:
+    """Return a service as its updates must see it: stop-first, if its data allows only one writer.
+
+    The stored spec keeps its order, since the data may become known later, as an image's does.
+    """
+    if service.is_removed or not find_exclusive_source(state, service):
+        return service
+
+    def stop_first(config: UpdateConfig | None) -> UpdateConfig:
+        return replace(config or DEFAULT_UPDATE, Order=UpdateOrder.STOP_FIRST.value)
+
+    update, rollback = map(stop_first, (service.spec.UpdateConfig, service.spec.RollbackConfig))
+    return replace(
+        service, spec=replace(service.spec, UpdateConfig=update, RollbackConfig=rollback)
+    )
+
+
+def starts_first_by_default(state: State, service: Service) -> bool:
+    """Return `overlaps_by_default`, unless the service's data allows only one writer."""
+    return overlaps_by_default(state, service) and not find_exclusive_source(state, service)
+
+
+def overlaps_by_default(view: View | Transaction, service: Service) -> bool:
+    """Return whether a service starts first without an order, or in an immediate rollback."""
+    spec = service.spec
+    if is_rushed(service):
+        parallelism = update_policy(spec, is_rollback=False).parallelism
+        # A rolling update runs tasks of both releases side by side too.
+        if has_several_replicas(spec) and 0 < parallelism < get_replicas(spec):
+            return not explain_conflict(view, service) or not explain_no_overlap(view, service)
+    elif not has_new_defaults(view, spec):
+        return False
+    return not explain_no_overlap(view, service)
+
+
+def explain_no_overlap(view: View | Transaction, service: Service) -> str:
+    """Return why a service's task must not run beside its replacement; "" if it may."""
+    spec = service.spec
+    order = spec.UpdateConfig.Order if spec.UpdateConfig else ""
+    if order == UpdateOrder.START_FIRST:
+        return ""
+    if reason := explain_conflict(view, service):
+        return reason
+    if order:
+        return "its update order is stop-first"
+    return "" if takes_traffic(spec) or has_several_replicas(spec) else "it has no port"
+
+
+def explain_conflict(view: View | Transaction, service: Service) -> str:
+    """Return what a task and its replacement cannot share, whatever the order; "" for nothing."""
+    spec = service.spec
+    if is_stateful(spec):
+        return "it is stateful"
+    if ports := host_ports(spec.EndpointSpec.Ports if spec.EndpointSpec else ()):
+        protocol, number = min(ports)
+        return f"it has the host port {number}/{protocol}"
+    if mounts := list_cluster_mounts(spec.TaskTemplate):
+        return f"it mounts the cluster volume {mounts[0].Source}"
+    if DRAIN_ORDER.find(spec.Labels) is UpdateOrder.STOP_FIRST:
+        return f"its label {DRAIN_ORDER} is stop-first"
+    mounts = list_mounts(spec.TaskTemplate)
+    shared = find_shared_sources(view, service) if mounts else set()
+    for mount in mounts:
+        if get_volume_use(mount) is VolumeUse.SHARED or mount.Source in _CLOCK_FILES:
+            continue
+        is_volume = mount.Type.lower() == "volume"
+        is_unnamed = is_volume and not mount.Source and mount.ReadOnly is not True
+        is_data = (is_volume or mount.Type.lower() in ("", "bind")) and mount.Source not in shared
+        if is_unnamed or (is_data and _may_share_data(mount)):
+            name = mount.Source or f"at {mount.Target}"
+            return f"it writes to the volume {name}" if is_volume else f"it writes to {name}"
+    return ""
+
+
+def keep_unset_order(normalized: ServiceSpec, sent: ServiceSpec) -> ServiceSpec:
+    """Return a normalized spec without the orders that the normalization has filled in."""
+
+    def restore(config: UpdateConfig | None, own: UpdateConfig | None) -> UpdateConfig | None:
+        return config and replace(config, Order=own.Order if own else "")
+
+    return replace(
+        normalized,
+        UpdateConfig=restore(normalized.UpdateConfig, sent.UpdateConfig),
+        RollbackConfig=restore(normalized.RollbackConfig, sent.RollbackConfig),
+    )
+
+
+def check_overlap(state: State, service: Service, user: VolumeUser | None = None) -> list[str]:
+    """Return a warning if the order start-first cannot be followed.
+
+    user:  the service with the defaults that its stack is about to get.
+    Errors:  InvalidSpec for a canary or blue-green rollout, which has no other order.
+    """
+    spec = service.spec
+    if not may_have_claims(state, service) or is_stateful(spec):
+        return []
+    user = user or get_service_user(state, service)
+    strategy = ROLLOUT_STRATEGY.parse(spec.Labels)
+    if user is None or (strategy is Strategy.ROLLING and not _asks_for_start_first(spec)):
+        return []
+    if not (source := _find_exclusive(state, service, user)):
+        return []
+    is_named = any(m.source == source and m.kind is DataKind.VOLUME for m in user.in_slot(1).mounts)
+    remedy = (
+        "if that is safe, as for uploads, give the volume the label skep.volume=shared"
+        if is_named
+        else "if each task may start with its own, give the service the label skep.stateful=false"
+    )
+    harm = f"would run two tasks on {describe_data(source)}"
+    if strategy is not Strategy.ROLLING:
+        raise InvalidSpec(f"a {strategy} rollout {harm}: use rolling updates; or, {remedy}")
+    return [f"its old task stops first, since the order start-first {harm}: {remedy}"]
+
+
+def find_exclusive_source(state: State, service: Service) -> str:
+    """Return a volume or folder with a home that only one task may write to; "" if none."""
+    user = get_service_user(state, service) if may_have_claims(state, service) else None
+    return "" if user is None else _find_exclusive(state, service, user)
+
+
+def _find_exclusive(state: State, service: Service, user: VolumeUser) -> str:
+    if user.spec.Mode.Replicated is None:
+        return ""
+    slot = user.in_slot(1)
+    for mount in slot.mounts:
+        has_home = needs_home(state, slot, mount) or find_mount_claims(state, slot, mount)
+        if has_home and _is_exclusive(state, service, mount):
+            return mount.source
+    declared = {mount.source for mount in slot.mounts}
+    of_image = (c.source for c in list_unnamed_claims(state, slot) if c.source not in declared)
+    return next(of_image, "")
+
+
+def _is_exclusive(state: State, service: Service, mount: DataMount) -> bool:
+    """Return whether nothing shows that the program expects other writers of a mount."""
+    if not mount.is_written or mount.is_shared:
+        return False
+    return mount.is_per_slot or not (
+        has_several_replicas(service.spec)
+        or is_scaled_automatically(service.spec)
+        or mount.source in find_shared_sources(state, service)
+    )
+
+
+def _asks_for_start_first(spec: ServiceSpec) -> bool:
+    configs = filter(None, (spec.UpdateConfig, spec.RollbackConfig))
+    return any(config.Order == UpdateOrder.START_FIRST for config in configs)
+
+
+def explain_stop_first(spec: ServiceSpec, old: TaskSpec, *, needs_label: bool = False) -> str:
+    """Return why a task must stop before a task of `spec` replaces it; "" if they may overlap.
+
+    needs_label: the cluster's compatibility level lets tasks overlap only with the label.
+    """
+    if is_stateful(spec):
+        return "its slot is bound to a volume of this node"
+    if volume := find_written_source("volume", spec.TaskTemplate, old):
+        return f"it writes to the volume {volume}"
+    if (order := DRAIN_ORDER.find(spec.Labels)) is not None:
+        return "" if order is UpdateOrder.START_FIRST else f"its label {DRAIN_ORDER} is {order}"
+    reason = _explain_default_order(spec, old)
+    return reason or ("the cluster's compatibility level is 0.2.0" if needs_label else "")
+
+
+def _explain_default_order(spec: ServiceSpec, old: TaskSpec) -> str:
+    if mounts := list_cluster_mounts(old):
+        return f"it mounts the cluster volume {mounts[0].Source}"
+    if path := find_written_source("bind", spec.TaskTemplate, old):
+        return f"it writes to {path}"
+    if spec.UpdateConfig is not None:
+        # Only a stack with the defaults of 0.4.0 stores a config without an order.
+        is_default = not spec.UpdateConfig.Order and NAMESPACE_LABEL in spec.Labels
+        is_start_first = spec.UpdateConfig.Order == UpdateOrder.START_FIRST or (
+            is_default and takes_traffic(spec)
+        )
+        return "" if is_start_first else "its update order is stop-first"
+    return "" if _may_have_clients(spec) else "it has no port and no network"
+
+
+def check_order_label(spec: ServiceSpec) -> None:
+    """Reject an order that a drain could not follow. Errors: InvalidSpec."""
+    volume = find_written_source("volume", spec.TaskTemplate)
+    if DRAIN_ORDER.find(spec.Labels) is UpdateOrder.START_FIRST and volume:
+        raise DRAIN_ORDER.error(
+            f"with start-first, two tasks could write to the volume {volume}: "
+            "mount it read-only, or remove the label"
+        )
+
+
+def find_written_source(mount_type: str, *templates: TaskSpec) -> str:
+    """Return the source of a writable mount of this type; "" if there is none.
+
+    Any volume or directory may be shared between nodes, which the managers cannot see.
+    """
+    mounts = (mount for template in templates for mount in list_mounts(template))
+    return next(
+        (
+            mount.Source or f"at {mount.Target}"
+            for mount in mounts
+            if (mount.Type.lower() or "bind") == mount_type and _may_share_data(mount)
+        ),
+        "",
+    )
+
+
+def find_shared_sources(view: View | Transaction, service: Service) -> set[str]:
+    """Return the volumes that an application server and its worker write at the same time.
+
+    Such a program expects other writers. A database that shares its volume, as with a backup, does
+    not. So the other writer must be a running service of the same image that does not depend on
+    this one, and this one must have an HTTP port, or depend on a service such as its database.
+    """
+    spec = service.spec
+    is_client = any(other.job is None for other in _list_dependencies(view, spec))
+    if not (HTTP_TARGET_PORT.is_set(spec.Labels) or (is_client and takes_traffic(spec))):
+        return set()
+    return {
+        mount.Source
+        for other in list_services(view, spec.Labels.get(NAMESPACE_LABEL, ""))
+        if other.id != service.id
+        and other.job is None
+        and get_repository(other.spec) == get_repository(spec)
+        and all(target.id != service.id for target in _list_dependencies(view, other.spec))
+        for mount in list_mounts(other.spec.TaskTemplate)
+        if mount.Source and "{{" not in mount.Source and _may_share_data(mount)
+    }
+
+
+def takes_traffic(spec: ServiceSpec) -> bool:
+    """Return whether a service publishes a port, or has an HTTP port."""
+    return HTTP_TARGET_PORT.is_set(spec.Labels) or bool(
+        spec.EndpointSpec and spec.EndpointSpec.Ports
+    )
+
+
+def has_several_replicas(spec: ServiceSpec) -> bool:
+    """Return whether a service is replicated, and its tasks run side by side anyway."""
+    return spec.Mode.Replicated is not None and get_replicas(spec) > 1
+
+
+def get_repository(spec: ServiceSpec) -> str:
+    """Return the image without its tag and digest, which change in the course of a deploy."""
+    container = spec.TaskTemplate.ContainerSpec
+    path, _, name = ("" if container is None else container.Image).partition("@")[0].rpartition("/")
+    return f"{path}/{name.partition(':')[0]}"
+
+
+def _list_dependencies(view: View | Transaction, spec: ServiceSpec) -> list[Service]:
+    targets = (find_service(view, spec, item.name) for item in parse_dependencies(spec))
+    return [target for target in targets if target is not None]
+
+
+def _may_share_data(mount: Mount) -> bool:
+    """Return whether a mount is writable, and neither a socket nor a plain anonymous volume."""
+    if mount.ReadOnly is True:
+        return False
+    if mount.Source:
+        return not (mount.Source.startswith("/") and mount.Source.endswith(".sock"))
+    return bool(mount.VolumeOptions and mount.VolumeOptions.DriverConfig)
+
+
+def _may_have_clients(spec: ServiceSpec) -> bool:
+    return takes_traffic(spec) or bool(get_network_attachments(spec))
