@@ -37,7 +37,7 @@ _MAX_WARNINGS_PER_NODE: Final = 10
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AuditSearchEnv:
-    """The cluster's nodes, and the ways to this manager, to other managers, and to daemons."""
+    """The cluster's nodes, and the means to query this manager, other managers and daemons."""
 
     node_id: str
     nodes: Sequence[Node]
@@ -99,7 +99,7 @@ async def _search_node(env: AuditSearchEnv, node: Node, query: AuditQuery) -> li
 async def _read_page(
     node: Node, process: str, response: Awaitable[bytes], query: AuditQuery
 ) -> tuple[AuditPage, bool]:
-    """Return a process's page, or a page with a warning; and whether the process responded."""
+    """Return a process's page of records, or else a warning; and whether the process responded."""
     try:
         async with asyncio.timeout(_TIMEOUT_S):
             page = msgspec.json.decode(await response, type=AuditPage)
@@ -116,7 +116,7 @@ async def _read_page(
 
 
 def _attribute_page(page: AuditPage, node_name: str, query: AuditQuery) -> AuditPage:
-    """Name the node in its records and warnings, so that it cannot speak for another."""
+    """Name the node in its records and warnings, so that it cannot impersonate another node."""
     warnings = page.Warnings[:_MAX_WARNINGS_PER_NODE]
     return AuditPage(
         Records=[replace(record, Node=node_name) for record in filter(query.matches, page.Records)],
@@ -133,7 +133,7 @@ async def _ask_manager(env: AuditSearchEnv, node_id: str, address: str, query: b
         try:
             await env.managers.connect(address)
             response = await env.managers.forward(address, request)
-        except (NotDone, OutcomeUnknown) as error:  # their messages speak of the leader
+        except (NotDone, OutcomeUnknown) as error:  # their messages mention the leader
             raise Unavailable("it cannot be reached, or runs an older version") from error
     _check_status(response.status)
     return response.body

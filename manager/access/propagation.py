@@ -18,7 +18,7 @@ _TIMEOUT_S: Final = 2.0
 
 @dataclass(frozen=True, kw_only=True)
 class AccessEnv(ClusterEnv):
-    """Adds the nodes' confirmations of the access policy, on the leader."""
+    """A `ClusterEnv` with the nodes' confirmations of the access policy, on the leader."""
 
     access_feed: Callable[[], NodeConfirmations | None] = lambda: None
 

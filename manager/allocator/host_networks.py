@@ -40,7 +40,7 @@ class HostNetworkRecords:
 
     @property
     def node_blocks(self) -> tuple[str, ...]:
-        """A few private networks, each with a node in it, that cover all nodes' addresses."""
+        """The few private address blocks that together contain all nodes' addresses."""
         if self._node_blocks is None:
             blocks = _list_private_blocks(self._store.view().nodes.scan())
             self._node_blocks = summarize_subnets(blocks, MAX_HOST_NETWORKS)

@@ -22,7 +22,7 @@ from skep.api.types.tasks import TaskState
 
 @dataclass(frozen=True, kw_only=True)
 class AutoscaleEnv(ClusterEnv):
-    """Adds the leader's latest evaluation of each autoscaled service."""
+    """A `ClusterEnv` with the leader's latest evaluation of each autoscaled service."""
 
     scaling_evaluations: Callable[[], Mapping[str, Evaluation] | None] = lambda: None
 

@@ -46,7 +46,7 @@ class CertificateStatus:
 
 @dataclass(frozen=True, kw_only=True)
 class CaEnv(ClusterEnv):
-    """Adds the certificate authorities, and the lock on the managers' disks."""
+    """A `ClusterEnv` with the certificate authorities and autolock."""
 
     issuer: Issuer
     external_issuer: ExternalIssuer

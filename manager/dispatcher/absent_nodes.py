@@ -18,7 +18,7 @@ _VERSION_CHECK_INTERVAL_S: Final = 5.0  # the check visits all nodes
 
 
 class AbsentNodes:
-    """The evidence about the nodes whose tasks get traffic although their daemons are silent.
+    """Probe results for the nodes whose tasks get traffic although their daemons do not respond.
 
     now_s:        returns the time of the `NodeClock`.
     on_host_up:   receives each node whose machine has answered.
@@ -68,7 +68,7 @@ class AbsentNodes:
             group.create_task(self._probe(node_id, self._absences[node_id]))
 
     def forget(self, node_id: str) -> None:
-        """Discard the evidence about a node."""
+        """Discard a node's probe results."""
         self._absences.pop(node_id, None)
         self._probed_s.pop(node_id, None)
 

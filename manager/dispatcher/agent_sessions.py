@@ -148,7 +148,7 @@ class AgentSessions:
                 callback(reason)
 
     async def admit(self, node_id: str, registration: Registration) -> str:
-        """Register a node when its turn has come. The wait does not count against the node.
+        """Register a node once the queue admits it. The wait does not count towards its timeout.
 
         Errors:  Overloaded; as `register`.
         """
@@ -204,7 +204,7 @@ class AgentSessions:
         return self._table.period_s
 
     def record_link_mtu(self, node_id: str, link_mtu: int) -> None:
-        """Record a node's narrowest link, or none with 0, and tell all nodes the narrowest."""
+        """Record a node's smallest link MTU (0 for none); send all nodes the cluster's minimum."""
         if self._link_mtus.put(node_id, link_mtu):
             for feed in self._feeds.values():
                 feed.wake()

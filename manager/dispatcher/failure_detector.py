@@ -100,7 +100,7 @@ class FailureDetector:
         await self._update_absent_nodes([node.id for node in live_nodes], mark_unknown)
 
     async def expire_sessions(self, group: asyncio.TaskGroup) -> None:
-        """Mark nodes as disconnected, as unreachable, and as down, each in its time."""
+        """Mark nodes as disconnected, unreachable or down when their deadlines pass."""
         while True:
             now_s = self.now_s()
             self.table.suspect(self._unreachable_managers(), now_s)
@@ -165,7 +165,7 @@ class FailureDetector:
             await self._update_absent_nodes(waiting, mark_lost)
 
     async def _sleep(self) -> None:
-        """Sleep until the next check. Only this time counts against the nodes."""
+        """Sleep until the next check. Only this time counts towards the nodes' timeouts."""
         now_s, due_s = self.now_s(), self.table.next_expiry_s()
         # A deadline in the past is that of an excused node.
         until_due_s = math.inf if due_s is None or due_s < now_s else due_s - now_s

@@ -19,7 +19,7 @@ _NO_TASKS: Final[frozenset[str]] = frozenset()
 
 
 class OpenRounds:
-    """Counts the reasons why each round is not confirmed yet."""
+    """Counts the holds on each round. A round is confirmed once it has none."""
 
     def __init__(self) -> None:
         self._holds: Counter[int] = Counter()
@@ -80,14 +80,14 @@ class Outbox(Feed[OverlayUpdate]):
         self._unconfirmed: list[tuple[int, int]] = []
 
     def add_round(self, round_number: int) -> None:
-        """Let the stream send the news of a round."""
+        """Wake the stream to send the changes of a round."""
         if self._unsent_round is None and not self.is_closed:
             self._unsent_round = round_number
             self._env.rounds.hold(round_number)
             self.wake()
 
     def collect(self) -> Iterator[OverlayUpdate]:
-        """Yield the node's next update, unless it lacks nothing."""
+        """Yield the node's next update, unless it is up to date."""
         env, round_number = self._env, self._unsent_round
         if round_number is None:
             return

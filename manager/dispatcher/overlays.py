@@ -254,7 +254,7 @@ class OverlayLoop:
         return outbox
 
     def _on_stream_closed(self, outbox: Outbox) -> None:
-        """Count a stream's node as without one at once: it may have a new session."""
+        """Mark a node as having no stream immediately, since it may have a new session."""
         if self._outboxes.get(outbox.node_id) is outbox:
             self._remove_outbox(outbox.node_id)
 
@@ -323,7 +323,7 @@ class OverlayLoop:
                 self._open_rounds.release(current.number)
 
     async def _refresh(self, current: _Round) -> list[str]:
-        """Update the networks and the subscriptions; return the nodes that may have news."""
+        """Update the networks and the subscriptions; return the nodes that may have updates."""
         view, time_slice = self._store.view(), TimeSlice(now_s=self._clock.now_s)
         if current.is_resync:
             for network_id, feeds in self._networks.feeds.items():

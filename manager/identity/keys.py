@@ -17,7 +17,7 @@ from skep.api.types.identity import SigningKeyState, SigningKeyStatus
 
 
 async def ensure_active_key(store: Store) -> SigningKey:
-    """Return the key that signs. The leader creates the first key when it is first needed.
+    """Return the active key. The leader creates the first key when it is first needed.
 
     Errors:  FeatureUnavailable, NotLeader.
     """

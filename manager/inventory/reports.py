@@ -14,7 +14,7 @@ from skep.api.types.node_volumes import (
 
 
 async def store_report(store: Store, node_id: str, report: InventoryReport) -> InventoryReply:
-    """Store the report's volumes, if it has any list, up to the node's limit.
+    """Store the volumes that a report lists, if any, up to the node's limit.
 
     Errors:  InvalidArgument, NoSuchNode; those of the store.
     """

@@ -21,7 +21,7 @@ _LINE_COUNT = re.compile(r"[0-9]{1,18}")
 
 @dataclass(frozen=True, kw_only=True)
 class LogsEnv(ClusterEnv):
-    """Adds the logs of all nodes' tasks."""
+    """A `ClusterEnv` with access to the logs of all nodes' tasks."""
 
     logs: ClusterLogs
 

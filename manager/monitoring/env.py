@@ -14,7 +14,7 @@ from manager.rollouts.env import RolloutsEnv
 
 @dataclass(frozen=True, kw_only=True)
 class MonitoringEnv(RolloutsEnv, AutoscaleEnv, OidcEnv):
-    """Adds the leader's health reports and resource usage."""
+    """A `ClusterEnv` with the leader's health reports and resource usage."""
 
     health: Callable[[], HealthReports | None] = lambda: None
     stats: Callable[[], StatsStore | None] = lambda: None

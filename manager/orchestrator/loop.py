@@ -279,7 +279,11 @@ class OrchestrateLoop:
     def _on_task_event(self, event: StoreEvent, task: Task) -> None:
         service_id = task.service_id
         index = self._indexes.get(service_id)
-        is_quiet = index is not None and index.record(event.old, task) and not index.is_updating
+        is_quiet = (
+            index is not None
+            and index.record_task_change(event.old, task)
+            and not index.is_updating
+        )
         if index is not None and len(index.changed) == MAX_SLOTS_PER_PASS:
             self._queue.add(service_id)  # or else the next relevant change would wait for them
         if self._dependents:

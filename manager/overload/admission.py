@@ -57,7 +57,7 @@ class AdmissionQueue:
         return Overloaded(f"too many {self.name}", self._hints.reserve_turn_s(self._clock.now_s()))
 
     def is_open(self) -> bool:
-        """Return whether nobody waits, and this iteration of the loop has time for more work."""
+        """Return whether no caller waits, and this iteration of the loop has time for more work."""
         if self._arrivals_s:
             return False
         if self._is_slice_old:

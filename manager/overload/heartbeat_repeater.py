@@ -2,7 +2,7 @@
 
 A busy leader and a dead one are equally silent, but replacing a busy leader only adds work: every
 agent registers again. A thread gets the interpreter within a millisecond, even during a long
-computation, so it can tell the peers that this manager lives. A frozen process stays silent.
+computation, so it can tell the peers that this manager is alive. A frozen process stays silent.
 
 The thread only sends copies of messages that Raft has already sent. Raft tolerates duplicates, so
 a copy cannot affect safety, and peers of any release accept it.

@@ -73,7 +73,7 @@ class RequestPacer:
     async def _serve_list(
         self, queue: AdmissionQueue, scope: Scope, receive: Receive, send: Send
     ) -> None:
-        """Keep the place until the list ends, or until its client stops reading.
+        """Hold the queue's slot until the list ends, or until its client stops reading.
 
         A long list takes a time slice in every iteration of the loop, so only a few may run.
         """

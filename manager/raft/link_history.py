@@ -45,5 +45,5 @@ class LinkHistory:
         return tuple(sorted(self._saturated_s))
 
     def list_deposition_ages_s(self, now_s: float) -> tuple[float, ...]:
-        """Return how long ago the last depositions were."""
+        """Return how long ago this member last lost leadership, for each recent time."""
         return tuple(now_s - at_s for at_s in self._depositions_s)

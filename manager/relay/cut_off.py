@@ -1,4 +1,4 @@
-"""Tell a manager without a leader from a cluster without one."""
+"""Detect that this manager is cut off from the leader, although the cluster has one."""
 
 from __future__ import annotations
 

@@ -135,7 +135,7 @@ async def _receive(leader_socket: socket.socket) -> bytes | None:
     except BlockingIOError:
         return b""
     except OSError as error:
-        # The kernel's time-out has a number, unlike that of asyncio.
+        # The kernel's time-out has an errno, unlike that of asyncio.
         return b"" if error.errno is None else None
     finally:
         loop.remove_reader(leader_socket.fileno())

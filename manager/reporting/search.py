@@ -45,7 +45,7 @@ class SummaryQuery(Struct, frozen=True, kw_only=True):
 
 
 def join_searchable(*texts: str) -> str:
-    """Return the text in which a search looks."""
+    """Return the text that a search is matched against."""
     return "\n".join(texts).casefold()
 
 

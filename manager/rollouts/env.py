@@ -11,6 +11,6 @@ from manager.trust.admission import TrustEnv
 
 @dataclass(frozen=True, kw_only=True)
 class RolloutsEnv(TrustEnv):
-    """Adds the leader's rollout metrics, for operations that show or change a service's rollout."""
+    """A `ClusterEnv` with the leader's rollout metrics."""
 
     rollout_collector: Callable[[], RolloutCollector | None] = lambda: None

@@ -138,7 +138,7 @@ def _may_change_counts(event: StoreEvent, task: Task) -> bool:
 
 
 def _is_equivalent(event: StoreEvent) -> bool:
-    """Return whether a node's change, such as its return to a new leader, leaves counts alone."""
+    """Return whether a node's change, such as registering with a new leader, affects no count."""
     old = event.old if event.action is Action.UPDATE else None
     return old is not None and is_equivalent_for_tasks(old, event.object)
 

@@ -39,11 +39,11 @@ class OneOffLoop:
         await run_controller(self, self._store, self._clock, one_offs)
 
     def renew(self, task_id: str) -> None:
-        """Give a task a whole lease."""
+        """Renew a task's lease."""
         self._remaining_s[task_id] = LEASE_S
 
     def resync(self, view: View) -> None:
-        """Give every task a whole lease, since its client may have waited for a leader."""
+        """Renew every task's lease, since its client may have waited for a leader."""
         for service_id in view.list_keys(TASKS, "one_off"):
             for task_id in view.tasks.list_ids(one_off=service_id):
                 self.renew(task_id)
@@ -77,7 +77,7 @@ class OneOffLoop:
 
 
 def _write(planned: Task, cleaned: Task | None, tx: Transaction) -> None:
-    """Store a decision, unless the task has changed since; its event brings the next check."""
+    """Store a decision, unless the task has changed since; that change causes another check."""
     if tx.tasks.get(planned.id) != planned:
         return
     if cleaned is None:

@@ -24,7 +24,7 @@ from skep.api.types.tasks import TaskState
 
 @dataclass(frozen=True, kw_only=True)
 class RunsEnv(ClusterEnv):
-    """Adds the leader's function that renews the lease of a one-off task."""
+    """A `ClusterEnv` with the leader's function that renews the lease of a one-off task."""
 
     renew_one_off: Callable[[], Callable[[str], None] | None] = lambda: None
 

@@ -55,7 +55,7 @@ _DECISIONS_PER_COMMIT = 400
 _RETRY_PAUSE_PER_STEP_S = 20e-6
 _MIN_RETRY_PAUSE_S = 0.01
 _MAX_RETRY_PAUSE_S = 10.0
-# Paths are not in the store, so no event tells that a node is reached again.
+# Broken paths are not in the store, so no event reports that a node is reachable again.
 _CUT_OFF_POLL_S = 1.0
 
 
@@ -234,7 +234,7 @@ class ScheduleLoop:
         self._may_have_stale_pins |= bool(self._pins)
 
     def _note_claim(self, claim: Claim) -> None:
-        """Have all pinned tasks tried again, since their reasons name claims.
+        """Retry all pinned tasks, since the reasons why they are pending mention claims.
 
         A slot without mounts gets its first pin here, if its image has volumes.
         """
@@ -268,7 +268,7 @@ def _may_move_pins(event: StoreEvent) -> bool:
 
 
 def _may_change_serving(view: View, event: StoreEvent) -> bool:
-    """Return whether an event can change if a down node's task serves, which reasons mention."""
+    """Return whether an event can affect the pending reasons that mention a down node's task."""
     if isinstance(event.object, Task):
         node = view.nodes.get(event.object.node_id)
         return node is not None and node.is_serving

@@ -1,4 +1,4 @@
-"""Create and update secrets whose values come from a source, and whose specs have no data.
+"""Complete the spec of a secret that has no data, because its value comes from a source.
 
 A client sends such a spec again with every deploy. The stored value stays unless the spec asks for
 another one.

@@ -1,6 +1,6 @@
 """Operations that secrets and configs share: create, list, inspect, update labels, remove.
 
-A rotation (manager/secrets) creates a new version of an object under the same name. The older
+A rotation (rotate.py) creates a new version of an object under the same name. The older
 versions are renamed, and carry the original name in their `VERSION_OF_LABEL` label.
 """
 

@@ -77,7 +77,7 @@ async def list_all_usage(env: ClusterEnv, kind: SecretOrConfigKind[T]) -> list[V
 def inspect_rotation(
     view: View, kind: SecretOrConfigKind[T], ref: str, now_ns: int
 ) -> RotationStatus:
-    """Return how far one version has come. Errors: a NotFound subclass, AmbiguousRef."""
+    """Return the progress of a rotation. Errors: a NotFound subclass, AmbiguousRef."""
     version = resolve(kind.table, view.rows(kind.table), ref)
     other_ids = {other.id for other in resolve_versions(view, kind, ref)} - {version.id}
     return RotationStatus(

@@ -51,7 +51,7 @@ def _add_routes(kind: SecretOrConfigKind[Any]) -> None:
 
     @router.get(f"{prefix}/{{ref}}/rotation", openapi_extra=describe(RotationStatus))
     async def get_rotation(ref: str, env: Cluster) -> JsonResponse:
-        """Show how far a version has come in each service."""
+        """Show the progress of a version's rotation in each service."""
         view, now_ns = env.store.view(), env.store.now_ns()
         return JsonResponse(await asyncio.to_thread(inspect_rotation, view, kind, ref, now_ns))
 

@@ -58,7 +58,7 @@ def try_hidden_update(
 ) -> ServiceSpec:
     """Return the spec of a user without the right `reveal`, with the values that were hidden.
 
-    A value in the clear counts as a change even if it is the stored one: it could be a guess.
+    A plaintext value counts as a change even if it is the stored one: it could be a guess.
     Errors:  PermissionDenied, InvalidArgument, and those of a missing network.
     """
     restored = restore_values(sent, stored.spec)

@@ -63,7 +63,7 @@ def apply_spec(changeset: Changeset, request: StackDeployRequest) -> StackDeploy
         *(("config", n) for n in (*(c.Name for c in spec.Configs), *spec.ExternalConfigs)),
     }
     for kind, name, object_id in _list_members(changeset):
-        # No release has had the services and networks that a replaced deploy has added.
+        # The services and networks that a replaced deploy has added were never part of a release.
         is_leftover = kind in ("service", "network") and object_id in leftover_ids
         if (kind, name) not in declared and (request.Prune or is_leftover):
             _prune_later(changeset, kind, name, object_id)

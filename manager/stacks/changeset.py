@@ -30,7 +30,7 @@ class Changeset:
     pruned_ids:  the objects to remove once the deploy has succeeded.
     adopted:     the new claims for data that exists.
     stopped_first: the services that stop in the first step, since a new one takes their data.
-    admit:       judges the writes for one object, where no request's store does.
+    admit: authorizes the writes for one object, where no request's store does.
     defaults:    those of the stack, which the changeset's revision stores.
     restores_secrets:  whether secrets may return to earlier values; None leaves it to `defaults`.
     replaced:    the deploy in progress whose place this one takes.
@@ -94,7 +94,7 @@ class Changeset:
         self.warnings += [f"{kind} {name}: {warning}" for warning in warnings if warning]
 
     def list_hazards(self) -> list[Hazard]:
-        """Return each hazard once, the gravest kind first."""
+        """Return each hazard once, the most severe kind first."""
         kinds = [kind.value for kind in HazardKind]
         return sorted(dict.fromkeys(self.hazards), key=lambda hazard: kinds.index(hazard.Kind))
 

@@ -1,4 +1,4 @@
-"""Keep rotated secrets through a stack's deploys and rollbacks, and name changed credentials."""
+"""Keep rotated secrets through a stack's deploys and rollbacks, and warn of changed credentials."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ _CHANGE_ON_SERVER = "change it in the database too, as with PostgreSQL's ALTER R
 
 
 def keep_rotated_value(changeset: Changeset, current: Secret, spec: SecretSpec) -> SecretSpec:
-    """Return a file's secret, with the current value if the file has one that was rotated away.
+    """Return a stack file's secret, with the current value if a rotation has replaced the file's.
 
     Errors:  Conflict if it is a new file of variables with such a value among them.
     """
@@ -73,7 +73,7 @@ def keep_rotated_value(changeset: Changeset, current: Secret, spec: SecretSpec) 
 
 
 def keep_credentials(changeset: Changeset, snapshot: StackSnapshot) -> StackSnapshot:
-    """Return a rollback's target with the present secrets and logins, unless they go back too."""
+    """Return a rollback's target with the current secrets and logins, unless it restores them."""
     if not _keeps(changeset):
         return snapshot
     return replace(
@@ -84,7 +84,7 @@ def keep_credentials(changeset: Changeset, snapshot: StackSnapshot) -> StackSnap
 
 
 def keep_deployed_secrets(tx: Transaction, stack: str) -> None:
-    """Make the rollback of the deploy in progress leave the secrets that it has changed."""
+    """Make a rollback of the deploy in progress keep the secrets that the deploy has changed."""
     revision = find_latest(tx, stack)
     if revision is None or revision.state not in (DeployState.DEPLOYING, DeployState.PAUSED):
         return
@@ -92,7 +92,7 @@ def keep_deployed_secrets(tx: Transaction, stack: str) -> None:
 
 
 def with_deployed_secrets(tx: Transaction, revision: StackRevision) -> StackRevision:
-    """Return a revision whose rollback leaves the secrets that it has changed so far."""
+    """Return a revision whose rollback keeps the secrets that it has changed so far."""
     kept: dict[str, Secret] = {}
     for saved in revision.baseline.contents:
         version = tx.secrets.get(saved.id)
@@ -135,7 +135,7 @@ def find_rotations(tx: Transaction, baseline: StackSnapshot, since_ns: int) -> d
 
 
 def add_secret_hazard(changeset: Changeset, current: Secret, new: Secret) -> None:
-    """Name the change of a secret's value. Call this before the change is written."""
+    """Add a hazard for a change of a secret's value. Call this before the change is written."""
     tx, name = changeset.tx, current.spec.Name
     if current.spec.Data and current.spec.Data == new.spec.Data:
         return
@@ -170,7 +170,7 @@ def add_secret_hazard(changeset: Changeset, current: Secret, new: Secret) -> Non
 
 
 def add_variable_hazards(changeset: Changeset) -> None:
-    """Name each changed password among the variables of a service that has data."""
+    """Add a hazard for each changed password among the variables of a service with data."""
     for change in changeset.changes:
         names = [
             name
@@ -189,7 +189,7 @@ def add_variable_hazards(changeset: Changeset) -> None:
 
 
 def add_login_hazards(changeset: Changeset, request: StackDeployRequest) -> None:
-    """Name the services whose nodes have no login that their image's registry accepts."""
+    """Report the services whose nodes have no login that their image's registry accepts."""
     for name in request.DeniedServices:
         service = changeset.tx.services.find(name=name)
         if service is None or not changeset.owns(service.spec.Labels):
@@ -213,7 +213,7 @@ def add_login_hazards(changeset: Changeset, request: StackDeployRequest) -> None
 
 
 def _check_variables(changeset: Changeset, current: Secret, data: bytes) -> None:
-    """Refuse an old file with a new line. Neither it nor the present content is right whole."""
+    """Reject an outdated file with a new line: it and the current content are both partly wrong."""
     tx = changeset.tx
     if data == current.spec.Data or not _is_env_file(tx, current):
         return
@@ -252,11 +252,11 @@ def _keep_secret(changeset: Changeset, saved: SavedContent) -> SavedContent:
         return saved
     name = get_original_name(version)
     current = tx.secrets.find(name=name)
-    if current is None:  # it was pruned, and its last value returns
+    if current is None:  # it was pruned, so restore its last value
         versions = list_older_versions(tx.secrets, name)
         last = max(versions, key=lambda other: get_number(tx.secrets, other))
         return SavedContent(last.id, saved.labels) if last.spec.Driver is None else saved
-    # The place in Vault or in a driver's store is code, and the value follows from it.
+    # The location in an external store counts as code: it is rolled back, and decides the value.
     source = find_source(version.spec)
     if (
         (source is not None and source.is_external)

@@ -146,7 +146,7 @@ def _check_content_rights(view: View, rights: Rights, stack: StackSpec) -> None:
 
 
 async def _try_without_requests(env: RolloutsEnv, request: StackDeployRequest) -> None:
-    """Judge a restricted user's deploy before it reaches Vault or a registry. Errors: Forbidden."""
+    """Authorize a restricted deploy before it reaches Vault or a registry. Errors: Forbidden."""
     stack = request.Spec
     sources = filter(None, map(find_source, stack.Secrets))
     if get_policy(env.store.view()) is None and not any(source.is_synced for source in sources):

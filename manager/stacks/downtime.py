@@ -1,4 +1,4 @@
-"""Foresee the gaps that a deploy or rollback leaves in the services that take traffic."""
+"""Predict the downtime that a deploy or a rollback causes for services that get traffic."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def list_downtime_hazards(
 
 
 def list_outage_hazards(changeset: Changeset) -> Iterator[Hazard]:
-    """Yield a hazard for each service that is down, and that the deploy leaves as it is."""
+    """Yield a hazard for each service that is down, and that the deploy does not change."""
     tx = changeset.tx
     changed_ids = {*changeset.pruned_ids, *(watched.id for watched in changeset.watched)}
     for service in list_services(tx, changeset.stack):

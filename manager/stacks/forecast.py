@@ -1,4 +1,4 @@
-"""Foresee the effect of a deploy or a rollback on the tasks of its services."""
+"""Predict the effect of a deploy or a rollback on the tasks of its services."""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The data of a deploy: adopt volumes that exist, refuse what cannot share a node, name hazards."""
+"""Prepare a deploy's claims: adopt existing volumes, check placement, and report hazards.
+
+A claim binds data to a node, its *home*. *Sharers* are the services that mount the same data, and
+must therefore run on one node.
+"""
 
 from __future__ import annotations
 
@@ -54,7 +58,7 @@ from skep.api.types.stacks import StackDefaults
 
 @dataclass(frozen=True, slots=True)
 class _Change:
-    """A stack's services by name, before and after a deploy; None if one has no data to follow."""
+    """A stack's services by name, before and after a deploy; None for one without data."""
 
     before: dict[str, VolumeUser | None]
     after: dict[str, VolumeUser | None]
@@ -134,7 +138,7 @@ def _iter_stack_hazards(
 
 
 def _settle_group(changeset: Changeset, change: _Change, group: Sequence[VolumeUser]) -> None:
-    """Give a group of sharers the home that its data has, or check that it can have one."""
+    """Adopt the existing data of a group of sharers, or check that one node can run them all."""
     tx, first = changeset.tx, group[0]
     members = [user for user in group if user.name in change.after]
     if all(map(change.is_unchanged, members)):

@@ -1,4 +1,4 @@
-"""Spread the writes of a deploy over its steps, and make the writes of each step in its turn.
+"""Divide the writes of a deploy among its steps, and perform them when each step begins.
 
 The request writes the whole stack as a trial, which makes all checks and finds the changes. If the
 deploy has several steps, the trial is undone, and the revision keeps each step's part of the
@@ -135,7 +135,7 @@ def _plan_image_step(
 def _list_early_services(
     graph: DependencyGraph, changed: dict[str, Service], baseline: StackSnapshot
 ) -> set[str]:
-    """Return the new services that a gate may need without saying so.
+    """Return the new services that a gate (see core/phases.py) may need without declaring it.
 
     They start ahead of their step if the gate retries, or if no release runs yet.
     """
@@ -270,7 +270,7 @@ def _without_rotated(
 def _mark_services(
     tx: Transaction, revision: StackRevision, step: DeployStep, written: Iterable[WatchedService]
 ) -> None:
-    """Store what only the request knew: the results for images, and its author's confinement."""
+    """Store the facts that only the request had: the image checks, and its author's confinement."""
     for watched in written:
         if check := step.image_checks.get(watched.name):
             record_check(tx, watched.id, check)

@@ -191,7 +191,7 @@ def _watch_if_updating(changeset: Changeset, service: Service) -> None:
 
 
 def inherit_from(old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:
-    """Keep what a stack file cannot say: the count of forced updates, and a tag's pinned digest."""
+    """Keep the fields that a stack file lacks: the count of forced updates, and a pinned digest."""
     template = replace(new.TaskTemplate, ForceUpdate=old.TaskTemplate.ForceUpdate)
     before, after = old.TaskTemplate.ContainerSpec, template.ContainerSpec
     tag, is_pinned, _ = ("" if before is None else before.Image).partition("@")

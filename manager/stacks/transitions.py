@@ -84,7 +84,7 @@ def start_revision(
 def advance_deploy(tx: Transaction, stack: str, failed_tasks: list[FailedTask] | None) -> None:
     """Take the next step of a stack's deploy, if one is due.
 
-    failed_tasks: None unless the caller has foreseen a failure, which has to wait for them.
+    failed_tasks: None unless the caller has predicted a failure, and has read their output.
     """
     revision = find_latest(tx, stack)
     if revision is not None and not revision.state.is_final:
@@ -130,7 +130,7 @@ def _begin_step(tx: Transaction, revision: StackRevision) -> StackRevision:
 
 
 def undo_deploy(tx: Transaction, revision: StackRevision) -> Changeset:
-    """Restore all that can be restored. New services go first, to free their ports and hosts."""
+    """Restore as much as possible. New services are removed first, to free ports and hosts."""
     _remove_services(tx, revision, revision.created_ids)
     changeset = Changeset(tx, revision.stack, _ROLLBACK_AUTHOR, admit=partial(_admit, tx, revision))
     names = list_written(revision)
@@ -162,7 +162,7 @@ def _without_deploy_state(revision: StackRevision) -> StackRevision:
 
 
 def _admit(tx: Transaction, revision: StackRevision, *, is_undo: bool = True) -> None:
-    """Judge the writes of a savepoint, since objects may have changed hands since the request."""
+    """Authorize the writes of a savepoint: objects may have other owners than at the request."""
     if revision.entitlements is not None:
         changes.admit_deploy_step(tx, revision, is_undo=is_undo)
 

@@ -70,9 +70,9 @@ class Unlocker:
 class AutolockWatcher:
     """Applies the cluster's unlock key to this manager's keys. Implements `Autolock`.
 
-    A manager must not lock its data with a key that nobody has seen: after a power loss at that
-    moment, the cluster could never be unlocked. So it adopts a new key only after some manager has
-    sent it to a client, or after a timeout, in case that manager could not say so.
+    A manager must not lock its data with a key that no operator has seen: after a power loss at
+    that moment, the cluster could never be unlocked. So it adopts a new key only after some manager
+    has sent it to a client, or after a timeout, in case that manager could not say so.
 
     `announce` passes the digest of a shown key to the other managers, and waits for them.
     """

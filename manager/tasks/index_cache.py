@@ -46,7 +46,7 @@ class TaskIndexCache:
     async def try_update(self, store: Store) -> bool:
         """Return whether `open` is cheap now, for a report that also works without the index.
 
-        A single report does not pay for the index. Frequent reports each build a part of it.
+        A single report is not worth building the index. Frequent reports each build a part of it.
         """
         now_s, previous_s = asyncio.get_running_loop().time(), self._last_report_s
         self._last_report_s = now_s

@@ -46,7 +46,7 @@ _MAX_PROBLEM_LENGTH: Final = 1000
 
 @dataclass(frozen=True, kw_only=True)
 class TrustEnv(ClusterEnv):
-    """Adds the verifier of images' signatures."""
+    """A `ClusterEnv` with the verifier of image signatures."""
 
     open_image_verifier: Callable[[], Awaitable[ImageVerifier]]
 
@@ -59,7 +59,7 @@ class PolicyChanged(NotDone):
 
 
 class ImageChanged(NotDone):
-    """An image was not checked because its service had it, which is no longer so."""
+    """An image was not checked because its service already used it, but the service has changed."""
 
     def __init__(self) -> None:
         super().__init__("another request changed the image of a service meanwhile: try again")
@@ -186,7 +186,7 @@ async def check_images(
 
 
 async def check_user_registry(env: TrustEnv, image: Reference) -> None:
-    """Refuse a registry that the user may not make the leader ask. Errors: PermissionDenied."""
+    """Refuse a registry that the leader may not contact for this user. Errors: PermissionDenied."""
     if (rights := env.rights) is not UNRESTRICTED:
         names = rights.scopes.by_name if rights.cluster.rights else rights.by_scope
         await check_registry(image.domain, rights, [rights.scopes.by_name[name] for name in names])

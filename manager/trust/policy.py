@@ -115,7 +115,7 @@ async def explain_verdict(env: TrustEnv, image: str, auth: str) -> ImageVerdict:
 
 
 def _validate(policy: TrustPolicy) -> TrustPolicy:
-    """Validate a policy, with modules that a manager without a policy does not import."""
+    """Validate a policy."""
     return validate_installed_policy(policy)
 
 

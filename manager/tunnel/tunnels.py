@@ -67,7 +67,7 @@ class Tunnels:
         return None if tunnel is None or tunnel.is_closed else tunnel
 
     def _start_dial(self, node_id: str) -> asyncio.Task[None]:
-        """Order a tunnel in a task of its own, which all requests for the node share."""
+        """Request a tunnel in a separate asyncio task, which all requests for the node share."""
 
         def on_done(task: asyncio.Task[None]) -> None:
             del self._dials[node_id]

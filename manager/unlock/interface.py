@@ -1,4 +1,4 @@
-"""The interface to the locks on the managers' disks."""
+"""The interface to autolock, which encrypts the managers' keys with the unlock key."""
 
 from __future__ import annotations
 

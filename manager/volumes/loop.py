@@ -149,7 +149,7 @@ class _VolumeWorker:
             self._expiry_s = self._clock.now_s() + calls.CALL_EXPIRY_S
 
     async def _call(self, driver: str, call: CsiCall) -> str:
-        """Replicate a call, make it, and store its result; return its error."""
+        """Record a call in Raft, make it, and store its result; return its error."""
         try:
             plugin = await self._connect(driver)
         except SkepError as error:

@@ -88,7 +88,7 @@ async def remove_volume(store: Store, ref: str, *, force: bool) -> None:
     def change(tx: Transaction) -> None:
         volume = find_volume(tx, ref)
         for publication in volume.publications.values():
-            # A detach that nothing has hindered is about to end, and must not be cut short.
+            # A detach that has not failed is about to end, and must not be interrupted.
             if publication.tasks or (force and not publication.error):
                 raise Conflict(f"volume {volume.name} {describe_use(tx, volume, publication)}")
         if volume.spec.Availability != "drain" and (service := _find_service(tx, volume)):

@@ -60,7 +60,7 @@ async def watch_volumes(
     store: ReplicatedStore, node_id: str
 ) -> AsyncGenerator[list[AssignedVolume], None]:
     """Yield all publications on a node, and again after each change. Errors: Unavailable."""
-    # A deposed leader must not offer a volume that the node has already given back.
+    # A deposed leader must not offer a volume that the node has already released.
     await store.read_current()
     sent = None
     filters = (

@@ -1,4 +1,4 @@
-"""Admission: judge each write of a restricted user, on the final objects, inside its transaction.
+"""Admission: authorize a restricted user's writes, by the final objects of each transaction.
 
     changes.py             the entry point: give each changed object to the rule of its kind
     core/review.py         the transaction under review, and the user's rights
@@ -10,12 +10,12 @@
     core/names.py          ... their DNS names on shared networks, and the names of their volumes
     core/placeholders.py   ... the values that a template can yield
     core/hidden_values.py  ... the values that an operator sends back as `(hidden)`
-    core/secrets_and_configs.py the rule for secrets and configs
+    core/secrets_and_configs.py  the rule for these two kinds
     core/networks.py       the rule for networks
     core/limits.py         a scope's host names, ports and Vault paths
     core/quota.py          a scope's use of its quota
     core/violations.py     the services that a policy leaves outside their scope's limits
-    core/impact.py      how a new policy hinders existing services and secrets
+    core/impact.py         how a new policy restricts existing services and secrets
 
 Invariants:
 - A change to a kind of object, a field or a label of Skep without a rule is refused.

@@ -1,4 +1,4 @@
-"""Judge all writes of a transaction by a restricted user's rights."""
+"""Authorize all writes of a transaction by a restricted user's rights."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from manager.access.admission.core.networks import admit_cluster, admit_network
 from manager.access.admission.core.quota import check_quotas
 from manager.access.admission.core.review import Review
-from manager.access.admission.core.secrets_and_configs import admit_content
+from manager.access.admission.core.secrets_and_configs import admit_secret_or_config
 from manager.access.admission.core.services import admit_one_off, admit_service, choose_confinement
 from manager.orchestrator.claims.core.homes import list_claim_services
 from manager.scheduler.core.scopes import may_run_on
@@ -32,7 +32,7 @@ from skep.api.types.assignments import Confinement
 
 
 def admit_changes(tx: Transaction, rights: Rights) -> None:
-    """Refuse the running change unless the user may make all of it; store the new objects' owners.
+    """Reject the transaction unless the user may make all its writes; store new objects' owners.
 
     Errors:  PermissionDenied.
     """
@@ -40,14 +40,15 @@ def admit_changes(tx: Transaction, rights: Rights) -> None:
 
 
 def admit_deploy_step(tx: Transaction, revision: StackRevision, *, is_undo: bool = True) -> None:
-    """Judge a deploy's later writes as writes of its restricted author.
+    """Authorize a deploy's later writes with the rights of its restricted author.
 
     is_undo: they roll back or prune, which the scope's limits never prevent.
     Errors:  PermissionDenied.
     """
     index = GrantIndex(replace(get_access_policy(tx) or AccessPolicy(), Grants=[]))
     scope = index.scopes.by_stack.get(revision.stack)
-    # The request has proved the author's rights. In the whole cluster, admin would be all-powerful.
+    # The request has already checked the author's rights. A cluster-wide admin role would allow
+    # everything.
     role, scope_name = ("deployer", ALL) if scope is None else (ADMIN, scope.Name)
     grant = Grant(Role=role, Scope=scope_name, Entitlements=revision.entitlements or [])
     rights = index.sum_grants(revision.author, [grant])
@@ -119,7 +120,7 @@ def _admit_sync_problem(review: Review, old: SyncProblem | None, new: SyncProble
 def _admit_part_of_service(
     review: Review, old: Revision | Rollout | Task | None, new: Revision | Rollout | Task | None
 ) -> None:
-    """Accept a revision, rollout or task only as a consequence of a change that has been judged."""
+    """Accept a revision, rollout or task only as a consequence of an authorized change."""
     part = new or old
     assert part is not None
     if isinstance(part, Task) and part.one_off is not None:
@@ -132,8 +133,8 @@ def _admit_part_of_service(
 _RULES: Final[Mapping[str, Callable[[Review, Any, Any], None]]] = {
     "network": admit_network,
     "cluster": admit_cluster,
-    "secret": admit_content,
-    "config": admit_content,
+    "secret": admit_secret_or_config,
+    "config": admit_secret_or_config,
     "sync_problem": _admit_sync_problem,
     "service": admit_service,
     "claim": _admit_claim,

@@ -194,7 +194,7 @@ def _list_policy_fields(policy: AccessPolicy) -> dict[str, Any]:
 
 
 def _iter_policy_entries(policy: AccessPolicy) -> Iterator[str]:
-    """Yield each thing that a policy allows, so that a wider policy differs from a narrower one."""
+    """Yield each permission of a policy, so that a wider policy differs from a narrower one."""
     for scope in policy.Scopes:
         for field, value in msgspec.to_builtins(replace(scope, Name="")).items():
             yield from (f"scope {scope.Name}: {format_key(field)} {v}" for v in _list_values(value))

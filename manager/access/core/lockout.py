@@ -19,7 +19,7 @@ _KEEP_GRANT: Final = "keep a grant of admin in the scope '*' for yourself or one
 
 
 class Lockout(Conflict):
-    """A change would take the cluster from the administrator who asks for it."""
+    """A change would lock out the administrator who requests it."""
 
     def __init__(self, user: str, outcome: str, remedy: str) -> None:
         super().__init__(
@@ -31,7 +31,7 @@ class Lockout(Conflict):
 def run_without_lockout(
     tx: Transaction, change: Change[R], identity: UserIdentity, *, has_logged_in: bool
 ) -> R:
-    """Run a change, and judge the state that it leaves. Errors: Lockout, and those of the change.
+    """Run a change, and check the resulting state. Errors: Lockout, and those of the change.
 
     has_logged_in:  the sender is a stored user, and not an account or a certificate of a node.
     """

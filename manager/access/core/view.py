@@ -98,7 +98,7 @@ class ScopedView(View):
         return self._rows[table.kind]
 
     def get_memo(self, table: Table[T], group: str) -> Memo:
-        """Return the memo that all views share, unless this view lacks the group's objects."""
+        """Return the cache that all views share, unless this view hides the group's objects."""
         is_whole = table.kind in _COMMON_KINDS or (table is TASKS and group in self.services)
         return super().get_memo(table, group) if is_whole else {}
 

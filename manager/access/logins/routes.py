@@ -1,7 +1,4 @@
-"""Routes of logins, users and tokens. Not in Docker's API.
-
-Each route imports its operation, since most clusters have no users.
-"""
+"""Routes of logins, users and tokens. Not in Docker's API."""
 
 from __future__ import annotations
 

@@ -46,7 +46,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, kw_only=True)
 class OidcEnv(AccessEnv):
-    """Adds the verifier of ID tokens."""
+    """A `ClusterEnv` with the verifier of ID tokens."""
 
     id_tokens: IdTokenVerifier
 

@@ -121,7 +121,7 @@ class Allocation:
             self._quarantined[task.id] = task
 
     def release_quarantined(self) -> bool:
-        """Release the addresses that no outdated node knows now; return whether there were any."""
+        """Release the addresses that no outdated node still uses; return whether there were any."""
         if not self._has_node_returned:
             return False
         self._has_node_returned, count = False, len(self._quarantined)

@@ -82,7 +82,7 @@ def list_node_addresses(node: Node) -> tuple[str, ...]:
 
 @lru_cache(maxsize=1 << 14)
 def find_block(address: str) -> str:
-    """Return the network that an address presumably is on; "" for a loopback address or a name."""
+    """Guess the network of an address; "" for a loopback address or a name."""
     try:
         parsed = parse_ip(address)
     except ValueError:
@@ -97,7 +97,7 @@ def find_hidden_networks(
 ) -> Iterator[HiddenNetwork]:
     """Yield one overlap for each overlay network that overlaps a network of a node.
 
-    A route to a whole pool is none: it says nothing about where the machines are.
+    A route to a whole pool does not count: it says nothing about where the machines are.
     """
     overlays = [(network, _list_overlay_subnets(network)) for network in networks]
     all_subnets = summarize_subnets(
@@ -136,7 +136,7 @@ def _list_known_networks(
 
 @lru_cache(maxsize=1 << 14)
 def _list_surroundings(addresses: tuple[str, ...], networks: HostNetworks) -> frozenset[str]:
-    """Return the networks on which the machine's neighbours presumably are.
+    """Return the networks that probably contain the machine's neighbours.
 
     Clouds give a machine a /32 address, and a very wide network may have to be given up. In both
     cases its neighbours are most likely in the /16 around it.

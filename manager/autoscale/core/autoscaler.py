@@ -124,7 +124,7 @@ class Autoscaler:
     def _stabilise(
         self, policy: AutoscalePolicy, replicas: int, wanted: int, now_s: float
     ) -> tuple[int, str]:
-        """Return the count nearest to `wanted` that the history allows, and why it differs."""
+        """Limit `wanted` by the stabilization windows; return the count and why it differs."""
         if wanted == replicas:
             return replicas, ""
         is_up = wanted > replicas

@@ -105,7 +105,8 @@ def read_resource(usage: ServiceUsage, target: TaskTarget, replicas: int) -> Rea
             for cores, side in zip(sums, usage.sides, strict=True)
         )
     else:
-        # Memory is not shared out like work: each extra task of an update brings its own.
+        # Unlike CPU load, memory is not divided among tasks: each extra task of an update adds its
+        # own.
         total = low = max(
             mean * min(len(side), replicas) for mean, side in zip(means, usage.sides, strict=True)
         )

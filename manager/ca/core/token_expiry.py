@@ -39,7 +39,7 @@ def get_ttl_ns(cluster: Cluster) -> int | None:
 def renew_tokens(
     root: RootCA, ttl_ns: int | None, now_ns: int, new_token: Callable[[], str]
 ) -> RootCA:
-    """Return the CA without expired tokens, and with successors for those past half their life."""
+    """Remove expired tokens from the CA, and add successors for tokens past half their lifetime."""
     if ttl_ns is None:
         return replace(root, expiring_tokens=[])
     tokens = {

@@ -174,7 +174,7 @@ def _is_service_removed(task: Task, services: Rows[Service]) -> bool:
 
 
 def _may_hold_back(sent: _SentTask | None, task: Task) -> bool:
-    """Return whether sending a task would make its node build its files, and so can wait.
+    """Return whether a task can be held back, since its node would have to write its files.
 
     A task that the node already has is always sent to a new session, or the node would remove it.
     """
@@ -198,7 +198,7 @@ def _to_sent_task(task: Task, missing_ids: Sequence[str] = ()) -> _SentTask:
 
 
 def _intern(sent: _SentTask) -> _SentTask:
-    """Return an equal record that other tasks share."""
+    """Intern a record, so that equal tasks share it."""
     identities = id(sent.spec), id(sent.ports), id(sent.networks)
     key = (*identities, sent.desired_state, sent.reload_number, sent.has_ended)
     return _sent_tasks.intern(key, sent)
@@ -259,7 +259,7 @@ def _get_registry_auth(task: Task, service: Service | None, view: View) -> str:
 
 
 def _build_pulling_service(task: Task, view: View) -> Service:
-    """Return a service with the credentials and the rights for a task that only pulls an image."""
+    """Return a stand-in service with the credentials and rights of a task that only pulls."""
     revision = view.stack_revisions.get(task.pull_for)
     for pull in revision.pulls if revision else ():
         if revision and pull.task_name == task.service_name:

@@ -1,7 +1,8 @@
 """Decide when each node gets its changed assignments: at once, or under load in larger messages.
 
-A message and the reports that answer it cost far more than a task in them. So while many nodes wait
-and changes keep arriving, nodes are served at a limited rate, and their changes accumulate.
+Each message, with the status reports that follow it, costs far more than one more task in a
+message. So while many nodes wait and changes keep arriving, nodes are served at a limited rate, and
+their changes accumulate.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ _MAX_URGENT_SLOT = 100
 
 
 def is_urgent(old: Task | None, task: Task) -> bool:
-    """Return False for the bulk of a large service's creation or removal, and else True."""
+    """Return whether a change is urgent: all are, except a large service's creation or removal."""
     if 0 < task.slot <= _MAX_URGENT_SLOT:
         return True
     if old is task or task.desired_state is TaskState.REMOVE:
@@ -56,7 +57,7 @@ class NodeQueue:
         return self._bulk.is_loaded
 
     def add(self, node_id: str, *, is_urgent: bool = False) -> None:
-        """Record that a node has a change. An urgent change takes the node's others along."""
+        """Record that a node has a change. An urgent change also sends its other changes."""
         lane = self._urgent if is_urgent or node_id in self._urgent.waiting else self._bulk
         count = self._bulk.waiting.pop(node_id, 0) if is_urgent else 0
         lane.add(node_id, count + 1)

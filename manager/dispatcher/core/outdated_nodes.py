@@ -1,4 +1,4 @@
-"""Decide what the cluster owes to an *outdated* node: one that serves, but receives no updates.
+"""Keep tasks and addresses valid for an *outdated* node, which serves but receives no updates.
 
 Without its daemon or its session, a node keeps sending connections to the tasks that it last knew.
 So these tasks stop late (manager/dispatcher/overlays.py), and keep their addresses after they end

@@ -47,7 +47,7 @@ class OverlayAssignments:
         self._keys: tuple[OverlayKey, ...] | None = None
 
     def compute_updates(self, networks: OverlayNetworks) -> list[NetworkUpdate]:
-        """Return what the node lacks. A network may have several updates, which are adjacent."""
+        """Return the updates that the node lacks. Those of one network are adjacent."""
         subscriptions = {
             network_id: reads_node_members
             for network_id, reads_node_members in networks.get_subscriptions(self._node_id).items()

@@ -101,7 +101,7 @@ class OverlayNetworks:
                     del readers[network_id]
 
     def refresh(self, view: View, network_id: str, dirty: DirtySet) -> Iterator[Collection[str]]:
-        """Update a network's feeds in small steps; each yields the nodes that it gave news.
+        """Update a network's feeds in small steps; each yields the nodes that it affects.
 
         Readers see no change until a feed's last step.
         """

@@ -1,4 +1,4 @@
-"""Decide whether the tasks of a node without a session are still within reach of other nodes.
+"""Decide whether other nodes can still reach the tasks of a node that has no session.
 
 The evidence is the leader's probe of the node's machine, and the reports of its *peers*: the ready
 nodes that share a network with its tasks, and so probe their tunnels to it.
@@ -21,7 +21,7 @@ WITHDRAWAL_DELAY_S: Final = 3.5
 """How long a node must be out of reach before the leader withdraws its tasks from traffic."""
 
 # A withdrawal lasts until the daemon is back, since a machine that answers again may have rebooted.
-# So a machine that has outlived its daemon also gets the time to outlast a fault of the network.
+# So a machine that is up without its daemon also gets time to recover from a network fault.
 _PATIENT_WITHDRAWAL_DELAY_S: Final = 30.0
 # In a large cluster, not every peer probes every node. This many reports suffice for a silent one.
 _CONCLUSIVE_REPORTS: Final = 3

@@ -20,7 +20,7 @@ RELEASE_S: Final = 5.0
 
 
 def find_cut_off(view: View, reports: Mapping[str, HealthReport]) -> CutOffNodes:
-    """Return the ready nodes that are at fault for paths which carry no packets at all."""
+    """Return the ready nodes that are blamed for paths which lose all packets."""
     if not any(report.broken_paths for report in reports.values()):
         return NONE_CUT_OFF
     ready_ids = {node.id for node in view.nodes.scan() if node.status.State == NodeState.READY}
@@ -67,7 +67,7 @@ class CutOffTracker:
 
 
 class _DelayedSet:
-    """A set that an id enters after `CONFIRM_S` of presence, and leaves after `RELEASE_S`."""
+    """A set with hysteresis: an id enters after `CONFIRM_S`, and leaves after `RELEASE_S`."""
 
     def __init__(self) -> None:
         self._present_since_s: dict[str, float] = {}

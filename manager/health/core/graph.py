@@ -61,8 +61,8 @@ def blame_nodes(view: View, links: BrokenLinks, node_count: int) -> dict[str, fr
 def _rank(view: View, node_id: str, broken_count: int, node_count: int) -> tuple[bool, bool]:
     """Break a tie: the lower rank is blamed.
 
-    Nodes probe only the peers that they send to. So if a node serves, and others do not complain,
-    that speaks for it; the silence about an empty node says nothing.
+    Nodes probe only the peers that they send to. So a node is probably healthy if it has tasks and
+    no other node reports it. For a node without tasks, the lack of reports proves nothing.
     """
     node = view.nodes.get(node_id)
     is_reached = broken_count < node_count - 1 and any(

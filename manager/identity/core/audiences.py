@@ -24,7 +24,7 @@ class TokenRefused(Forbidden):
 def authorize_token(
     view: View, node_id: str, task_id: str, audience: str, lifetime_s: int
 ) -> TokenRequest:
-    """Return the token that a node asks for; a lifetime of 0 is the longest.
+    """Return the token that a node requests; a lifetime of 0 selects the maximum.
 
     Errors:  TokenRefused, InvalidArgument.
     """

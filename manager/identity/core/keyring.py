@@ -1,4 +1,4 @@
-"""The life of signing keys.
+"""The life cycle of signing keys.
 
                a day later, if Vault           the next key          its last token
                accepts the key                 is activated          has expired
@@ -90,7 +90,7 @@ def publish_key(tx: Transaction, new_key: SigningKey) -> SigningKey:
 
 
 def activate_key(tx: Transaction, key_id: str) -> None:
-    """Let a key sign, if it is still pending, and retire the active key."""
+    """Activate a key if it is still pending, and retire the active key."""
     key = tx.signing_keys.get(key_id)
     if key is None or key.state is not State.PENDING:
         return

@@ -44,7 +44,7 @@ class VolumeCopy(Struct, frozen=True, kw_only=True):
 def locate_volume(
     state: View | Transaction, stack: str, name: str, tasks: Iterable[Task] = ()
 ) -> list[VolumeCopy]:
-    """Return the copies of a volume, also on nodes that are down: the last used or created first.
+    """Return a volume's copies, including those on down nodes, most recently used first.
 
     stack:  the stack that mounts it. Another scope's volume with this name is no copy.
     tasks:  those of the slot or the services that mount the volume. They order the copies, and

@@ -4,8 +4,9 @@ A *source* is one stream from a node. Its *watermark* promises that it will send
 line is released once all watermarks have reached its time. When the buffer is full, only the
 sources that hold up the oldest line may add more, which is about one chunk for each task.
 
-A source that stays silent for too long is passed over, and its lines come late. Live output has no
-watermarks, so in follow mode each line waits for a short window, in which older lines can arrive.
+The merge stops waiting for a source that is silent for too long, and its lines arrive out of order.
+Live output has no watermarks, so in follow mode each line waits for a short window, in which older
+lines can arrive.
 """
 
 from __future__ import annotations

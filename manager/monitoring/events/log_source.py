@@ -1,4 +1,9 @@
-"""Read the events of objects and tasks from this manager's replica of the store."""
+"""The source of the event stream for cluster objects and tasks: changes in the Raft log.
+
+The store keeps the changes of the latest log entries in memory, as its *history*. A reader's
+position is the index of a log entry. If the history no longer reaches back to it, the reader gets a
+*gap*: an event which says that earlier events are lost.
+"""
 
 from __future__ import annotations
 
@@ -19,49 +24,56 @@ from manager.state.core.tables import NODES, TABLES, TASKS
 from manager.state.core.watch import MAX_HISTORY_EVENTS, WatchFilter
 from manager.state.replicated_store import ReplicatedStore, StoreWatch
 
-_WATCHED: list[WatchFilter[Any]] = [WatchFilter(table) for table in (*EVENT_TABLES, TASKS)]
+_FILTERS: list[WatchFilter[Any]] = [WatchFilter(table) for table in (*EVENT_TABLES, TASKS)]
 
 
 def find_position(store: ReplicatedStore, since_ns: int) -> EventPosition:
     """Return the position of the first event at or after a time.
 
-    If the history may begin after that time, the position precedes it, which results in a gap.
+    If the history has no earlier event, some may be lost: the position is then the start of the
+    log, so that the reader gets a gap.
     """
     earlier = (change.version for change in _read_history(store) if change.time_ns < since_ns)
     return EventPosition(max(earlier, default=0) + 1)
 
 
 def list_node_removals(store: ReplicatedStore, position: EventPosition) -> list[StoreEvent]:
-    """Return the removals of nodes in the history, from a position on."""
+    """Return the removals of nodes that the history has at or after a position."""
     removals = _read_history(store, WatchFilter(NODES, frozenset({Action.REMOVE})))
     return [removal for removal in removals if removal.version >= position.entry]
 
 
-async def read_log(
+async def follow_log(
     store: ReplicatedStore, position: EventPosition, event_filter: EventFilter
 ) -> AsyncGenerator[list[Update], None]:
-    """Yield the history from a position at once, even if it is empty, and then new events."""
-    while True:
+    """Yield batches of events from a position on, and then wait for new ones.
+
+    The first batch comes immediately. Each ends with the next position, even if it has no events.
+    """
+    while True:  # after a slow reader has missed changes, start again with a gap
         updates = []
         if position.entry <= store.history_start:
-            updates.append(_skip_to_history(store))
+            updates.append(_build_gap(store))
             position = EventPosition(store.history_start + 1)
-        with suppress(LaggedBehind), store.watch(*_WATCHED, since=position.entry - 1) as watch:
+        with suppress(LaggedBehind), store.watch(*_FILTERS, since=position.entry - 1) as watch:
             changes = watch.poll()
             while True:
-                entries, version = _take_entries(store, watch, changes)
-                find = cache(partial(_find_object, store))
+                entries, last_index = _read_entries(store, watch, changes)
+                find_object = cache(partial(_find_object, store))
                 for entry in entries:
-                    updates += convert_entry(entry, find, position, event_filter)
-                position = EventPosition(version + 1)
+                    updates += convert_entry(entry, find_object, position, event_filter)
+                position = EventPosition(last_index + 1)
                 yield [*updates, Update(position=position)]
                 updates, changes = [], await anext(watch)
 
 
-def _take_entries(
+def _read_entries(
     store: ReplicatedStore, watch: StoreWatch, changes: list[StoreEvent]
 ) -> tuple[list[list[StoreEvent]], int]:
-    """Return a limited number of unread entries, from `changes` on, and the version they reach."""
+    """Return a batch of log entries, each as its changes, and the last log index that it covers.
+
+    changes: those of the first entry, which the caller has already read from `watch`.
+    """
     entries, count = [], 0
     while changes:
         entries.append(changes)
@@ -72,8 +84,8 @@ def _take_entries(
     return entries, store.view().version
 
 
-def _skip_to_history(store: ReplicatedStore) -> Update:
-    """Return a gap that ends at the start of the history."""
+def _build_gap(store: ReplicatedStore) -> Update:
+    """Return a gap, which moves the reader to the oldest entry that the history still has."""
     oldest = next(_read_history(store), None)
     message = (
         "earlier events of objects and tasks are lost: "
@@ -93,5 +105,6 @@ def _find_object(store: ReplicatedStore, kind: str, object_id: str) -> Any:
 
 
 def _read_history(store: ReplicatedStore, *filters: WatchFilter[Any]) -> Iterator[StoreEvent]:
-    with store.watch(*(filters or _WATCHED), since=store.history_start) as watch:
+    """Return the matching changes in the history, oldest first."""
+    with store.watch(*(filters or _FILTERS), since=store.history_start) as watch:
         return iter([change for changes in iter(watch.poll, []) for change in changes])

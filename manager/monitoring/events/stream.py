@@ -1,4 +1,4 @@
-"""Merge the log's and the nodes' events into one reader's stream."""
+"""Merge the events from the Raft log and from the nodes into one reader's stream."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from manager.monitoring.events.core.cursor import (
 from manager.monitoring.events.core.filters import StreamQuery
 from manager.monitoring.events.core.updates import Update, apply_updates, build_gap, get_node_name
 from manager.monitoring.events.env import EventsEnv
-from manager.monitoring.events.log_source import find_position, list_node_removals, read_log
+from manager.monitoring.events.log_source import find_position, follow_log, list_node_removals
 from manager.monitoring.events.node_source import read_node
 from manager.state.objects.node import Node
 from manager.state.refs import get_cluster
@@ -80,7 +80,7 @@ class ClusterEventStream:
         leader_check = asyncio.create_task(self._check_leader())
         try:
             yield self._encode_bookmark("progress")
-            self._start_source(_LOG, read_log(env.store, query.start.log, query.event_filter))
+            self._start_source(_LOG, follow_log(env.store, query.start.log, query.event_filter))
             await self._update_node_sources()
             yield self._encode_gaps_of_removed_nodes()
             async with aclosing(self._deliver(leader_check)) as chunks:

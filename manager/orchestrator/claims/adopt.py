@@ -1,4 +1,4 @@
-"""Adopt data that exists: make the node that has it its home."""
+"""Adopt existing data: claim the node that has it, so that its tasks stay there."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ from skep.api.types.tasks import TaskState
 
 
 async def adopt(env: ClusterEnv, name: str, node_ref: str = "") -> list[ClaimStatus]:
-    """Give a home to a service's data, or to one volume; return the claims.
+    """Create claims for a service's data, or for one volume, and return them.
 
     Without a node, each volume must exist on only one. Tasks that run on another copy are replaced.
     Errors:  NotFound, InvalidArgument, Conflict, ClaimInUse, NoSuchNode, AmbiguousRef.

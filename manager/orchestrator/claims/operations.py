@@ -88,7 +88,7 @@ def move_claims(tx: Transaction, claims: Iterable[Claim], node: Node) -> list[st
 
     Errors:  ClaimInUse.
     """
-    # An earlier argument of the same command may have taken a claim along.
+    # An earlier argument of the same command may have moved this claim too.
     moved = {claim.id: claim for claim in claims if claim.node_id != node.id}
     for claim in (queue := [*moved.values()]):
         for other in (c for source in claim.sources for c in tx.claims.by(source=source)):
@@ -189,7 +189,7 @@ def _resolve_or_claim(tx: Transaction, name: str) -> list[Claim]:
 
 
 def _record_release(tx: Transaction, claim: Claim) -> None:
-    """Keep the next deploy from adopting the volumes that a user has just given up."""
+    """Keep the next deploy from adopting the volumes that a user has just released."""
     if tx.schema < FIELDS[Claim]["source"]:
         return
     for volume in claim.volumes:

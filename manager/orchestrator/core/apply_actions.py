@@ -53,7 +53,7 @@ def apply_actions(tx: Transaction, actions: Iterable[Action]) -> None:
 
 
 def _get_template_fields(action: Action) -> object:
-    """Return all that the preparation of a new task depends on; None for other actions."""
+    """Return a key of the inputs for preparing a new task; None for other actions."""
     return _TEMPLATE_FIELDS(action.task) if isinstance(action, CreateTask) else None
 
 

@@ -53,7 +53,7 @@ def explain_blocked_update(view: View | Transaction, service: Service) -> str:
 
 
 def explain_lack_of_room(view: View | Transaction, service: Service) -> str:
-    """Return what an old task does that leaves no node for a task beside it; "" if one has room."""
+    """Return why an old task leaves no room for a new task on any node; "" if one has room."""
     return _find_conflict(view, service, build_sample_task(service))
 
 
@@ -77,7 +77,9 @@ def explain_stranded(draft: ServiceDraft, started_ns: int) -> str:
     )
     if not has_left_reachable_node:
         return ""
-    draft.wake_at(draft.now_ns + SECOND_NS)  # paths are not in the store, so no event tells
+    draft.wake_at(
+        draft.now_ns + SECOND_NS
+    )  # broken paths are not in the store, so they cause no event
     return STRANDED_REASON
 
 

@@ -1,7 +1,7 @@
-"""Count a slot's crashes from task to task, so that the count does not need the task history.
+"""Count a slot's crashes. Each task inherits the count, so that it needs no task history.
 
 A crash is a task that fails while it should run. An exit with 0, a shutdown, and the restart of a
-node are none. The count ends once the slot has gone without a crash for `STABLE_NS`.
+node do not count. The count ends once the slot has gone without a crash for `STABLE_NS`.
 """
 
 from __future__ import annotations
@@ -82,6 +82,6 @@ def _get_end_ns(task: Task, crashes: CrashCount) -> int:
 
 
 def is_steady(task: Task, *, is_node_up: bool) -> bool:
-    """Return whether a task fills its slot, whatever the time."""
+    """Return whether a task fills its slot, regardless of how long it has run."""
     is_crashing = task.consecutive_early_exits >= CRASH_LOOP_EXITS or is_in_slow_loop(task)
     return is_node_up and task.status.State is TaskState.RUNNING and not is_crashing

@@ -151,14 +151,14 @@ class ServiceDraft:
         )
 
     def _list_slot_ids(self, key: SlotKey) -> list[str]:
-        """Return the ids of a slot's tasks. Unlike `slots`, this outlasts changes of states."""
+        """Return the ids of a slot's tasks. Unlike `slots`, they stay valid when states change."""
         if self._slot_ids[0] != len(self._tasks):
             ids = {key: [task.id for task in tasks] for key, tasks in self.slots().items()}
             self._slot_ids = len(self._tasks), ids
         return self._slot_ids[1][key]
 
     def get_stop_request_ns(self, task: Task) -> int:
-        """Return a time since which a stopping task's node has been told to stop it."""
+        """Return a time by which the task's node had been told to stop it."""
         stored = self._original_tasks.get(task.id)
         return self.now_ns if stored is None or self.is_runnable(stored) else task.meta.updated_ns
 

@@ -1,4 +1,4 @@
-"""Stop-first replacements that prepare before the old task stops.
+"""Stop-first replacement of a task: the new task is prepared before the old task stops.
 
     create the replacement ──► it can start ──► stop the old task ──► start the replacement
       the old task runs on       on a node, with its image and secrets; dependencies are met
@@ -38,7 +38,7 @@ def replace_stop_first(
     version: Service | None = None,
     ending_task_id: str = "",
 ) -> None:
-    """Create the replacement of a slot's tasks. A healthy task runs on until that can start."""
+    """Create the replacement of a slot's tasks. A healthy task runs until the new one can start."""
     if _must_defer(draft, old_tasks, version):
         return
     kept = next(filter(is_healthy, old_tasks), None)
@@ -64,7 +64,7 @@ def replace_stop_first(
 def fall_back_to_stop_first(
     draft: ServiceDraft, old_tasks: list[Task], new: Task, version: Service | None = None
 ) -> bool:
-    """Exchange a start-first replacement that lacks room for a stop-first one; return if so."""
+    """Turn a start-first replacement without room into a stop-first one; return whether it did."""
     if new.replaced_task_id or not _lacks_room(new) or _must_defer(draft, old_tasks, version):
         return False
     draft.set_desired_state(new, TaskState.SHUTDOWN)
@@ -113,7 +113,7 @@ def can_start(draft: ServiceDraft, old: Task, new: Task) -> bool:
 
 
 def explain_wait(draft: ServiceDraft, new: Task) -> str:
-    """Return what the replacement of a running task waits for; "" if it is simply starting."""
+    """Return why the replacement of a running task waits; "" if it is just starting."""
     node = draft.nodes.get(new.node_id)
     if node is not None and node.status.State in (NodeState.DOWN, NodeState.DISCONNECTED):
         return f"waits for {node.display_name}: {node.status.Message or 'the node is down'}"
@@ -149,7 +149,7 @@ def _lacks_room(task: Task) -> bool:
 
 
 def _waits_for_cluster_volume(old: Task, new: Task) -> bool:
-    """Return whether a replacement can get no node before the old task gives its volumes back."""
+    """Return whether a replacement can get no node before the old task releases its volumes."""
     needed = {mount.Source for mount in list_cluster_mounts(new.spec)}
     held = {mount.Source for mount in list_cluster_mounts(old.spec)}
     return bool(needed & held) and _lacks_room(new)

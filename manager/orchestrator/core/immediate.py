@@ -1,4 +1,4 @@
-"""Immediate rollbacks, which replace all slots at once and wait for nothing of the bad release."""
+"""Immediate rollbacks, which replace all tasks at once, without delays or connection draining."""
 
 from __future__ import annotations
 

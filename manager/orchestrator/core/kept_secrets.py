@@ -1,4 +1,4 @@
-"""Keep a service's secrets as they are when its code goes back. Configs are code, and go back.
+"""Keep a service's current secrets in a rollback. Configs count as code, and are rolled back.
 
 This applies to the services of stacks with the defaults 0.4.0. Other services return to the
 versions in their earlier spec, as Docker's do, and get a warning.
@@ -22,7 +22,7 @@ from skep.api.types.stacks import NAMESPACE_LABEL, StackDefaults
 
 
 def keeps_secrets(view: View | Transaction, service: Service) -> bool:
-    """Return whether a service's rollbacks leave its secrets alone by default."""
+    """Return whether a service's rollbacks keep its current secrets by default."""
     revisions = view.stack_revisions.by(stack=service.spec.Labels.get(NAMESPACE_LABEL, ""))
     latest = max(revisions, key=lambda revision: revision.number, default=None)
     return latest is not None and latest.defaults is not StackDefaults.V0_3
@@ -33,7 +33,7 @@ def with_present_secrets(
 ) -> ServiceSpec:
     """Return an earlier spec with the versions that the service has, or else the current ones.
 
-    The versions that an unfinished update has brought go back: they may be why it fails.
+    Versions that an unfinished update has introduced are rolled back: they may be why it fails.
     """
     present = _index_by_name(view, service.spec)
     status = service.update_status
@@ -51,7 +51,7 @@ def with_present_secrets(
 
 
 def find_rollback_spec(view: View | Transaction, service: Service) -> ServiceSpec:
-    """Return the spec that undoes a service's last update. A rotation alone is undone whole."""
+    """Return the spec that undoes a service's last update. A mere rotation is undone completely."""
     previous = service.previous_spec
     assert previous is not None
     if not keeps_secrets(view, service):
@@ -73,7 +73,7 @@ def with_rotations_of(
 def describe_kept_secrets(
     view: View | Transaction, earlier: ServiceSpec, restored: ServiceSpec
 ) -> list[str]:
-    """Return a warning for each secret that a rollback to the spec `earlier` has left alone."""
+    """Return a warning for each secret that a rollback to the spec `earlier` has not restored."""
     kept = _index_by_name(view, restored)
     return [
         f"secret {name} was not rolled back: the service keeps the value of the later rotation. "

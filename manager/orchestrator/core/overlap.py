@@ -101,7 +101,7 @@ def explain_no_overlap(view: View | Transaction, service: Service) -> str:
 
 
 def explain_conflict(view: View | Transaction, service: Service) -> str:
-    """Return what a task and its replacement cannot share, whatever the order; "" for nothing."""
+    """Return why a task and its replacement conflict in any order; "" if they do not."""
     spec = service.spec
     if is_stateful(spec):
         return "it is stateful"
@@ -186,7 +186,7 @@ def _find_exclusive(state: State, service: Service, user: VolumeUser) -> str:
 
 
 def _is_exclusive(state: State, service: Service, mount: DataMount) -> bool:
-    """Return whether nothing shows that the program expects other writers of a mount."""
+    """Return whether a mount may have only one writer, which is assumed without evidence."""
     if not mount.is_written or mount.is_shared:
         return False
     return mount.is_per_slot or not (

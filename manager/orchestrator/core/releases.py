@@ -1,8 +1,8 @@
-"""Find out whether a release of a service has run. `skep.depends_on` holds back only the others.
+"""Find out whether a release of a service has run. `skep.depends_on` delays only new releases.
 
 A *release* is a task template, apart from its placement, its forced updates and the versions of its
-secrets and configs. Tasks are the evidence. They are deleted in time, so a service with
-dependencies also stores the digests of its last releases that ran.
+secrets and configs. A release has run if one of its tasks has. Tasks are eventually deleted, so a
+service with dependencies also stores the digests of its last releases that ran.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ def list_unstarted_versions(view: View, service: Service) -> frozenset[int]:
 
 
 def find_unrecorded_release(view: View, service: Service) -> str:
-    """Return the current release if it has run, and the service can store that but has not."""
+    """Return the current release if it has run, and the service has yet to record that."""
     release = compute_release(service.spec.TaskTemplate)
     if release in service.started_releases or view.schema < FIELDS[Service]["started_releases"]:
         return ""

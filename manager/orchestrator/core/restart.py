@@ -63,7 +63,7 @@ def restart_tasks(draft: ServiceDraft) -> None:
 
 
 def _split_slot(draft: ServiceDraft, tasks: list[Task]) -> list[list[Task]]:
-    """Group the tasks that stand in for each other. One that waits for dependencies serves none."""
+    """Group the tasks that can replace each other. A task that awaits dependencies cannot."""
     if not draft.view.unmet_dependencies or draft.view.stable is not None:
         return draft.split_by_side(tasks)
     held = [task for task in tasks if draft.is_held(task.spec_version)]
@@ -164,8 +164,8 @@ def start_waiting_tasks(draft: ServiceDraft) -> None:
 def _explain_wait(draft: ServiceDraft, task: Task) -> None:
     """Show the missing dependency in `docker service ps`, if nothing else delays the task."""
     reason = f"waits for {draft.view.unmet_dependencies}"
-    is_news = draft.view.unmet_dependencies and task.status.Err != reason
-    if task.status.State is TaskState.READY and is_news:
+    has_new_reason = draft.view.unmet_dependencies and task.status.Err != reason
+    if task.status.State is TaskState.READY and has_new_reason:
         draft.add_action(SetWaitReason(task.id, reason))
 
 
@@ -261,7 +261,7 @@ def _restart(draft: ServiceDraft, task: Task) -> None:
 
 
 def _get_replaced_task_id(draft: ServiceDraft, task: Task) -> str:
-    """Return the task that still runs for a failed replacement, and so for its next attempt."""
+    """Return the old task that a failed replacement, and its next attempt, must replace."""
     old = draft.find_replaced_task(task)
     if old is None and task.replaced_task_id:
         others = draft.slots()[get_slot_key(task)]

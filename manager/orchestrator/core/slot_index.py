@@ -1,11 +1,15 @@
-"""Classify the slots of a large service, so that a reconciliation reads only the active slots.
+"""A cache that lets the orchestrator skip the slots of a large service that need no work.
 
-    a task or node changes ──► changed ──► active    `reconcile` reads it; then it is changed
-                                  └──────► omitted   settled, starting, outdated, missing or vacant
+A slot is the position of one replica. Without the index, each reconciliation of a service with
+10,000 replicas would read all their tasks. With it, each slot is in one of three states:
 
-A slot is omitted only if no step of `reconcile` acts on it until the slot or its node changes. A
-step that chooses among omitted slots, to scale or update, includes them (`ServiceDraft.include`).
-The index is a cache: the plans are the same with and without it.
+    changed   its tasks or its node have changed; `refresh` decides between the next two states
+    included  `reconcile` reads its tasks and may change them, so it is then `changed` again
+    omitted   `reconcile` sees only a summary of it (`OmittedSlots`)
+
+A slot is omitted only if `reconcile` would do nothing with it until the slot or its node changes.
+When scaling or an update picks omitted slots, it loads them (`ServiceDraft.include`). So the plans
+are the same with and without the index.
 """
 
 from __future__ import annotations
@@ -34,10 +38,10 @@ from skep.api.types.tasks import TaskState
 
 
 class SlotIndex:
-    """The classified slots of a replicated service, or of a global service outside of a rollout.
+    """The states of the slots of one service. A global service in a rollout has no index.
 
-    The owner records each change of a task, adds the slots on changed nodes to `changed`, and
-    starts a new index when `is_valid_for` fails.
+    The caller passes each change of a task to `record_task_change`, adds the slots on changed nodes
+    to `changed`, and creates a new index when `is_valid_for` returns False.
     """
 
     def __init__(
@@ -50,7 +54,7 @@ class SlotIndex:
         self._is_removed = service.is_removed
         self._update = None if stable else get_running_update(service)
         self._omitted = OmittedSlots()
-        self._is_in_use = False
+        self._was_reconciled = False
 
     @property
     def is_updating(self) -> bool:
@@ -58,20 +62,23 @@ class SlotIndex:
         return self._update is not None
 
     def is_valid_for(self, service: Service, stable: Service | None = None) -> bool:
-        """Return whether the classes hold for a version of the service; scaling keeps them."""
-        if service.is_removed is not self._is_removed or not _is_scaled(self._spec, service.spec):
+        """Return whether the index still applies: the service was at most scaled since."""
+        if service.is_removed is not self._is_removed or not _differ_only_in_replicas(
+            self._spec, service.spec
+        ):
             return False
         if stable and self._stable:
-            return _is_scaled(self._stable.spec, stable.spec)
+            return _differ_only_in_replicas(self._stable.spec, stable.spec)
         return stable is self._stable and get_running_update(service) == self._update
 
-    def record(self, old: Task | None, task: Task) -> bool:
-        """Record a task's change; return whether it only continues an omitted slot's start.
+    def record_task_change(self, old: Task | None, task: Task) -> bool:
+        """Record a task's change; return True if it needs no reconciliation.
 
+        That is so while a task in an omitted slot passes through the usual states of a start.
         old: None for a new task, and `task` itself for a deleted task.
         """
         key = get_slot_key(task)
-        is_progress = (
+        is_normal_start = (
             old is not None
             and old is not task
             and self._stable is None
@@ -80,13 +87,15 @@ class SlotIndex:
             and task.desired_state is TaskState.RUNNING
             and _is_starting_or_healthy(task)
         )
-        if not is_progress:
+        if not is_normal_start:
             self.changed.add(key)
         elif task.status.State is TaskState.RUNNING:
             self._omitted.starting.remove(key)
-            self._omitted.starting = self._omitted.starting or set()  # frees an emptied table
+            self._omitted.starting = (
+                self._omitted.starting or set()
+            )  # an empty set keeps its memory
             self._omitted.filled[key] = task.node_id
-        return is_progress
+        return is_normal_start
 
     def refresh(
         self,
@@ -95,42 +104,43 @@ class SlotIndex:
         load: Callable[[SlotKey], list[Task]],
         now_ns: int,
     ) -> OmittedSlots | None:
-        """Classify changed slots; return the result for one reconciliation, or None if more remain.
+        """Include or omit a batch of changed slots, and return the summary for a reconciliation.
 
+        Returns None if more changed slots remain: call it again.
         load: returns the stored tasks of a slot.
         """
         omitted = self._omitted
-        if self._is_in_use:
+        if self._was_reconciled:  # the last reconciliation may have changed the slots that it read
             self.changed |= omitted.included
         omitted.load = load
         view = ServiceView(service=service, nodes=nodes, stable=self._stable)
-        draft = ServiceDraft(view, now_ns, str)
+        draft = ServiceDraft(view, now_ns, str)  # it creates no tasks, and so needs no real ids
         for _ in range(min(len(self.changed), MAX_SLOTS_PER_PASS)):
             key = self.changed.pop()
             omitted.forget(key)
             if not _try_omit(draft, self._update, omitted, key):
                 omitted.included.add(key)
-        self._is_in_use = not self.changed
+        self._was_reconciled = not self.changed
         if self.changed:
             return None
         self.changed = set()  # an emptied set keeps its memory
         return omitted
 
 
-def _is_scaled(old: ServiceSpec, new: ServiceSpec) -> bool:
-    """Return whether two specs differ at most in the number of replicas."""
+def _differ_only_in_replicas(old: ServiceSpec, new: ServiceSpec) -> bool:
     return new is old or replace(new, Mode=old.Mode) == old
 
 
 def _try_omit(
     draft: ServiceDraft, update: RunningUpdate | None, omitted: OmittedSlots, key: SlotKey
 ) -> bool:
-    """Record a slot as omitted, unless it is active; return whether it was omitted."""
+    """Add a slot to the summary if it needs no work; return whether it was added."""
     tasks = omitted.load(key)
     updated = None if update is None else update.find_task(draft, tasks)
+    # A task of the running update can still fail it within `--update-monitor`.
     is_monitored = update and updated and not update.has_passed(draft, updated)
-    has_lease = any(task.ending_task_id for task in tasks)
-    if is_monitored or has_lease or _has_waiting_replacement(draft, tasks):
+    replaces_ending_lease = any(task.ending_task_id for task in tasks)
+    if is_monitored or replaces_ending_lease or _has_waiting_replacement(draft, tasks):
         return False
     if draft.view.stable is not None:
         return _try_omit_in_rollout(draft, omitted, key, tasks)
@@ -138,11 +148,11 @@ def _try_omit(
     if not runnable:
         return _try_omit_empty(draft, omitted, key, tasks)
     task = runnable[0]
-    if len(runnable) > 1 or not _is_undisturbed(draft, task):
+    if len(runnable) > 1 or not _may_stay(draft, task):
         return False
     is_running = task.status.State is TaskState.RUNNING
     if needs_update(draft.service, task, draft.nodes.get(task.node_id)):
-        if not is_running or updated is not None or not _has_active_node(draft, task):
+        if not is_running or updated is not None or not _may_be_updated_now(draft, task):
             return False
         omitted.outdated.add(key)
     elif not is_running:
@@ -154,7 +164,7 @@ def _try_omit(
 
 
 def _has_waiting_replacement(draft: ServiceDraft, tasks: list[Task]) -> bool:
-    """Return whether a slot's task runs on for a replacement, which may have failed."""
+    """Return whether a slot's old task keeps running until its replacement can start."""
     return len(tasks) > 1 and any(
         draft.is_runnable(old) and old.id == new.replaced_task_id for old in tasks for new in tasks
     )
@@ -163,7 +173,7 @@ def _has_waiting_replacement(draft: ServiceDraft, tasks: list[Task]) -> bool:
 def _try_omit_in_rollout(
     draft: ServiceDraft, omitted: OmittedSlots, key: SlotKey, tasks: list[Task]
 ) -> bool:
-    """Omit a slot if each side has at most one runnable task, which is current and undisturbed."""
+    """Omit a slot if neither its stable task nor its canary task needs work."""
     tasks = sorted(tasks, key=task_order)
     stable_side, canary_side = draft.split_by_side(tasks)
     if not (_is_side_settled(draft, stable_side) and _is_side_settled(draft, canary_side)):
@@ -183,11 +193,12 @@ def _try_omit_in_rollout(
 
 
 def _is_side_settled(draft: ServiceDraft, tasks: list[Task]) -> bool:
+    """Return whether a side has at most one runnable task, which is up to date and may stay."""
     runnable = [task for task in tasks if draft.is_runnable(task)]
     if len(runnable) > 1 or holds_rotation(draft, tasks):
         return False
     return all(
-        _is_undisturbed(draft, task)
+        _may_stay(draft, task)
         and not needs_update(draft.service_for(task), task, draft.nodes.get(task.node_id))
         for task in runnable
     )
@@ -197,7 +208,7 @@ def _try_omit_empty(
     draft: ServiceDraft, omitted: OmittedSlots, key: SlotKey, tasks: list[Task]
 ) -> bool:
     """Omit a slot without a runnable task, unless it has finished or has tasks to remove."""
-    node = draft.nodes.get(key) if isinstance(key, str) else None
+    node = draft.nodes.get(key) if isinstance(key, str) else None  # a global service's slot
     if node is None or draft.service.is_removed:
         return all(task.desired_state >= TaskState.REMOVE for task in tasks)
     if any(is_finished(task, draft.now_ns) for task in tasks):
@@ -207,7 +218,7 @@ def _try_omit_empty(
     return True
 
 
-def _is_undisturbed(draft: ServiceDraft, task: Task) -> bool:
+def _may_stay(draft: ServiceDraft, task: Task) -> bool:
     """Return whether a task is starting or healthy, and may stay on its node."""
     if task.desired_state is not TaskState.RUNNING or not _is_starting_or_healthy(task):
         return False
@@ -225,6 +236,6 @@ def _is_starting_or_healthy(task: Task) -> bool:
     return is_healthy(task) and not has_ending_lease(task)
 
 
-def _has_active_node(draft: ServiceDraft, task: Task) -> bool:
-    """Return whether an update would visit a task's slot; it skips a global task's paused node."""
+def _may_be_updated_now(draft: ServiceDraft, task: Task) -> bool:
+    """Return whether an update would replace a task now: a global one needs an active node."""
     return bool(task.slot) or is_schedulable(draft.nodes[task.node_id])

@@ -1,4 +1,4 @@
-"""Write and read the reason why an update waits: its message is all that Docker's clients print."""
+"""Write and read why an update waits. The reason is in its message, which Docker's CLI prints."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def get_blocked_reason(status: UpdateStatus | None) -> str:
 
 
 def get_wait_reason(status: UpdateStatus | None) -> str:
-    """Return what a new task of an update waits for, according to its status; "" for nothing."""
+    """Return why a new task of an update waits, according to its status; "" if none waits."""
     return "" if status is None else status.Message.partition(_WAITING_SEPARATOR)[2]
 
 

@@ -192,7 +192,7 @@ def _describe_wait(draft: ServiceDraft, slots: dict[SlotKey, _Slot]) -> str:
 
 
 def _cancel_replacements_of_other_order(draft: ServiceDraft) -> None:
-    """After a change of the order, cancel the waiting replacements that have the former one."""
+    """After a change of the order, cancel the waiting replacements that have the old order."""
     is_start_first = draft.get_update_policy().is_start_first
     if not any(t.replaced_task_id or is_refused_by_scheduler(t) for t in draft.tasks):
         return
@@ -206,7 +206,7 @@ def _cancel_replacements_of_other_order(draft: ServiceDraft) -> None:
 
 
 def _cancel_starting_replacements(draft: ServiceDraft) -> None:
-    """Cancel the replacements that began before the awaited node was missed. The next ones wait."""
+    """Cancel the replacements that began before the awaited node was lost. Later ones wait."""
     if not draft.view.awaits_node:
         return
     for slot in _classify_slots(draft).values():

@@ -53,5 +53,5 @@ def group_slots(
 
 
 def is_outdated(view: View | Transaction, service: Service, task: Task) -> bool:
-    """Return whether an update will replace or reload a task. It leaves a job's tasks."""
+    """Return whether an update will replace or reload a task; never for the task of a job."""
     return service.job is None and is_stale(service, task, view.nodes.get(task.node_id))

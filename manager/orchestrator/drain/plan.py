@@ -1,4 +1,4 @@
-"""The plan of a drain: its hazards and its moves, read from a rehearsal."""
+"""The plan of a drain: its hazards and its moves, from a simulation (rehearsal.py)."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from skep.api.types.tasks import TaskState
 
 
 async def plan_drain(env: ClusterEnv, refs: Sequence[str], request: DrainRequest) -> DrainPlan:
-    """Return what draining these nodes together would do, and change nothing.
+    """Return the effects of draining these nodes together, and change nothing.
 
     Errors:  NoSuchNode, AmbiguousRef, InvalidArgument.
     """

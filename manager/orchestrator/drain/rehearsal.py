@@ -1,6 +1,6 @@
-"""Rehearse a drain: run the orchestrator, the scheduler and the drain on a draft of the state.
+"""Simulate a drain: run the orchestrator, the scheduler and the drain on a draft of the state.
 
-Nothing is committed. The nodes are imagined: every task starts, stops or completes at once.
+Nothing is committed. The nodes are simulated: every task starts, stops or completes at once.
 """
 
 from __future__ import annotations
@@ -186,7 +186,7 @@ class _Rehearsal:
         )
 
     def _release_volumes(self, task: Task) -> None:
-        """Give back a task's cluster volumes, as its node and their plugins would."""
+        """Release a task's cluster volumes, as its node and their plugins would."""
         for volume in self._tx.volumes.by(node=task.node_id) if task.volumes else ():
             publications = dict(volume.publications)
             publication = publications.pop(task.node_id)

@@ -18,7 +18,7 @@ _SMOOTHING: Final = 0.02
 
 
 class RetryHints:
-    """Gives each refused caller the next free turn, at the pace at which the queue has moved.
+    """Tells each refused caller when to retry, based on the rate at which the queue has moved.
 
     Units:   now_s is seconds of a monotonic clock.
     """
@@ -34,7 +34,7 @@ class RetryHints:
         self._last_admission_s = now_s
 
     def reserve_turn_s(self, now_s: float) -> int:
-        """Return the seconds until the next free turn, at least 1."""
+        """Return the seconds until the caller should retry, at least 1."""
         turn_s = max(self._last_turn_s, now_s) + self._interval_s
         self._last_turn_s = min(turn_s, now_s + MAX_RETRY_AFTER_S)
         return min(max(math.ceil(turn_s - now_s), 1), MAX_RETRY_AFTER_S)

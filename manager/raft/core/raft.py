@@ -155,7 +155,7 @@ class Raft:
             follower.on_leader_unreachable(self._state)
 
     def report_contact(self, peer: int) -> None:
-        """Report that a part of a message has arrived from a peer, which therefore lives.
+        """Report that a part of a message has arrived from a peer, which is therefore alive.
 
         This only delays elections: it confirms no read, and extends no lease.
         """

@@ -30,12 +30,7 @@ from manager.state.objects.task import Task
 from manager.state.queries.compatibility import is_withheld
 from manager.state.queries.revisions import get_revision, record_revision, revisions_of
 from manager.state.queries.rollout_reasons import is_halted
-from manager.state.queries.rollouts import (
-    active_rollout,
-    as_revision,
-    describe,
-    stable_service,
-)
+from manager.state.queries.rollouts import active_rollout, as_revision, describe, stable_service
 from manager.state.queries.secret_versions import describe_older_versions
 from skep.api.compatibility import ROLLOUT_STATES
 from skep.api.labels.table.rollouts import Strategy
@@ -78,7 +73,7 @@ def record_service_change(
 
 
 def _pass_rotation_to_stable(tx: Transaction, before: Service, after: Service, stable: int) -> None:
-    """Give the stable side a rotation whose rollout another change replaces: an abort keeps it."""
+    """Apply a superseded rollout's rotation to the stable side, so that an abort keeps it."""
     revision = get_revision(tx, after, stable)
     spec = with_rotations_of(tx, before.spec, revision.spec)
     if spec != revision.spec and differs_beyond_versions(after.spec, spec):

@@ -21,7 +21,7 @@ def is_failing(check: RolloutCheck) -> bool:
 
 
 def compute_state_id(rollout: Rollout, checks: Iterable[RolloutCheck]) -> str:
-    """Return an id that each transition and each failure changes, but no measurement.
+    """Return an id that changes with each transition and each failure, but not with the metrics.
 
     A check that fails has not always changed the rollout yet, and a tolerated one never does.
     """

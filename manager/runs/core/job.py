@@ -1,4 +1,4 @@
-"""Start a run of a job on request, and tell its result."""
+"""Start a run of a job on request, and report its result."""
 
 from __future__ import annotations
 

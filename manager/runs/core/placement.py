@@ -189,7 +189,7 @@ def _rank(tx: Transaction, task: Task) -> tuple[int, int, int]:
 
 
 def _require_node(tx: Transaction, service: Service, position: Position) -> Position:
-    """Return a position if its node takes tasks. Errors: Conflict."""
+    """Return a position if its node accepts tasks. Errors: Conflict."""
     node = tx.nodes.get(position.node_id)
     if node is None:
         name, problem = position.node_id, "has left the swarm"

@@ -130,7 +130,7 @@ class Scheduler:
         self._request_retry()
 
     def set_cut_off(self, cut_off: CutOffNodes) -> None:
-        """Set the nodes that new tasks avoid, since nobody would reach them there."""
+        """Set the nodes that new tasks avoid, since they would be unreachable there."""
         if cut_off is not self._cut_off and cut_off != self._cut_off:
             self._request_retry()
         self._cut_off = cut_off
@@ -291,7 +291,7 @@ class Scheduler:
     def _find_preferred_nodes(
         self, task_ids: Sequence[str], pipeline: FilterPipeline
     ) -> tuple[dict[str, list[NodeInfo]], list[Unschedulable]]:
-        """Return the preferred nodes by task id, and apart from these the tasks that must wait."""
+        """Return the preferred nodes by task id, and separately the tasks that must wait."""
         preferred, waits = {}, []
         for task in filter(None, map(self._pending.task, task_ids)):
             infos = [*filter(None, map(self._view.info, self._list_data_nodes(task)))]
@@ -418,7 +418,7 @@ class Scheduler:
         ]
 
     def _place_in_place(self, task_id: str) -> Assignment | None:
-        """Let a task and its stop-first replacement share their room, if they need to.
+        """Let a task and its stop-first replacement share their reservations, if they need to.
 
         The task may come second, when it is restarted while the replacement waits.
         """

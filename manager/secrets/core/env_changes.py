@@ -1,4 +1,4 @@
-"""Compare the versions of a secret whose lines are variables. Only names leave this module."""
+"""Compare the versions of a secret whose lines are variables. The results contain no values."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def list_changed_variables(old: bytes, new: bytes) -> list[str]:
 
 
 def list_reverted_credentials(versions: Iterable[Secret], current: Secret, new: bytes) -> list[str]:
-    """Return the credentials to which new data gives the value of a version before `current`."""
+    """Return the credential variables that new data resets to a value from before `current`."""
     present = _parse(current.spec.Data)
     changed = {
         name: value

@@ -1,4 +1,4 @@
-"""Assess how far a version has come in the services that use its name.
+"""Assess the progress of a rotation in each service that uses the secret or config.
 
 Every service reaches a state other than UPDATING and ROLLING_BACK by itself, so that no wait lasts
 for ever: an update that makes no progress counts as halted.
@@ -102,7 +102,7 @@ def _compute_state(
 
 
 def _summarize(tasks: list[Task], ready: int) -> str:
-    """Describe the progress. A stopping or waiting task does not count beside its slot's other."""
+    """Describe the progress. Ignore a stopping or waiting task if its slot has another."""
     running = [task for task in tasks if task.desired_state is TaskState.RUNNING]
     taken = {task.slot or task.node_id for task in running}
     waiting = [task for task in tasks if task.desired_state < TaskState.RUNNING]

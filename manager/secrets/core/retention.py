@@ -1,8 +1,8 @@
 """Decide which older versions of a secret or config to remove.
 
 A version is *surplus* if its name has more versions than `skep.keep-versions` asks for. It is
-removed unless something needs it. The default count spares the versions that release 0.2 made,
-because their users were promised that they stay.
+removed unless something needs it. The default count does not apply to versions that release 0.2
+created, since that release promised to keep them.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Keep an administrator's secret or config apart from a scope's versions of the same name.
+"""Keep a scope from obtaining an administrator's secret or config by taking its name first.
 
 A scope may take any name that no other scope reserves. Its versions would otherwise pass their
 owner on to the administrator's value, and a rotation would give that value to its services.

@@ -90,7 +90,7 @@ def retire_version(tx: Transaction, table: Table[T], current: T) -> None:
 
 
 def remove_version(tx: Transaction, table: Table[T], version: T) -> None:
-    """Remove a version. The others keep their numbers, and its number is not given again."""
+    """Remove a version. The others keep their numbers, and its number is never reused."""
     rows, name = tx.rows(table), get_original_name(version)
     last_number = _store_numbers(tx, table, name)
     removed = rows.require(version.id)

@@ -80,7 +80,7 @@ class SyncLoop:
             await run_controller(self, self._store, self._clock, synced)
 
     def resync(self, view: View) -> None:
-        """Look at every secret that is synced, or was."""
+        """Enqueue every secret that is synced, or was."""
         self._changed_names.update(
             self._groups,
             (secret.spec.Name for secret in list_synced_secrets(view)),

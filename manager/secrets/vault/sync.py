@@ -132,7 +132,7 @@ async def _read(env: ClusterEnv, secret: Secret, group: SyncGroup) -> VaultReadi
 
 
 async def _try_secret(env: ClusterEnv, spec: SecretSpec) -> None:
-    """Judge a secret, or a new version of it, before it has a value. Errors: PermissionDenied."""
+    """Authorize a secret, or a new version, before it has a value. Errors: PermissionDenied."""
     secret = Secret(id=new_object_id(), spec=spec)
     await env.store.dry_run(
         lambda tx: make_current(tx, SECRETS, secret, spec.Labels, author="", cause=Cause.SYNCED)

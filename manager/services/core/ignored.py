@@ -1,4 +1,4 @@
-"""Name the settings of services, networks and the swarm that are stored but have no effect."""
+"""Warn of the settings of services, networks and the swarm that are stored but have no effect."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def list_ignored_network_fields(request: NetworkCreateRequest, spec: NetworkSpec
 
 
 def list_ignored_swarm_fields(spec: SwarmSpec, schema: int) -> list[str]:
-    """Return a warning for each setting of the swarm that differs from its default in vain."""
+    """Return a warning for each setting of the swarm that is changed, but has no effect."""
     raft = spec.Raft
     has_ca_options = any(external.Options for external in spec.CAConfig.ExternalCAs)
     return _format_warnings(

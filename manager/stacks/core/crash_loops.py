@@ -1,4 +1,4 @@
-"""Find a crash loop that a deploy has brought, although the tasks pass their monitor period."""
+"""Find a crash loop that a deploy has caused, although the tasks pass their monitor period."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def find_new_crash_loop(
 
 
 def is_any_absent(view: View | Transaction, service_ids: Iterable[str]) -> bool:
-    """Return whether one of these services is not there yet for the tasks that may need it."""
+    """Return whether any of these services is not yet available to the tasks that may need it."""
     return any(
         service.job is not None
         or all(t.status.State is not TaskState.RUNNING for t in view.tasks.by(service=service.id))

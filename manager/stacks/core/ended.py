@@ -1,4 +1,4 @@
-"""Tell a server that has ended with 0 from a command that has done its work.
+"""Distinguish a server that has exited with code 0 from a command that has completed.
 
 Both have the label `skep.may-exit`, and neither is restarted. But `skep status` reports the server,
 and the next deploy starts it again, as `docker compose up` does.
@@ -28,7 +28,7 @@ _LONG_RUN_NS: Final = 5 * MINUTE_NS
 
 
 def list_completed_tasks(view: View | Transaction, service: Service, now_ns: int) -> list[Task]:
-    """Return the last task of each slot that has ended with 0, and stays empty."""
+    """Return the last task of each slot that stays empty after an exit with code 0."""
     if service.job is not None or not MAY_EXIT.read(service.spec.Labels):
         return []
     slots = group_slots(view, service, now_ns).values()
@@ -42,9 +42,9 @@ def has_ended_server(view: View | Transaction, service: Service, now_ns: int) ->
 
 
 def is_ended_server(view: View | Transaction, service: Service, task: Task) -> bool:
-    """Return whether other services still need a task that has ended with 0.
+    """Return whether other services still need a task that has exited with code 0.
 
-    A setup also has dependents, and may be healthy for a while. But it ends soon.
+    A setup command also has dependents, and may be healthy for a while, but it exits soon.
     """
     if not has_completed(task) or not task.running_ns:
         return False
@@ -61,7 +61,7 @@ def is_ended_server(view: View | Transaction, service: Service, task: Task) -> b
 
 
 def iter_rerun_hazards(tx: Transaction, changes: Iterable[StackChange]) -> Iterator[Hazard]:
-    """Yield a hazard for each command that has done its work, and that a rollback runs again."""
+    """Yield a hazard for each completed command that a rollback would run again."""
     for change in changes:
         service = tx.services.find(name=change.Name) if change.Tasks else None
         if service is None or change.Tasks is None or not change.Tasks.Replaced:

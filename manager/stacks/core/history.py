@@ -12,12 +12,7 @@ from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, StackSnapshot
-from manager.state.queries.stacks import (
-    find_latest,
-    get_defaults,
-    list_revisions,
-    list_services,
-)
+from manager.state.queries.stacks import find_latest, get_defaults, list_revisions, list_services
 from skep.api.types.projects import StackProject
 from skep.api.types.stacks import DeployState, StackSettings
 
@@ -26,7 +21,7 @@ KEPT_REVISIONS: Final = 10
 
 
 def get_settings(view: View | Transaction, stack: str) -> StackSettings:
-    """Return what a client needs in order to read a stack's files."""
+    """Return the settings that a client needs to read a stack's files."""
     latest = find_latest(view, stack)
     return StackSettings(
         Defaults=get_defaults(view, stack),

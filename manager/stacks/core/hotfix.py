@@ -1,6 +1,6 @@
 """Let a deploy replace the one in progress.
 
-The new deploy starts from the stack as it is, half changed, but inherits the way back: if it fails,
+The new deploy starts from the stack as it is, half changed, but inherits the baseline: if it fails,
 its rollback undoes both deploys. It never ends a job of the replaced deploy that is running.
 """
 

@@ -1,4 +1,4 @@
-"""Assess how far the services of a deploy have come."""
+"""Assess the progress of the services in a deploy."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ def assess_deploy(
 
 
 def has_stalled(view: View | Transaction, service: Service, now_ns: int) -> bool:
-    """Return whether a service's update is paused, or a job has failed for good."""
+    """Return whether a service's update is paused, or a job has failed permanently."""
     if service.job is None:
         return active_rollout(view, service.id) is None and is_update_paused(service)
     slots = group_slots(view, service, now_ns) if count_wanted_tasks(view, service) else {}
@@ -163,7 +163,7 @@ def _assess_service(
     if rollout is not None:
         progress = replace(progress, progress_ns=rollout.since_ns)
     if rollout is not None and not rollout.is_finished:
-        # Beside the number of the stack's revision, this one needs its owner.
+        # Say whose revision this is, since the message also has the stack's revision number.
         own = f"on revision {rollout.canary}"
         message = describe(rollout).replace(own, f"{own} of the service", 1)
         return replace(progress, state=_get_rollout_state(rollout), message=message)
@@ -201,7 +201,7 @@ def _check_crash_loop(
 def _judge_change(
     view: View | Transaction, revision: StackRevision, service: Service
 ) -> tuple[ServiceState, str] | None:
-    """Judge a later change of a service's spec. Scaling and rotations do not affect the deploy."""
+    """Assess a later change of a service's spec. Scaling and rotations do not affect the deploy."""
     status = service.update_status
     if status is not None and status.State in _ROLLBACK_STATES:
         return ServiceState.FAILED, status.Message

@@ -1,4 +1,4 @@
-"""Bring a deploy's new images to the nodes, by tasks that are prepared but never started.
+"""Pull a deploy's new images on the nodes in advance, by tasks that are never started.
 
 A *pull task* has only an image, and belongs to no service. Nodes of every release pull its image,
 or find that they have it, and report READY; or they report REJECTED. Clients do not see it.

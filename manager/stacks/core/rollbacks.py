@@ -1,4 +1,4 @@
-"""Choose the revision that a rollback returns to, and word the changes that it makes."""
+"""Choose the revision that a rollback returns to, and describe the changes that it makes."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def _is_only_version(rows: Rows[T], version: T) -> bool:
 
 
 def reword_contents(changes: Sequence[StackChange], defaults: StackDefaults) -> list[StackChange]:
-    """Return a rollback's changes without the words "new content" for an earlier content."""
+    """Reword a rollback's changes, so that earlier content is not called "new content"."""
 
     def reword(field: FieldChange) -> FieldChange:
         is_content = (field.Old, field.New) == ("(old content)", "(new content)")

@@ -1,4 +1,4 @@
-"""Forecast the tasks of a deploy, by a trial of the scheduler on the state after the deploy."""
+"""Predict where a deploy's tasks run, by a dry run of the scheduler on the resulting state."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ _MAX_LIKELY_NODES: Final = 100
 
 
 class _Turnover(Struct, frozen=True, kw_only=True):
-    """The tasks that a service needs a node for, and the tasks that it gives up.
+    """A service's new tasks, which need nodes, and the tasks that it stops.
 
     overlap: how many of the new tasks must find a node while the old ones still run.
     """

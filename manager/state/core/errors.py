@@ -6,9 +6,9 @@ from skep.api.errors import Conflict, Internal, InvalidArgument, NotFound
 
 
 class ChangeTooSlow(BaseException):
-    """Interrupts a change that has had its share of the event loop. It runs again in a thread.
+    """Interrupts a change that has blocked the event loop too long. It runs again in a thread.
 
-    Like a cancellation it is no `Exception`, so that no handler inside the change takes it for one.
+    Like a cancellation it is not an `Exception`, so that no handler inside the change catches it.
     """
 
 

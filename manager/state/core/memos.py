@@ -1,4 +1,4 @@
-"""Keep values that were computed from a group of objects, until an object of the group changes."""
+"""Cache values that were computed from a group of objects, until one of the objects changes."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _MAX_GROUPS: Final = 50_000  # removed groups count too, until all are forgotten
 
 
 class GroupMemos:
-    """The memos of one table's groups. The table's versions are numbered in order."""
+    """The caches (memos) of one table's groups. The table's versions are numbered in order."""
 
     __slots__ = ("_changed_versions", "_is_in_use", "_memos", "_start_version")
 
@@ -23,7 +23,7 @@ class GroupMemos:
         self._start_version = 0
 
     def get(self, group: str, version: int) -> Memo:
-        """Return the memo that all versions share in which the group is as it is in this one."""
+        """Return a group's cache, which all versions share in which the group is unchanged."""
         self._is_in_use = True
         if version < self._changed_versions.get(group, self._start_version):
             return {}

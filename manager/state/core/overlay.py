@@ -1,4 +1,4 @@
-"""The objects by which a draft or an earlier version of a table differs from what it reads."""
+"""An overlay on a table: the objects in which a draft or an earlier version differs from it."""
 
 from __future__ import annotations
 

@@ -230,7 +230,7 @@ class View:
         return self._state.tables[table.kind].list_keys(index)
 
     def get_memo(self, table: Table[T], group: str) -> Memo:
-        """Return a place for values computed from a table's group; it is emptied by any change."""
+        """Return a cache for values computed from a table's group, until the group changes."""
         return self._state.tables[table.kind].get_memo(group)
 
     def list_changed_ids(self, table: Table[T], other: View) -> set[str]:

@@ -1,4 +1,4 @@
-"""Versions of a table that never change, although they share one mutable storage.
+"""Immutable versions of a table, which share one mutable storage (multiversioning by undo logs).
 
     version 1        version 2        version 3, the newest
         │                │                │
@@ -147,7 +147,7 @@ class TableState(Generic[T]):
             return len(stored) + sum((item is not None) - (id_ in stored) for id_, item in hidden)
 
     def get_memo(self, group: str) -> Memo:
-        """Return the place for values that are computed from the objects of a group."""
+        """Return the cache for values that are computed from the objects of a group."""
         with self._history.lock:
             return self._history.memos.get(group, self._number)
 
@@ -199,7 +199,7 @@ class TableState(Generic[T]):
                 if object_id not in objects:
                     overlay.put(object_id, old)
                 elif new is None and objects[object_id] is None:
-                    del objects[object_id]  # it came and went
+                    del objects[object_id]  # it was created and removed again
             self._undo = following
         return overlay
 

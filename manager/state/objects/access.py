@@ -32,19 +32,19 @@ class AccessSettings(StoredObject, frozen=True, kw_only=True):
 
 
 class StoredUser(StoredObject, frozen=True, kw_only=True):
-    """A user, under the user's id."""
+    """A user. The object has the user's id."""
 
     user: User = _NO_USER
 
 
 class StoredCredential(StoredObject, frozen=True, kw_only=True):
-    """A credential, under its id."""
+    """A credential. The object has the credential's id."""
 
     credential: Credential = _NO_CREDENTIAL
 
 
 class UsedIdToken(StoredObject, frozen=True, kw_only=True):
-    """An ID token that has served a login, under its digest.
+    """An ID token that was used for a login. Its id is the token's digest.
 
     expires_s:  in seconds since the epoch. The next login after that time removes the object.
     """

@@ -11,7 +11,7 @@ _MAX_VALUES = 1024
 
 
 class Interner(Generic[T]):
-    """Returns the first value that was given for a key. It forgets all values when it is full.
+    """A bounded cache that returns the first value given for a key. It is cleared when full.
 
     A key may contain the `id` of an object that its value refers to, and so keeps alive.
     """

@@ -1,4 +1,4 @@
-"""The record of how a version of a secret or config came to be the current one."""
+"""The record of when, why and by whom a version of a secret or config was made current."""
 
 from __future__ import annotations
 

@@ -42,7 +42,7 @@ class OpenCsiCall(Struct, frozen=True):
 
 
 class Publication(Struct, frozen=True, kw_only=True):
-    """A volume's tie to a node, from before it is attached until after it is detached.
+    """A volume's use on a node, from before it is attached until after it is detached.
 
     plugin_node_id:  the plugin's name for the node, which a detach needs after the node's removal.
     tasks:           the ids of the tasks that may have the volume open, and whether each may write.

@@ -1,4 +1,4 @@
-"""A task's mounts, and the sources that their templates stand for before the task exists."""
+"""List a task's mounts, and expand the templates in their sources before the task exists."""
 
 from __future__ import annotations
 

@@ -34,10 +34,10 @@ def find_scope(state: View | Transaction, owned: object) -> AccessScope | None:
 
 
 def may_use_volume(state: View | Transaction, stack: str, volume: str, owner: str) -> bool:
-    """Return whether a stack that mounts this name means the volume of `owner`.
+    """Return whether a stack that mounts this name gets the volume of `owner`.
 
     A service outside all scopes may mount any volume. But anybody can take a name that no stack
-    reserves, and must not lead such a service away from its own data.
+    reserves, and must not be able to divert such a service from its own data.
     """
     scopes = _find_scopes(state)
     if scopes is None:

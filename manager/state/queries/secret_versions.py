@@ -68,7 +68,7 @@ def get_current_since_ns(version: Secret | Config) -> int:
 
 
 def find_rolled_back(rows: Rows[T], current: T) -> T | None:
-    """Return the version that rollbacks have left, unless a new version has followed them."""
+    """Return the version that was rolled back, unless a new version has been created since."""
     if not current.records or current.records[-1].cause is not Cause.ROLLBACK:
         return None
     by_number = {

@@ -1,4 +1,4 @@
-"""Reuse the counts and checks of a service's tasks, so that a report costs what has changed."""
+"""Cache the counts and checks of a service's tasks, so that a report visits only changed ones."""
 
 from __future__ import annotations
 
@@ -27,17 +27,17 @@ class TaskSummaries:
         self._view = view
 
     def get(self, name: str, service: Service) -> Any:
-        """Return a value that still holds, or None."""
+        """Return a cached value that is still valid, or None."""
         inputs, value = self._get_memo(service).get(name, (None, None))
         return value if inputs is not None and inputs == self._get_inputs(service) else None
 
     def put(self, name: str, service: Service, value: object) -> None:
-        """Keep a value that was computed from this view."""
+        """Cache a value that was computed from this view."""
         if self._is_large(service):
             self._get_memo(service)[name] = self._get_inputs(service), value
 
     def compute(self, name: str, service: Service, summarize: Callable[[View, Service], T]) -> T:
-        """Return a kept value, or else compute and keep it."""
+        """Return a cached value, or else compute and cache it."""
         value: T | None = self.get(name, service)
         if value is None:
             value = summarize(self._view, service)

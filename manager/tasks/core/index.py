@@ -1,4 +1,4 @@
-"""Keep each service's tasks sorted and counted, so that a request costs what has changed.
+"""Keep each service's tasks sorted and counted, so that a request visits only changed tasks.
 
 The store's memos do not suffice here: one changed task discards those of its whole service.
 """
@@ -174,7 +174,7 @@ class TaskIndex:
 
 
 class SlotCounts(Struct, frozen=True):
-    """Known facts about a replicated service's slots, which spare a visit of its steady tasks."""
+    """Counts of a replicated service's slots, so that the overview can skip its steady tasks."""
 
     steady_count: int
     other_slots: Collection[int]

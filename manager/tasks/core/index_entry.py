@@ -1,4 +1,4 @@
-"""The facts by which summaries order, select and count a task."""
+"""The fields by which summaries sort, select and count a task."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Find the task that a client means where Docker's API expects a container or an exec."""
+"""Resolve a reference to a container or an exec in Docker's API to a task."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Describe a node's publications to that node."""
+"""Build the list of published volumes that a node receives."""
 
 from __future__ import annotations
 

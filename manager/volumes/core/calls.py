@@ -40,7 +40,7 @@ class CsiResult(Struct, frozen=True, kw_only=True):
 
 
 def list_calls(volume: Volume) -> list[CsiCall]:
-    """Return the calls that a volume needs, and of which any one may begin now."""
+    """Return the calls that a volume needs. Any one of them may begin now."""
     calls, open_call = _list_needed_calls(volume), volume.open_call
     if open_call is None:
         return calls

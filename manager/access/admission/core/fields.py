@@ -47,7 +47,7 @@ _SECURITY_OPTIONS: Final = Entitlement.SECURITY_OPTIONS
 def list_service_requirements(
     spec: ServiceSpec, stack: str, scope: AccessScope | None
 ) -> list[Requirement]:
-    """Return the requirements that a service of a stack holds, except those of its ports."""
+    """Return the entitlements that a service of a stack requires, except for its ports."""
     container = spec.TaskTemplate.ContainerSpec or ContainerSpec()
     requirements = [
         *list_label_requirements(spec.Labels, LabelScope.SERVICE),

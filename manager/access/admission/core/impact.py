@@ -1,4 +1,4 @@
-"""Predict how a new policy hinders the services and secrets that already exist.
+"""Predict how a new access policy restricts the services and secrets that already exist.
 
 An administrator may want any of these effects, so only the policy that causes one warns of it.
 """

@@ -1,4 +1,4 @@
-"""The entitlements of labels. A label of Skep without a decision is for administrators only."""
+"""The entitlements of labels. A `skep.*` label that is not listed is only for administrators."""
 
 from __future__ import annotations
 

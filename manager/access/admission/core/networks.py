@@ -1,4 +1,4 @@
-"""The rule for the swarm's networks."""
+"""Admission of the swarm's networks."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _SYSTEM_NAMES: Final = frozenset({*PREDEFINED_NETWORK_IDS, "ingress", "docker_gw
 
 
 def admit_network(review: Review, old: Network | None, new: Network | None) -> None:
-    """Judge the creation or removal of a network. Errors: PermissionDenied."""
+    """Authorize the creation or removal of a network. Errors: PermissionDenied."""
     rights = review.rights
     if old is not None:
         if new is not None or old.spec.Ingress:
@@ -46,7 +46,7 @@ def admit_network(review: Review, old: Network | None, new: Network | None) -> N
 
 
 def admit_cluster(review: Review, old: Cluster | None, new: Cluster | None) -> None:
-    """Accept only the record of a new network's subnet and VXLAN id. Errors: AdminRequired."""
+    """Allow only recording a new network's subnet and VXLAN id. Errors: AdminRequired."""
     if not old or not new or replace(old, meta=new.meta, last_allocated=new.last_allocated) != new:
         raise AdminRequired(review.rights.user, "a change of the swarm")
 

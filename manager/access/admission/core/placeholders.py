@@ -1,4 +1,4 @@
-"""Decide what a text with placeholders can become. A template's output is otherwise unknown."""
+"""Predict the expansions of a text with placeholders, as far as they can be known in advance."""
 
 from __future__ import annotations
 

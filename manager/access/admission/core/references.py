@@ -108,7 +108,7 @@ def _get_kind(content: Secret | Config) -> ListedKind:
 
 
 def _check_content(tx: Transaction, rights: Rights, stack: str, content: Secret | Config) -> None:
-    """Check a version, and the current one: a rotation gives its successor to the service."""
+    """Check a version and the current version too, since a rotation would replace the former."""
     kind, name = _get_kind(content), get_original_name(content)
     current = (tx.secrets if kind == "secret" else tx.configs).find(name=name)
     for version in (content, current or content):
@@ -126,7 +126,7 @@ def _check_networks(
     scope = rights.get_scope(stack)
     for network_id in {config.Target for config in (*spec.TaskTemplate.Networks, *spec.Networks)}:
         network = tx.networks.get(network_id)
-        if network is None:  # a predefined network, which fields.py judges
+        if network is None:  # a predefined network, which fields.py checks
             continue
         owner = get_owner(network)
         _check_use(rights, stack, "network", network.spec.Name, owner)

@@ -1,4 +1,8 @@
-"""The rule for secrets and configs. All versions of a name have the same owner."""
+"""Admission of secrets and configs: authorize a restricted user's writes to them.
+
+A rotation stores a new version under the same name, and renames the old version, whose label
+`skep.version-of` then has the name. All versions of a name have the same owner.
+"""
 
 from __future__ import annotations
 
@@ -34,50 +38,72 @@ from skep.api.types.access import Entitlement
 from skep.api.types.objects import Driver
 from skep.vault.core.sources import parse_source
 
-Content = Secret | Config
+SecretOrConfig = Secret | Config
 
 _SWARM_LABELS: Final = ("skep.acme.ca", "skep.vault.ca", "skep.rollout.notify.secret")
-"""The swarm's labels that name a secret or config. A secret hides a config of the same name."""
+"""The swarm's labels that name a secret or config. If both have the name, the secret is used."""
 _CONFINED_DRIVERS: Final = ("generate", "vault")
 """The drivers that respect scopes. Any other driver may return a value of another scope."""
 
 
-def admit_content(review: Review, old: Content | None, new: Content | None) -> None:
-    """Judge the creation, change or removal of one version. Errors: PermissionDenied."""
-    rights, version = review.rights, new or old
+def admit_secret_or_config(
+    review: Review, old: SecretOrConfig | None, new: SecretOrConfig | None
+) -> None:
+    """Authorize the creation, update or removal of one version. Errors: PermissionDenied."""
+    version = old or new
     assert version is not None
     kind: Resource = "secret" if isinstance(version, Secret) else "config"
     table: Table[Any] = SECRETS if isinstance(version, Secret) else CONFIGS
-    name = get_original_name(old or version)
     if new is None:
-        rights.require("delete", kind, get_owner(version), name)
+        review.rights.require("delete", kind, get_owner(version), get_original_name(version))
     elif old is None:
-        if is_older_version(new):
-            raise AdminRequired(rights.user, f"the label {VERSION_OF_LABEL} of {kind} {name}")
-        stack = _choose_version_owner(review, table, kind, new)
-        _admit_spec(review, table, kind, stack, new)
-        store_owner(review, table, new, stack)
-    elif old.spec == new.spec:  # only the numbers of its history have changed
-        if not rights.allows("delete", kind, get_owner(old)):
-            rights.require("update", kind, get_owner(old), name)
+        _admit_creation(review, table, kind, new)
     else:
-        rights.require("update", kind, get_owner(old), name)
-        check_owner_kept(kind, old, new)
-        if _is_retired(old, new):
-            return
-        if get_original_name(new) != name or is_older_version(new) > is_older_version(old):
-            raise AdminRequired(rights.user, f"the label {VERSION_OF_LABEL} of {kind} {name}")
-        _admit_spec(review, table, kind, get_owner(old), new)
+        _admit_update(review, table, kind, old, new)
 
 
-def _is_retired(old: Content, new: Content) -> bool:
-    """Return whether Skep has made a version an older one. Users cannot change a name."""
+def _admit_creation(review: Review, table: Table[Any], kind: Resource, new: SecretOrConfig) -> None:
+    if is_older_version(new):
+        raise _build_version_label_error(review, kind, get_original_name(new))
+    stack = _choose_version_owner(review, table, kind, new)
+    _admit_spec(review, table, kind, stack, new)
+    store_owner(review, table, new, stack)
+
+
+def _admit_update(
+    review: Review, table: Table[Any], kind: Resource, old: SecretOrConfig, new: SecretOrConfig
+) -> None:
+    stack, name = get_owner(old), get_original_name(old)
+    if old.spec == new.spec:
+        # Only the version numbers have changed. Removing another version can do that too.
+        if not review.rights.allows("delete", kind, stack):
+            review.rights.require("update", kind, stack, name)
+        return
+    review.rights.require("update", kind, stack, name)
+    check_owner_kept(kind, old, new)
+    if _is_renamed_by_rotation(old, new):
+        return
+    gains_version_label = is_older_version(new) and not is_older_version(old)
+    if gains_version_label or get_original_name(new) != name:
+        raise _build_version_label_error(review, kind, name)
+    _admit_spec(review, table, kind, stack, new)
+
+
+def _build_version_label_error(review: Review, kind: Resource, name: str) -> AdminRequired:
+    """Return the error for setting the label, which would add a version to any other name."""
+    return AdminRequired(review.rights.user, f"the label {VERSION_OF_LABEL} of {kind} {name}")
+
+
+def _is_renamed_by_rotation(old: SecretOrConfig, new: SecretOrConfig) -> bool:
+    """Return whether a new version has taken this one's name. Users cannot rename an object."""
     labels = {**old.spec.Labels, VERSION_OF_LABEL: old.spec.Name}
     return new.spec.Name != old.spec.Name and new.spec.Labels == labels
 
 
-def _choose_version_owner(review: Review, table: Table[Any], kind: Resource, new: Content) -> str:
-    """Return the owner of a new object: that of its name's earlier versions, if there are any."""
+def _choose_version_owner(
+    review: Review, table: Table[Any], kind: Resource, new: SecretOrConfig
+) -> str:
+    """Return the owner of a new object. A new version of a name inherits the name's owner."""
     versions = [v for v in list_versions(review.tx.rows(table), new.spec.Name) if v.id != new.id]
     if not versions:
         return choose_new_owner(review, kind, new)
@@ -89,45 +115,49 @@ def _choose_version_owner(review: Review, table: Table[Any], kind: Resource, new
 
 
 def _admit_spec(
-    review: Review, table: Table[Any], kind: Resource, stack: str, new: Content
+    review: Review, table: Table[Any], kind: Resource, stack: str, new: SecretOrConfig
 ) -> None:
+    """Check the entitlements of a spec, and the user's rights on the services that get its data."""
     rights, name = review.rights, get_original_name(new)
     labels = {key: value for key, value in new.spec.Labels.items() if key != VERSION_OF_LABEL}
     swarm_labels = get_swarm_labels(review.tx)
-    swarm_names = {
+    names_used_by_swarm = {
         name.lower() for label in _SWARM_LABELS for name in parse_secret_names(swarm_labels, label)
     }
     requirements = [
-        *require_if(name.lower() in swarm_names, "the swarm's use", None),
+        # The entitlement None means that only an administrator may do it.
+        *require_if(name.lower() in names_used_by_swarm, "the swarm's use", None),
         *list_label_requirements(labels, LabelScope.SECRET),
-        *apply_rules(new.spec, CONTENT_RULES),
+        *apply_rules(new.spec, SECRET_AND_CONFIG_RULES),
     ]
     if isinstance(new, Secret) and (source := parse_source(new.spec)) is not None:
         requirements += list_vault_requirements(source.path, rights.get_scope(stack))
     review.require_entitlements(stack, f"{kind} {name}", requirements)
-    for service in _iter_users(review, table, new):
+    for service in _iter_services_using(review, table, new):
         if not rights.allows("update", kind, get_owner(service)):
             raise MissingRight(rights.user, "update", kind, f"for all services that use {name}")
         require_held_entitlements(review, service)
 
 
-def _iter_users(review: Review, table: Table[Any], content: Content) -> Iterator[Service]:
-    """Yield the services that get a content's data, as they were before the change."""
-    tx, name = review.tx, get_original_name(content)
-    ids = {content.id, *(version.id for version in list_older_versions(tx.rows(table), name))}
-    users = {
+def _iter_services_using(
+    review: Review, table: Table[Any], stored: SecretOrConfig
+) -> Iterator[Service]:
+    """Yield the services that use any version of a name, as they were before the transaction."""
+    tx, name = review.tx, get_original_name(stored)
+    ids = {stored.id, *(version.id for version in list_older_versions(tx.rows(table), name))}
+    service_ids = {
         service.id
         for service in list_services_using(tx, ids)
         if any(uses_any(spec, ids) for spec in task_specs_in_use(tx, service))
     }
-    for label in (HTTP_CERTIFICATE.name, *SECRET_LABELS) if isinstance(content, Secret) else ():
-        users.update(
+    for label in (HTTP_CERTIFICATE.name, *SECRET_LABELS) if isinstance(stored, Secret) else ():
+        service_ids.update(
             service.id
             for service in tx.services.by(label=label)
             if not service.is_removed
             and any(secret.id in ids for secret in iter_label_secrets(tx, service.spec.Labels))
         )
-    return filter(None, (review.get_old(SERVICES, service_id) for service_id in sorted(users)))
+    return filter(None, (review.get_old(SERVICES, id_) for id_ in sorted(service_ids)))
 
 
 def _list_driver_requirements(driver: Driver, field: str) -> list[Requirement]:
@@ -135,7 +165,7 @@ def _list_driver_requirements(driver: Driver, field: str) -> list[Requirement]:
     return require_if(is_unconfined, f"{field} {driver.Name}", Entitlement.DAEMON_REQUESTS)
 
 
-CONTENT_RULES: Final[Mapping[str, FieldRule]] = {
+SECRET_AND_CONFIG_RULES: Final[Mapping[str, FieldRule]] = {
     # A template reads only the secrets, configs and variables of the task that mounts it.
     **dict.fromkeys(("Name", "Labels", "Data", "Templating"), HARMLESS),
     "Driver": _list_driver_requirements,

@@ -39,7 +39,7 @@ from skep.registry.core.auth import MalformedAuth, auth_from_header
 
 
 def admit_service(review: Review, old: Service | None, new: Service | None) -> None:
-    """Judge the creation, change or removal of a service. Errors: PermissionDenied."""
+    """Authorize a service's creation, update or removal. Errors: PermissionDenied."""
     rights = review.rights
     if old is None:
         assert new is not None
@@ -132,14 +132,14 @@ def _admit_spec(review: Review, stack: str, old: Service | None, new: Service) -
 
 
 def choose_confinement(review: Review, stack: str) -> Confinement:
-    """Return the mark for the services that a user writes; NONE if a policy's scope limits them."""
+    """Return the confinement of the services that a user writes; NONE if a scope limits them."""
     if review.rights.get_scope(stack) is None:
         return Confinement.CLUSTER
     return Confinement.STACK if get_access_policy(review.tx) is None else Confinement.NONE
 
 
 def admit_one_off(review: Review, task: Task, *, is_new: bool) -> None:
-    """Judge the creation, start or removal of a one-off task. Errors: PermissionDenied.
+    """Authorize a one-off task's creation, start or removal. Errors: PermissionDenied.
 
     A one-off task exposes as much as `exec` in a task of its service, and needs the same right.
     """
@@ -162,7 +162,7 @@ def admit_one_off(review: Review, task: Task, *, is_new: bool) -> None:
 
 
 def _store_confinement(review: Review, stack: str, service: Service) -> Service:
-    """Mark a service that no scope of a policy limits. A later write never loosens the mark."""
+    """Store the confinement of a service outside all scopes. A later write never loosens it."""
     confinement = choose_confinement(review, stack)
     if confinement is not Confinement.STACK:
         confinement = service.confinement or confinement

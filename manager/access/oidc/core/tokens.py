@@ -30,7 +30,7 @@ _OTHER_TOKEN_TYPES: Final = ("at+jwt", "logout+jwt")
 
 
 class InvalidIdToken(Unauthenticated):
-    """An ID token proves no identity. The message never contains the token."""
+    """The ID token is invalid. The message never contains the token."""
 
     def __init__(self, reason: str) -> None:
         super().__init__(f"the ID token is refused: {sanitize_line(reason)}")

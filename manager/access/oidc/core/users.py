@@ -76,7 +76,7 @@ def remove_orphaned_users(tx: Transaction, policy: AccessPolicy) -> None:
 
 
 def _check_rename(policy: AccessPolicy, old_name: str, new_name: str) -> None:
-    """Refuse to free a name that has grants, which the next account with that name would get."""
+    """Refuse to release a name with grants, which the next account of that name would inherit."""
     if any(grant.User == old_name for grant in policy.Grants):
         raise UserRefused(
             f"{old_name} is now called {new_name}, but has grants under the old name: an "

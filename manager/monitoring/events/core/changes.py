@@ -1,4 +1,4 @@
-"""Convert the changes of one log entry into updates, with the same numbers on every manager."""
+"""Convert the changes of one Raft log entry into events, numbered alike on every manager."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ def convert_entry(
 
 
 def to_object_events(change: StoreEvent, subject: object) -> list[ObjectEvent | None]:
-    """Return the events of a change, or None in their places. A rollout is about its service."""
+    """Return a change's events, with None for absent ones. Rollouts appear as their service."""
     match change.object:
         case Task() as task:
             return [_to_task_event(task, change.old), to_reload_event(task, change.old)]

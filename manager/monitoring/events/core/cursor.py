@@ -1,8 +1,9 @@
-"""Cursors: a reader's position in the Raft log, and in the history of each node.
+"""Cursors of the event stream: a reader's position in the Raft log and in each node's history.
 
-A position on a node is a time on that node's clock. Any time from the node's last delivered event
-to the end of its last batch resumes at the same event. So most nodes can share one recent time, and
-a cursor lists only the others: nodes with newer events, with a skewed clock, or out of reach.
+A position on a node is a time on that node's clock. The stream resumes at the same event for any
+time between the node's last delivered event and the end of its last batch. So most nodes can share
+one recent time, and a cursor lists only the others: nodes with newer events, with a skewed clock,
+or out of reach.
 """
 
 from __future__ import annotations
@@ -83,7 +84,7 @@ class CursorTracker:
         return self._ranges.setdefault(to_key(node_id), (self._shared_time_ns,) * 2)[1]
 
     def advance_node(self, node_id: str, time_ns: int, *, has_event: bool) -> None:
-        """Record that a node was read up to a time, at which it had an event or not."""
+        """Record that a node's events were read up to a time. `has_event`: one has that time."""
         key = to_key(node_id)
         if key in self._ranges:
             earliest_ns = time_ns if has_event else min(self._ranges[key][0], time_ns)

@@ -1,4 +1,4 @@
-"""Updates: the steps by which a source advances a reader, and the gaps among them."""
+"""The items that event sources produce: events, new positions, and gaps where events were lost."""
 
 from __future__ import annotations
 

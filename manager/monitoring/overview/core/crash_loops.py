@@ -1,4 +1,4 @@
-"""The finding about a service whose tasks run for a while, and then crash, again and again."""
+"""Report slow crash loops: a service's tasks repeatedly run for a while, and then crash."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def list_looping_tasks(view: View, service: Service) -> list[Task]:
 def check_crash_loop(
     view: View, service: Service, tasks: Iterable[Task], now_ns: int
 ) -> Iterator[Finding]:
-    """Report the slow crash loops among tasks: a warning once all have outlasted their crashes."""
+    """Report slow crash loops; only as a warning once all tasks have run longer than before."""
     loops = [(task, crashes) for task in tasks if (crashes := find_slow_loop(task, now_ns))]
     if not loops:
         return
@@ -45,7 +45,7 @@ def check_crash_loop(
 
 
 def _describe_origin(view: View, service: Service, task: Task) -> str:
-    """Name the deploy or the update that brought a task's spec."""
+    """Name the deploy or the update that introduced a task's spec."""
     stack = service.spec.Labels.get(NAMESPACE_LABEL, "")
     if task.spec == service.spec.TaskTemplate and (origin := find_origin(view, stack, service)):
         return f", since revision {origin.number} of stack {stack}"

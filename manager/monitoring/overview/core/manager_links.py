@@ -1,4 +1,4 @@
-"""Findings about the links between managers: slow ones, and the elections that poor ones cause."""
+"""Findings about slow links between managers, and about the elections that they cause."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class ManagerLink(Struct, frozen=True):
 
 
 def check_manager_links(view: View, links: Sequence[ManagerLink]) -> Iterator[Finding]:
-    """Report links that are too long or too narrow, and frequent elections."""
+    """Report links with high latency or low bandwidth, and frequent elections."""
     stored_tick = next((cluster.spec.Raft.ElectionTick for cluster in view.clusters), 0)
     election_tick, _ = limit_ticks(stored_tick, 0)
     yield from _check_round_trips(links, election_tick)

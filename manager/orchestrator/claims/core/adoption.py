@@ -1,4 +1,4 @@
-"""Find the node that already has some data, so that it can become its home."""
+"""Find the nodes that already have a volume or folder, so that a claim can bind it to one."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from skep.api.types.tasks import TaskState
 
 
 def list_mounting_tasks(state: State, user: VolumeUser, mount: DataMount) -> list[Task]:
-    """Return the tasks, also ended ones, whose containers have mounted some data."""
+    """Return the tasks, including ended ones, whose containers have mounted a volume or folder."""
     others = (
         state.services.by(label=f"{NAMESPACE_LABEL}={user.stack}")
         if mount.kind is DataKind.FOLDER
@@ -34,7 +34,7 @@ def list_mounting_tasks(state: State, user: VolumeUser, mount: DataMount) -> lis
 
 
 def list_nodes_in_use(state: State, tasks: Iterable[Task]) -> list[str]:
-    """Return the nodes on which some of these tasks run and should."""
+    """Return the nodes on which any of these tasks is running, and should keep running."""
     node_ids = {
         task.node_id
         for task in tasks
@@ -46,7 +46,7 @@ def list_nodes_in_use(state: State, tasks: Iterable[Task]) -> list[str]:
 def list_nodes_with_copy(
     state: State, user: VolumeUser, mount: DataMount, tasks: list[Task]
 ) -> list[str]:
-    """Return the nodes that have some data on their own disks, the last used first."""
+    """Return the nodes that have a volume or folder on a local disk, most recently used first."""
     if mount.kind is DataKind.FOLDER:
         ran = sorted((task for task in tasks if task.running_ns), key=lambda t: -t.running_ns)
         return [*dict.fromkeys(task.node_id for task in ran if task.node_id in state.nodes)]

@@ -1,4 +1,4 @@
-"""The life of a claim. Each step runs in the transaction that changes a task with its data.
+"""The life cycle of a claim, which binds data to a node. Each step is part of a task's change.
 
                task assigned               container created
     no claim ────────────────► reserved ─────────────────────► bound

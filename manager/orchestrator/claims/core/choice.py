@@ -1,4 +1,7 @@
-"""Choose the first home of data that several tasks share: a node that suits all of them."""
+"""Choose the first *home* of shared data: a node that can run all the tasks that mount it.
+
+A *sharer* is one of the services or slots that mount the data.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +37,7 @@ class _Demand(Struct, frozen=True):
 
 
 def count_tasks(group: Sequence[VolumeUser]) -> int:
-    """Return the number of tasks that a group of sharers puts on its home."""
+    """Return the number of tasks that a group of sharers runs on the node with their data."""
     return sum(max(_count_replicas(user), 1) for user in group)
 
 

@@ -1,7 +1,7 @@
-"""Find the homes of the services that others depend on, which suit those others' data best.
+"""Propose nodes for a service's new data: the nodes that hold the data of its dependencies.
 
-A service is down whenever its database is. Its own data on a second node would add that node's
-outages, and on the database's node it adds none.
+A service is down whenever its database is. With its own data on a second node, it would also be
+down whenever that node is.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ def list_dependency_homes(state: State, group: Sequence[VolumeUser]) -> list[str
 
 
 def _has_peers(state: State, group: Sequence[VolumeUser]) -> bool:
-    """Return whether the group's program runs again with other data, to outlast the group's node.
+    """Return whether the group's program has another replica, to survive the loss of a node.
 
     That is so for the replicas of a database, whether they are slots or services.
     """

@@ -1,4 +1,4 @@
-"""Foresee the data that a change of a stack's services leaves behind."""
+"""Predict which data a change of a stack's services would leave unused on a node."""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Find the claims that a task follows, and the services that must run on one node with it."""
+"""Find the claims that apply to a task, and the services that must run on the same node.
+
+A claim binds a volume, a folder or a stateful slot to a node, its *home*. A task *follows* the
+claims of the data that it mounts: it runs only on their home.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +36,7 @@ _MAX_SLOTS: Final = 1000
 
 
 class VolumeUser(Struct, frozen=True, kw_only=True):
-    """A slot that may mount data; with slot 0, a job, or all slots of a service.
+    """A slot that may mount data. Slot 0 stands for a job, or for all slots of a service.
 
     has_homes:  its stack's defaults give a home to the data that it writes.
     """
@@ -70,7 +74,7 @@ def has_homes(state: State, stack: str) -> bool:
 
 
 def build_user(spec: ServiceSpec, stack: str, *, has_homes: bool) -> VolumeUser | None:
-    """Return all slots of a service; None if it runs anywhere, with the data of that node."""
+    """Return slot 0 of a service; None if the service may run anywhere, and use local data."""
     if spec.Mode.Global is not None or spec.Mode.GlobalJob is not None or is_unbound(spec.Labels):
         return None
     mounts = list_data_mounts(spec, 0)
@@ -78,13 +82,13 @@ def build_user(spec: ServiceSpec, stack: str, *, has_homes: bool) -> VolumeUser 
 
 
 def get_service_user(state: State, service: Service) -> VolumeUser | None:
-    """Return all slots of a stored service, as `build_user` does."""
+    """Return `build_user` for a stored service."""
     stack = get_owner(service)
     return build_user(service.spec, stack, has_homes=has_homes(state, stack))
 
 
 def get_task_user(state: State, task: Task) -> VolumeUser | None:
-    """Return a task's slot, with the task's own spec, as `build_user` does."""
+    """Return `build_user` for a task's slot, with the task's own spec."""
     service = state.services.get(task.service_id) if task.slot or task.one_off else None
     if service is None:
         return None
@@ -97,7 +101,7 @@ def get_task_user(state: State, task: Task) -> VolumeUser | None:
 
 
 def may_have_claims(state: State, template_owner: Task | Service) -> bool:
-    """Return quickly whether a task or a service can have a claim at all."""
+    """Return whether a task or a service can have a claim at all. This test is cheap."""
     if isinstance(template_owner, Task):
         template, name = template_owner.spec, template_owner.service_name
     else:
@@ -116,7 +120,7 @@ def list_slots(state: State, user: VolumeUser) -> list[VolumeUser]:
 
 
 def needs_home(state: State, user: VolumeUser, mount: DataMount) -> bool:
-    """Return whether a mount gives its data a home, if it has none yet."""
+    """Return whether a mount needs a claim for its data."""
     return user.has_homes and mount.is_written and not is_on_shared_storage(state, mount.source)
 
 
@@ -127,7 +131,7 @@ def has_claims(state: State, service: Service) -> bool:
 
 
 def has_home(state: State, service: Service, volume: str, slot: int = 1) -> bool:
-    """Return whether a service cannot leave a volume behind unasked.
+    """Return whether a service is protected from silently moving away from a volume.
 
     That is so if the volume has a home or will get one, and if the service or the volume says that
     each node may have its own.
@@ -141,7 +145,7 @@ def has_home(state: State, service: Service, volume: str, slot: int = 1) -> bool
 
 
 def is_on_shared_storage(state: State, volume: str) -> bool:
-    """Return whether the nodes that have a volume, such as an external one, all say it's remote."""
+    """Return whether all nodes that have a volume, such as an external one, report it as remote."""
     copies = state.unfiltered.node_volumes.by(volume=volume)
     return bool(copies) and all(copy.storage == VolumeStorage.SHARED for copy in copies)
 
@@ -207,7 +211,7 @@ def list_unnamed_claims(state: State, user: VolumeUser) -> list[Claim]:
 def list_sharers(
     state: State, user: VolumeUser, planned: Planned | None = None
 ) -> list[VolumeUser]:
-    """Return a service, and all that share data with it, also through a third service.
+    """Return a service, and all services that share data with it, directly or indirectly.
 
     planned:  by name, the services that a deploy is about to write. By default, those of the
               deploy in progress, which starts its jobs before it writes the other services.
@@ -230,7 +234,7 @@ def list_sharers(
 def iter_mounting(
     state: State, user: VolumeUser, mount: DataMount, planned: Planned | None = None
 ) -> Iterator[tuple[VolumeUser, DataMount]]:
-    """Yield the other services that mount some data in all their slots, with their mounts."""
+    """Yield the other services whose slots all mount this data, with their mounts."""
     planned = _list_planned(state, user) if planned is None else planned
     is_folder = mount.kind is DataKind.FOLDER
     label = f"{NAMESPACE_LABEL}={user.stack}"

@@ -20,7 +20,7 @@ from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskSpec
 from skep.api.unnamed_volumes import name_unnamed_volume
 
-# Each node has its own, and a service that mounts them wants those of the node that it runs on.
+# System paths: a service that mounts one wants that of whichever node it runs on.
 _SYSTEM_TREES: Final = (
     "/boot", "/dev", "/lib/modules", "/proc", "/run", "/sys", "/var/lock", "/var/run",
     "/var/lib/docker", "/var/lib/skep", "/var/log/journal", "/usr/share/zoneinfo", "/etc/ssl/certs",
@@ -57,7 +57,7 @@ class DataMount(Struct, frozen=True, kw_only=True):
     is_shared: bool = False
 
     def overlaps(self, source: str) -> bool:
-        """Return whether another source has some of this data, as a parent folder does."""
+        """Return whether another source overlaps this data, as a parent folder does."""
         if self.kind is not DataKind.FOLDER:
             return source == self.source
         shorter, longer = sorted((f"{source}/", f"{self.source}/"), key=len)
@@ -71,7 +71,7 @@ def list_data_mounts(spec: ServiceSpec, slot: int) -> list[DataMount]:
 
 
 def to_data_mount(spec: ServiceSpec, slot: int, mount: Mount) -> DataMount | None:
-    """Return the data of a mount; None if every node may have its own, or reaches the same."""
+    """Return the data of a mount; None if each node may have its own, or all nodes share it."""
     kind, use = _classify(mount), get_volume_use(mount)
     if kind is None or use in (VolumeUse.CACHE, VolumeUse.REMOTE):
         return None

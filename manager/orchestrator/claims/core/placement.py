@@ -69,7 +69,7 @@ def pin_to_claim(state: State, task: Task) -> Task:
 
 
 def pin_or_hold(state: State, task: Task) -> Task:
-    """Return `pin_to_claim`, but without a node while a former writer of its data still runs."""
+    """Like `pin_to_claim`, but assign no node while a former writer of the data still runs."""
     pinned = pin_to_claim(state, task)
     is_held = pinned is not task and _find_former_writer(state, pinned) is not None
     return replace(task, node_id=NO_NODE) if is_held else pinned
@@ -170,7 +170,7 @@ def find_serving_task(state: State, tasks: Iterable[Task]) -> Task | None:
 
 
 def describe_serving(task: Task) -> str:
-    """Return the state and the remedy, to follow a clause which says that the node is down."""
+    """Return the end of a message about a down node: the task that still serves, and the remedy."""
     return (
         f"but {task.slot_name} still serves there: "
         "start that node's daemon, or let it reach the managers"

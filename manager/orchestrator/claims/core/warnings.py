@@ -1,4 +1,4 @@
-"""Warn the clients that have no plan, such as `docker`, of the hazards for data with a home."""
+"""Warn of hazards to claimed data, for clients that show no plan, such as `docker`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Keep a scale from giving the data of a single replica a second writer by mistake."""
+"""Detect when scaling up would accidentally give a single replica's data a second writer."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Decide which volumes of a service are exposed: local, and not tied to a node by a claim."""
+"""Find a service's *exposed* volumes: local volumes that no claim ties to their node."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from skep.api.types.tasks import TaskState
 def list_exposed_mounts(
     state: View | Transaction, service: Service, slot: int = 1
 ) -> list[VolumeMount]:
-    """Return a slot's mounts of local volumes that have no home, and are no cache."""
+    """Return a slot's mounts of local volumes that have no claim and are not caches."""
     if service.is_removed or is_global(service) or is_stateful(service.spec):
         return []
     return [
@@ -67,7 +67,7 @@ def list_own_copies(
 
 
 def find_only_node(state: View | Transaction, service: Service) -> str | None:
-    """Return the only node that a service can get, "" if there is none, None if it has a choice."""
+    """Return a service's only eligible node; "" if it has none, and None if it has several."""
     nodes = [*islice(_iter_eligible_nodes(state, service), 2)]
     return None if len(nodes) > 1 else "".join(node.id for node in nodes)
 

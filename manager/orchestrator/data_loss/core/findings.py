@@ -26,7 +26,7 @@ def check_left_data(view: View) -> Iterator[Finding]:
 
 
 def list_cluster_risks(view: View) -> list[Hazard]:
-    """Return the hazards that have done no certain harm yet, and so are no problems."""
+    """Return the hazards that have not caused a loss yet, and so do not count as problems."""
     return list_risks(view, _list_services_with_volumes(view))
 
 

@@ -1,4 +1,4 @@
-"""Describe the data that services without a home have left behind, will leave, or may leave."""
+"""Describe the data that services without a claim have left, or may leave, on another node."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def list_data_hazards(
 
 
 def list_risks(state: View | Transaction, services: Sequence[Service]) -> list[Hazard]:
-    """Return only the hazards that a later drain, failure or deploy would turn into harm."""
+    """Return only the hazards that would cause a loss in a later drain, failure or deploy."""
     risks = filter(None, (_describe_risk(state, service) for service in services))
     return [*_iter_splits(state, services), *risks]
 
@@ -144,7 +144,7 @@ def build_hazard(
 
 
 def format_adoption(service: Service, node_name: str = "") -> str:
-    """Return the command that gives a service's volumes a home."""
+    """Return the command that creates claims for a service's volumes."""
     return f"skep claim adopt {service.spec.Name} {node_name}".rstrip()
 
 

@@ -97,7 +97,7 @@ def list_remaining_tasks(node: Node, tasks: Iterable[Task]) -> list[Task]:
 
 
 def list_mounted_volumes(node: Node, volumes: Iterable[Volume]) -> list[Volume]:
-    """Return the cluster volumes that their node has not given back; [] if the node is down."""
+    """Return the cluster volumes that their node has not released; [] if the node is down."""
     return [
         volume
         for volume in (volumes if is_up(node) else ())

@@ -83,7 +83,7 @@ def _spend_budget(
     stop_count = max(count_drain_stops(draft, side), 0)
     for old in due[:stop_count]:
         draft.set_desired_state(old, TaskState.SHUTDOWN)
-    # Replacements are created in their turn, since the budget judges them by their age.
+    # Replacements are created in their turn, since the budget depends on their age.
     start_count = stop_count - len(due) - preparing_count
     for old in waiting[: max(start_count, 0)]:
         if draft.view.may_hand_over and not is_stateful(draft.service_for(old).spec):
@@ -131,7 +131,7 @@ def _waits_for_node(draft: ServiceDraft, old: Task, new: Task) -> bool:
     """Return whether a task runs until the deadline if no node can take its replacement.
 
     In release 0.3.0 it never did, and scripts for maintenance rely on that. So without the newer
-    defaults it waits only to put off an outage that no constraint has asked for.
+    defaults, it waits only to delay an outage that no placement constraint explains.
     """
     drain = draft.nodes[old.node_id].drain
     if drain is None or not drain.waits_for_jobs:  # the drain was started as in Docker

@@ -1,8 +1,8 @@
-"""Canary analysis: compare the classes of status that are no errors of the server.
+"""Canary analysis: compare the classes of HTTP status other than server errors.
 
 A version that has lost its files, rejects every login or redirects to itself never answers with
-5xx. Each class has its own sequential test, as in `comparison.py`. Requests that are wrong in
-themselves, such as a scanner's, reach both sides by their weights, and so count for neither.
+5xx. Each class has its own sequential test, as in `comparison.py`. Invalid requests, such as a
+scanner's, reach both sides by their weights, and so count for neither.
 """
 
 from __future__ import annotations

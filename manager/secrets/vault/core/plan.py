@@ -1,4 +1,4 @@
-"""Decide what Vault's fields mean for the secrets of one group."""
+"""Plan the new versions of a group of synced secrets, from the fields that Vault has returned."""
 
 from __future__ import annotations
 

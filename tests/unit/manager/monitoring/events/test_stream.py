@@ -17,7 +17,7 @@ from manager.monitoring.events import stream
 from manager.monitoring.events.core.cursor import EventPosition
 from manager.monitoring.events.core.filters import EventFilter, StreamQuery
 from manager.monitoring.events.env import EventsEnv
-from manager.monitoring.events.log_source import read_log
+from manager.monitoring.events.log_source import follow_log
 from manager.state.core.watch import MAX_HISTORY_EVENTS, MAX_PENDING_EVENTS
 from manager.state.objects.task import Task
 from manager.state.replicated_store import ReplicatedStore
@@ -233,7 +233,9 @@ async def test_overflowed_store_history_is_one_gap() -> None:
 async def test_slow_reader_gets_a_gap_and_then_new_events() -> None:
     async with harness() as h:
         position = EventPosition(h.store.view().version + 1)
-        async with aclosing(read_log(h.store, position, EventFilter({}, UNRESTRICTED))) as batches:
+        async with aclosing(
+            follow_log(h.store, position, EventFilter({}, UNRESTRICTED))
+        ) as batches:
             await anext(batches)
             await h.create_tasks(*(f"t{number}" for number in range(MAX_PENDING_EVENTS + 1)))
             await h.create_tasks("last")

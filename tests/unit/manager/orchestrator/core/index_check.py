@@ -58,10 +58,10 @@ class IndexCheck:
         }
         for task in old_tasks.values():
             if task.id not in self._tasks:
-                index.record(task, task)
+                index.record_task_change(task, task)
         for task in view.tasks:
             if old_tasks.get(task.id) is not task:
-                index.record(old_tasks.get(task.id), task)
+                index.record_task_change(old_tasks.get(task.id), task)
             if task.node_id in node_ids:
                 index.changed.add(get_slot_key(task))
         if is_global(view.service):

@@ -5,7 +5,7 @@ from msgspec.structs import fields
 
 from manager.access.admission.core.fields import RULES, list_service_requirements
 from manager.access.admission.core.networks import NETWORK_SPEC_RULES
-from manager.access.admission.core.secrets_and_configs import CONTENT_RULES
+from manager.access.admission.core.secrets_and_configs import SECRET_AND_CONFIG_RULES
 from manager.state.core.service_spec import with_defaults
 from skep.api.access.rights import Requirement
 from skep.api.labels.check import LABELS
@@ -34,8 +34,8 @@ from tests.unit.manager.access.admission.unsafe_specs import ENTITLED, RESERVED
     [
         *RULES.items(),
         (NetworkSpec, NETWORK_SPEC_RULES),
-        (SecretSpec, CONTENT_RULES),
-        (ConfigSpec, CONTENT_RULES),
+        (SecretSpec, SECRET_AND_CONFIG_RULES),
+        (ConfigSpec, SECRET_AND_CONFIG_RULES),
     ],
 )
 def test_every_field_has_a_rule(kind, rules):
