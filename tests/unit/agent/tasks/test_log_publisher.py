@@ -92,9 +92,8 @@ async def test_whole_log_is_sent_with_its_context() -> None:
 
         assert [of_task(b"one"), of_task(b"two"), None] == await harness.sent("r1", 3)
         context = harness.logs.reads[0][2]
-        assert (
+        assert context == (
             "com.docker.swarm.node.id=n,com.docker.swarm.service.id=s,com.docker.swarm.task.id=t1"
-            == context
         )
 
 

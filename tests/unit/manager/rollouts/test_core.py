@@ -1,4 +1,4 @@
-"""Rollouts without a cluster: policies from labels, weights for shares, the state machine."""
+"""Rollouts without a cluster: weights for shares, and the state machine."""
 
 from __future__ import annotations
 
@@ -17,55 +17,14 @@ from manager.rollouts.core.machine import (
     advance,
     apply_command,
 )
-from manager.rollouts.core.policy import parse_rollout_policy, validate_labels
 from manager.rollouts.core.traffic import compute_side_weights
 from manager.state.objects.rollout import Rollout, RolloutState, Step
 from manager.state.objects.task import Task
 from manager.state.queries.rollouts import desired_canaries
-from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.table.rollouts import FULL_SET
-from skep.api.types.services import ServiceSpec
 
 S = RolloutState
 SECOND = 10**9
-
-
-def policy(**labels: str):
-    prefixed = {f"skep.rollout.{key.replace('_', '-')}": text for key, text in labels.items()}
-    validate_labels(prefixed, {})
-    return parse_rollout_policy(ServiceSpec(Name="web", Labels=prefixed))
-
-
-def test_steps_are_shares_with_a_time_or_a_gate() -> None:
-    steps = policy(strategy="canary", steps="10:5m, 50:pause").steps
-
-    assert (Step(10, 300 * SECOND), Step(50), Step(100)) == steps
-
-
-@pytest.mark.parametrize(
-    ("labels", "message"),
-    [
-        ({"strategy": "fast"}, "write rolling, canary or blue-green, not 'fast'"),
-        ({"strategy": "canary", "steps": "50,10"}, "each share must be larger"),
-        ({"strategy": "canary", "steps": "10:soon"}, "'soon' is not a duration"),
-        ({"strategy": "canary", "steps": "110"}, "cannot exceed 100"),
-        ({"strategy": "canary", "replicas": "0"}, "write match, full or a positive number"),
-        ({"steps": "10"}, "it needs skep.rollout.strategy"),
-        ({"strategy": "canary", "check.a": "x < 1"}, "it needs skep.rollout.prometheus"),
-        (
-            {"strategy": "canary", "prometheus": "http://p:9090", "check.a": "sum(x"},
-            "label skep.rollout.check.a: unclosed left parenthesis",
-        ),
-        (
-            {"strategy": "canary", "prometheus": "http://p:9090", "check.a": "sum(x)"},
-            "expected a comparison",
-        ),
-        ({"strategy": "canary", "prometheus": "file:///etc"}, "write an address"),
-    ],
-)
-def test_invalid_label_is_rejected_by_name(labels: dict[str, str], message: str) -> None:
-    with pytest.raises(InvalidSpec, match=message.replace("(", r"\(")):
-        policy(**labels)
 
 
 @given(share=st.integers(1, 99), canaries=st.integers(1, 40), stables=st.integers(1, 100))

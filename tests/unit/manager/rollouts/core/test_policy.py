@@ -1,4 +1,4 @@
-"""Spellings and limits of a rollout's labels."""
+"""The parser of a rollout's labels: values, spellings, limits and errors."""
 
 from __future__ import annotations
 
@@ -14,15 +14,19 @@ from manager.rollouts.core.policy import (
     uses_new_syntax,
     validate_labels,
 )
+from manager.state.objects.rollout import Step
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.table.rollouts import ROLLOUTS
 from skep.api.types.services import ServiceSpec
+from skep.process.times import SECOND_NS
 
 BASE = {"strategy": "canary", "prometheus": "http://metrics"}
 
 
-def parse_policy(labels: dict[str, str], *, is_stored: bool = False) -> RolloutPolicy:
-    prefixed = {ROLLOUTS.prefix + key: text for key, text in (BASE | labels).items()}
+def parse_policy(
+    labels: dict[str, str], *, base: dict[str, str] = BASE, is_stored: bool = False
+) -> RolloutPolicy:
+    prefixed = {ROLLOUTS.prefix + key: text for key, text in (base | labels).items()}
     validate_labels(prefixed, prefixed if is_stored else {})
     return parse_rollout_policy(ServiceSpec(Name="web", Labels=prefixed))
 
@@ -30,6 +34,38 @@ def parse_policy(labels: dict[str, str], *, is_stored: bool = False) -> RolloutP
 def is_new(labels: dict[str, str]) -> bool:
     prefixed = {ROLLOUTS.prefix + key: text for key, text in (BASE | labels).items()}
     return uses_new_syntax(ServiceSpec(Name="web", Labels=prefixed))
+
+
+def test_steps_are_shares_with_a_time_or_a_gate() -> None:
+    steps = parse_policy({"steps": "10:5m, 50:pause"}).steps
+
+    assert (Step(10, 300 * SECOND_NS), Step(50), Step(100)) == steps
+
+
+@pytest.mark.parametrize(
+    ("labels", "message"),
+    [
+        ({"strategy": "fast"}, "write rolling, canary or blue-green, not 'fast'"),
+        ({"strategy": "canary", "steps": "50,10"}, "each share must be larger"),
+        ({"strategy": "canary", "steps": "10:soon"}, "'soon' is not a duration"),
+        ({"strategy": "canary", "steps": "110"}, "cannot exceed 100"),
+        ({"strategy": "canary", "replicas": "0"}, "write match, full or a positive number"),
+        ({"steps": "10"}, "it needs skep.rollout.strategy"),
+        ({"strategy": "canary", "check.a": "x < 1"}, "it needs skep.rollout.prometheus"),
+        (
+            {"strategy": "canary", "prometheus": "http://p:9090", "check.a": "sum(x"},
+            "label skep.rollout.check.a: unclosed left parenthesis",
+        ),
+        (
+            {"strategy": "canary", "prometheus": "http://p:9090", "check.a": "sum(x)"},
+            "expected a comparison",
+        ),
+        ({"strategy": "canary", "prometheus": "file:///etc"}, "write an address"),
+    ],
+)
+def test_invalid_label_is_rejected_by_name(labels: dict[str, str], message: str) -> None:
+    with pytest.raises(InvalidSpec, match=message.replace("(", r"\(")):
+        parse_policy(labels, base={})
 
 
 @pytest.mark.parametrize(

@@ -47,8 +47,10 @@ def test_scheme_of_insecure_registry_is_stripped_with_a_warning() -> None:
     entries = ["http://r.lan:5000", "HTTPS://s.lan/", "r.lan:5000", "10.0.0.0/8", "10.1.2.3/8",
                "fd00::/8", "10.0.0.1", "::1", "[::1]:5000"]  # fmt: skip
 
-    assert ("r.lan:5000", "s.lan", "10.0.0.0/8", "10.1.2.3/8", "fd00::/8", "10.0.0.1", "[::1]",
-            "[::1]:5000") == parse_insecure_registries(entries)  # fmt: skip
+    assert parse_insecure_registries(entries) == (
+        "r.lan:5000", "s.lan", "10.0.0.0/8", "10.1.2.3/8", "fd00::/8", "10.0.0.1", "[::1]",
+        "[::1]:5000",
+    )  # fmt: skip
     assert (
         "insecure-registries: 'http://r.lan:5000' should not have a scheme; using 'r.lan:5000'",
         "insecure-registries: 'HTTPS://s.lan/' should not have a scheme; using 's.lan'",
