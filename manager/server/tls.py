@@ -13,7 +13,7 @@ from skep.pki.trust import TrustStore
 class ServerTLS:
     """The gRPC server's certificate and trusted roots. Clients must present a trusted certificate.
 
-    Established connections stay open, and `manager.rpc.auth` checks their calls against the current
+    Established connections stay open, and `rpc_auth.py` checks their calls against the current
     roots.
     """
 

@@ -1,7 +1,7 @@
 """Versioning of the API types that managers and nodes exchange, for mixed-version clusters.
 
 VERSION is the newest version that this release supports. A new version only adds fields with
-defaults, or task labels (task_labels.py). Each value is sent in the oldest version that can
+defaults, or task labels (labels/tasks.py). Each value is sent in the oldest version that can
 represent it, so older nodes accept all values that use no new field. A node advertises its version
 in its plugin list, because managers of all releases store that field. The scheduler places a task
 only on nodes that support its version.

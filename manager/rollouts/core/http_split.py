@@ -38,7 +38,7 @@ def is_sticky(labels: Mapping[str, str]) -> bool:
     """Return whether sticky sessions are on, which pin each user to the canary or stable side."""
     try:
         return ROLLOUT_STICKY.parse_text(labels.get(ROLLOUT_STICKY.name, "off")) is not None
-    except InvalidSpec:  # the judge's wider margins are the safe choice
+    except InvalidSpec:  # the analysis's wider margins are the safe choice
         return True
 
 

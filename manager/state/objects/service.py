@@ -70,4 +70,4 @@ class Service(StoredObject, frozen=True, kw_only=True):
     immediate_rollback_at: str = ""
     """The `StartedAt` of the last rollback that was immediate."""
     started_releases: list[str] = field(default_factory=list)
-    """The last releases that ran, if the service has dependencies: see core/releases.py."""
+    """The last releases that ran, if the service has dependencies: see releases.py."""

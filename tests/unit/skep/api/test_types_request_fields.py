@@ -99,12 +99,12 @@ networks.NetworkCreateRequest Name Driver Scope Internal Attachable Ingress: eng
 networks.NetworkCreateRequest ConfigOnly ConfigFrom IPAM Options Labels: engine/networks/create
 networks.NetworkCreateRequest EnableIPv4 EnableIPv6: engine/networks/subnets
 networks.ConfigReference Network: engine/networks/config_only
-networks.IPAM Driver Options Config: manager/cluster/networks/create
+networks.IPAM Driver Options Config: manager/networks/create
 networks.IPAMConfig Subnet IPRange Gateway AuxiliaryAddresses: engine/networks/subnets
 volumes.VolumeCreateRequest Name Driver DriverOpts Labels ClusterVolumeSpec: engine/routes/volumes
-cluster_volumes.ClusterVolumeCreateRequest Name Driver DriverOpts Labels: manager/routes/volumes
-cluster_volumes.ClusterVolumeCreateRequest ClusterVolumeSpec: manager/routes/volumes
-cluster_volumes.ClusterVolumeUpdateRequest Spec: manager/routes/volumes
+cluster_volumes.ClusterVolumeCreateRequest Name Driver DriverOpts Labels: manager/volumes/routes
+cluster_volumes.ClusterVolumeCreateRequest ClusterVolumeSpec: manager/volumes/routes
+cluster_volumes.ClusterVolumeUpdateRequest Spec: manager/volumes/routes
 cluster_volumes.ClusterVolumeSpec Group AccessMode Secrets Availability: manager/volumes/core/spec
 cluster_volumes.ClusterVolumeSpec AccessibilityRequirements CapacityRange: manager/volumes/plugin
 cluster_volumes.VolumeAccessMode Scope Sharing MountVolume BlockVolume: manager/volumes/core/spec
@@ -113,47 +113,47 @@ cluster_volumes.TopologyRequirement Requisite Preferred: manager/volumes/plugin
 cluster_volumes.CapacityRange RequiredBytes LimitBytes: manager/volumes/plugin
 cluster_volumes.VolumeSecret Key Secret: manager/volumes/core/assignments
 nodes.Topology Segments: manager/volumes/plugin
-nodes.Platform Architecture OS: manager/core/scheduler/filters
-nodes.NodeSpec Role Availability Labels: manager/cluster/nodes/update
-nodes.NodeSpec Name: manager/core/store/tables
-objects.Annotations Name Labels: manager/core/validate/services
+nodes.Platform Architecture OS: manager/scheduler/core/filters
+nodes.NodeSpec Role Availability Labels: manager/nodes/update
+nodes.NodeSpec Name: manager/state/core/tables
+objects.Annotations Name Labels: manager/services/core/services
 objects.Driver Name Options: agent/core/task_to_container
-secrets.SecretSpec Data Templating: manager/core/validate/secrets
+secrets.SecretSpec Data Templating: manager/secrets/core/validate
 secrets.SecretSpec Driver: manager/secrets/drivers/
-configs.ConfigSpec Data Templating: manager/core/validate/secrets
+configs.ConfigSpec Data Templating: manager/secrets/core/validate
 secrets.SecretReference File SecretID SecretName: agent/core/task_files
 configs.ConfigReference File ConfigID ConfigName: agent/core/task_files
 secrets.FileTarget Name UID GID Mode: agent/core/task_files
-services.ServiceSpec TaskTemplate Mode: manager/core/orchestrator/
-services.ServiceSpec Networks EndpointSpec: manager/core/allocator/
-services.ServiceSpec UpdateConfig RollbackConfig: manager/core/orchestrator/defaults
-services.ServiceMode Replicated Global ReplicatedJob GlobalJob: manager/core/orchestrator/
-services.ReplicatedService Replicas: manager/core/orchestrator/
-services.ReplicatedJob MaxConcurrent TotalCompletions: manager/core/orchestrator/jobs
-services.UpdateConfig Parallelism Delay FailureAction Monitor: manager/core/orchestrator/defaults
-services.UpdateConfig MaxFailureRatio Order: manager/core/orchestrator/defaults
-cluster_networks.NetworkAttachmentConfig Target Aliases DriverOpts: manager/core/allocator/
-cluster_networks.EndpointSpec Mode Ports: manager/core/allocator/
-cluster_networks.PortConfig Protocol TargetPort PublishedPort PublishMode: manager/core/allocator/
+services.ServiceSpec TaskTemplate Mode: manager/orchestrator/core/
+services.ServiceSpec Networks EndpointSpec: manager/allocator/core/
+services.ServiceSpec UpdateConfig RollbackConfig: manager/orchestrator/core/defaults
+services.ServiceMode Replicated Global ReplicatedJob GlobalJob: manager/orchestrator/core/
+services.ReplicatedService Replicas: manager/orchestrator/core/
+services.ReplicatedJob MaxConcurrent TotalCompletions: manager/orchestrator/core/jobs
+services.UpdateConfig Parallelism Delay FailureAction Monitor: manager/orchestrator/core/defaults
+services.UpdateConfig MaxFailureRatio Order: manager/orchestrator/core/defaults
+cluster_networks.NetworkAttachmentConfig Target Aliases DriverOpts: manager/allocator/core/
+cluster_networks.EndpointSpec Mode Ports: manager/allocator/core/
+cluster_networks.PortConfig Protocol TargetPort PublishedPort PublishMode: manager/allocator/core/
 tasks.TaskSpec ContainerSpec Resources Runtime: agent/core/task_to_container
-tasks.TaskSpec PluginSpec NetworkAttachmentSpec: manager/core/validate/tasks
-tasks.TaskSpec RestartPolicy LogDriver: manager/core/orchestrator/
-tasks.TaskSpec Placement: manager/core/scheduler/requirements
-tasks.TaskSpec Networks: manager/core/allocator/
-tasks.RestartPolicy Condition Delay MaxAttempts Window: manager/core/orchestrator/defaults
-tasks.Placement Constraints Preferences MaxReplicas Platforms: manager/core/scheduler/requirements
-tasks.PlacementPreference Spread: manager/core/scheduler/requirements
-tasks.SpreadOver SpreadDescriptor: manager/core/scheduler/requirements
+tasks.TaskSpec PluginSpec NetworkAttachmentSpec: manager/services/core/tasks
+tasks.TaskSpec RestartPolicy LogDriver: manager/orchestrator/core/
+tasks.TaskSpec Placement: manager/scheduler/core/requirements
+tasks.TaskSpec Networks: manager/allocator/core/
+tasks.RestartPolicy Condition Delay MaxAttempts Window: manager/orchestrator/core/defaults
+tasks.Placement Constraints Preferences MaxReplicas Platforms: manager/scheduler/core/requirements
+tasks.PlacementPreference Spread: manager/scheduler/core/requirements
+tasks.SpreadOver SpreadDescriptor: manager/scheduler/core/requirements
 tasks.PluginSpec name remote privileges disabled env: agent/plugins/
 tasks.PluginPrivilegeSpec name value: agent/plugins/
-tasks.NetworkAttachmentSpec ContainerID Addresses: manager/cluster/attachments
+tasks.NetworkAttachmentSpec ContainerID Addresses: manager/dispatcher/attachments
 resources.ResourceRequirements Limits SwapBytes MemorySwappiness: agent/core/task_to_container
-resources.ResourceRequirements Reservations: manager/core/scheduler/resources
+resources.ResourceRequirements Reservations: manager/scheduler/core/resources
 resources.Limit NanoCPUs MemoryBytes Pids: agent/core/task_to_container
-resources.ResourceObject NanoCPUs MemoryBytes GenericResources: manager/core/scheduler/resources
-resources.GenericResource NamedResourceSpec DiscreteResourceSpec: manager/core/scheduler/resources
-resources.NamedGenericResource Kind Value: manager/core/scheduler/resources
-resources.DiscreteGenericResource Kind Value: manager/core/scheduler/resources
+resources.ResourceObject NanoCPUs MemoryBytes GenericResources: manager/scheduler/core/resources
+resources.GenericResource NamedResourceSpec DiscreteResourceSpec: manager/scheduler/core/resources
+resources.NamedGenericResource Kind Value: manager/scheduler/core/resources
+resources.DiscreteGenericResource Kind Value: manager/scheduler/core/resources
 container_spec.ContainerSpec Image Labels Command Args Hostname Env: agent/core/task_to_container
 container_spec.ContainerSpec Dir User Groups Privileges Init TTY: agent/core/task_to_container
 container_spec.ContainerSpec StopSignal StopGracePeriod OpenStdin: agent/core/task_to_container
@@ -163,32 +163,32 @@ container_spec.ContainerSpec CapabilityAdd CapabilityDrop OomScoreAdj: agent/cor
 container_spec.ContainerSpec Secrets Configs: agent/core/task_files
 container_spec.DNSConfig Nameservers Search Options: agent/core/task_to_container
 container_spec.Privileges SELinuxContext Seccomp AppArmor NoNewPrivileges: agent/core/privileges
-container_spec.Privileges CredentialSpec: manager/core/validate/containers
+container_spec.Privileges CredentialSpec: manager/services/core/containers
 container_spec.SELinuxContext Disable User Role Type Level: agent/core/privileges
 container_spec.SeccompOptions Mode Profile: agent/core/privileges
 container_spec.AppArmorOptions Mode: agent/core/privileges
 swarm.SwarmInitRequest ListenAddr AdvertiseAddr DataPathAddr ForceNewCluster: agent/swarm/
-swarm.SwarmInitRequest DataPathPort Spec AutoLockManagers: manager/cluster/swarm/init
+swarm.SwarmInitRequest DataPathPort Spec AutoLockManagers: manager/swarm/init
 swarm.SwarmInitRequest Availability: manager/startup/bootstrap
-swarm.SwarmInitRequest DefaultAddrPool SubnetSize: manager/cluster/swarm/init
+swarm.SwarmInitRequest DefaultAddrPool SubnetSize: manager/swarm/init
 swarm.SwarmJoinRequest ListenAddr AdvertiseAddr DataPathAddr RemoteAddrs: agent/swarm/
 swarm.SwarmJoinRequest JoinToken Availability: agent/swarm/
 swarm.SwarmUnlockRequest UnlockKey: agent/swarm/unlock
-swarm.SwarmSpec Orchestration TaskDefaults: manager/loops/service_views
-swarm.SwarmSpec Raft: manager/store/raft_config
-swarm.SwarmSpec Dispatcher: manager/loops/agent_sessions
-swarm.SwarmSpec CAConfig: manager/cluster/ca/
-swarm.SwarmSpec EncryptionConfig: manager/cluster/swarm/update
-swarm.OrchestrationConfig TaskHistoryRetentionLimit: manager/loops/service_views
-swarm.RaftConfig SnapshotInterval LogEntriesForSlowFollowers: manager/store/raft_config
-swarm.RaftConfig ElectionTick HeartbeatTick: manager/store/raft_config
-swarm.DispatcherConfig HeartbeatPeriod: manager/loops/agent_sessions
-swarm.CAConfig NodeCertExpiry ExternalCAs ForceRotate: manager/cluster/ca/
-swarm.CAConfig SigningCACert SigningCAKey: manager/cluster/ca/
-swarm.ExternalCA Protocol URL: manager/core/validate/swarm
-swarm.ExternalCA CACert: manager/core/ca/signer
-swarm.TaskDefaults LogDriver: manager/loops/service_views
-swarm.EncryptionConfig AutoLockManagers: manager/cluster/swarm/update
+swarm.SwarmSpec Orchestration TaskDefaults: manager/orchestrator/service_views
+swarm.SwarmSpec Raft: manager/state/raft_config
+swarm.SwarmSpec Dispatcher: manager/dispatcher/agent_sessions
+swarm.SwarmSpec CAConfig: manager/ca/
+swarm.SwarmSpec EncryptionConfig: manager/swarm/update
+swarm.OrchestrationConfig TaskHistoryRetentionLimit: manager/orchestrator/service_views
+swarm.RaftConfig SnapshotInterval LogEntriesForSlowFollowers: manager/state/raft_config
+swarm.RaftConfig ElectionTick HeartbeatTick: manager/state/raft_config
+swarm.DispatcherConfig HeartbeatPeriod: manager/dispatcher/agent_sessions
+swarm.CAConfig NodeCertExpiry ExternalCAs ForceRotate: manager/ca/
+swarm.CAConfig SigningCACert SigningCAKey: manager/ca/
+swarm.ExternalCA Protocol URL: manager/swarm/core/validate
+swarm.ExternalCA CACert: manager/ca/core/signer
+swarm.TaskDefaults LogDriver: manager/orchestrator/service_views
+swarm.EncryptionConfig AutoLockManagers: manager/swarm/update
 control.SolveRequest Definition Frontend FrontendAttrs: engine/builder/buildkit/control_service
 control.SolveRequest FrontendInputs Internal SourcePolicy: engine/builder/buildkit/control_service
 control.SolveRequest Session Cache Entitlements Exporters: engine/builder/buildkit/solver
