@@ -40,6 +40,7 @@ ENTITLED = {
     "capability": ("privileged", container(CapabilityAdd=["CAP_SYS_ADMIN"])),
     "all capabilities": ("privileged", container(CapabilityAdd=["all"])),
     "privileged": ("privileged", labels({"skep.host.privileged": "true"})),
+    "privileged, in a newer spelling": ("privileged", labels({"skep.host.privileged": "auto"})),
     "seccomp": ("security-options", container(Privileges={"Seccomp": {"Mode": "unconfined"}})),
     "apparmor": ("security-options", container(Privileges={"AppArmor": {"Mode": "disabled"}})),
     "selinux": ("security-options", container(Privileges={"SELinuxContext": {"Disable": True}})),
