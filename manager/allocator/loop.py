@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 import structlog
 from msgspec.structs import replace
@@ -28,7 +28,7 @@ from skep.api.errors import SkepError
 from skep.api.types.cluster_networks import Endpoint
 from skep.api.types.tasks import TaskState
 from skep.process.clock import Clock
-from skep.process.time_slice import TimeSlice
+from skep.process.time_slice import TimeSlice, split_into_batches
 
 log = structlog.get_logger(__name__)
 
@@ -114,7 +114,9 @@ class AllocateLoop:
             await self._store.batch(gateway_changes)
         if self._pending_tasks:
             tasks, self._pending_tasks = [*self._pending_tasks], {}
-            await self._store.batch(self._build_task_change(chunk) for chunk in _chunks(tasks))
+            await self._store.batch(
+                self._build_task_change(chunk) for chunk in split_into_batches(tasks, _CHUNK_SIZE)
+            )
         return _GATEWAY_RETRY_S if self._gateways.is_waiting else NEVER
 
     async def _rebuild(self, view: View) -> None:
@@ -240,7 +242,7 @@ class AllocateLoop:
                 self._node_errors.pop(node.id, None)
         return changes
 
-    def _build_task_change(self, ids: list[str]) -> Callable[[Transaction], None]:
+    def _build_task_change(self, ids: Sequence[str]) -> Callable[[Transaction], None]:
         def change(tx: Transaction) -> None:
             for task_id in ids:
                 task = tx.tasks.get(task_id)
@@ -314,8 +316,3 @@ def _with_error(task: Task, reason: str) -> Task:
     if task.status.State is not TaskState.NEW or task.status.Err == reason:
         return task
     return replace(task, status=replace(task.status, Err=reason))
-
-
-def _chunks(ids: list[str]) -> Iterator[list[str]]:
-    for start in range(0, len(ids), _CHUNK_SIZE):
-        yield ids[start : start + _CHUNK_SIZE]

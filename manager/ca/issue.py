@@ -29,7 +29,7 @@ CERTIFICATE_ROLES = {
 }
 
 
-class NotYours(Forbidden):
+class NotOwnCertificate(Forbidden):
     """Nodes may request only their own certificate."""
 
     def __init__(self) -> None:
@@ -139,7 +139,7 @@ def get_certificate_status(
     """Return the last certificate issued to a node; an empty `node_id` means the caller's node.
 
     Managers may query any node. A joining node identifies itself by its CSR.
-    Errors:  NotAMember, NotYours.
+    Errors:  NotAMember, NotOwnCertificate.
     """
     view = env.store.view()
     node_id = node_id or caller.node_id
@@ -147,7 +147,7 @@ def get_certificate_status(
     is_own_node = caller.role is not CertificateRole.JOIN and caller.node_id == node_id
     has_matching_csr = node is not None and bool(csr) and csr == node.certificate.request
     if caller.role is not CertificateRole.MANAGER and not is_own_node and not has_matching_csr:
-        raise NotYours
+        raise NotOwnCertificate
     if node is None:
         raise NotAMember(node_id)
     roots = roots_pem(get_cluster(view.clusters).root)

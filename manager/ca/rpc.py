@@ -111,7 +111,7 @@ class CAService:
     async def NodeCertificateStatus(
         self, request: NodeCertificateStatusRequest, context: ServerCall
     ) -> NodeCertificateStatusResponse:
-        """Return a node's last certificate. Errors: NotAMember, NotYours, Unavailable."""
+        """Return a node's last certificate. Errors: NotAMember, NotOwnCertificate, Unavailable."""
         await self._leadership.read_barrier()
         status = get_certificate_status(
             self._env, caller(), request.node_id, request.signing_request

@@ -23,6 +23,7 @@ from skep.api.types.tasks import TaskStatus
 from skep.api.wire_version import supported_version
 from skep.process.clock import Clock
 from skep.process.feed import Feed
+from skep.process.time_slice import split_into_batches
 
 _CHUNK_SIZE = 100
 
@@ -115,7 +116,8 @@ class DispatchLoop:
             check_report(task_id, status)
         connected_ns = self._record_connection(node_id, session_id)
         await self._store.batch(
-            _build_status_change(node_id, chunk, connected_ns) for chunk in _chunks(reports)
+            _build_status_change(node_id, chunk, connected_ns)
+            for chunk in split_into_batches(reports, _CHUNK_SIZE)
         )
 
 
@@ -157,11 +159,6 @@ class _Outbox(Feed[tuple[AssignmentChange, bool]]):
 
     def release(self) -> None:
         self._on_released(self)
-
-
-def _chunks(reports: Sequence[StatusReport]) -> Iterator[Sequence[StatusReport]]:
-    for start in range(0, len(reports), _CHUNK_SIZE):
-        yield reports[start : start + _CHUNK_SIZE]
 
 
 def _build_status_change(

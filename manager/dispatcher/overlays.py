@@ -23,7 +23,7 @@ from manager.dispatcher.core.overlay_assignments import OverlayAssignments
 from manager.dispatcher.core.overlay_networks import OverlayNetworks
 from manager.dispatcher.core.overlays import (
     DirtySet,
-    add_last_resorts,
+    add_global_tasks_of_down_nodes,
     find_all_dirty,
     find_dirty_for_node,
     find_dirty_for_service,
@@ -332,7 +332,7 @@ class OverlayLoop:
             for dirty in find_all_dirty(view, self._ingress_id):
                 current.add(dirty)
                 await time_slice.yield_if_over()
-        add_last_resorts(view, self._serving_down_nodes, current.dirty)
+        add_global_tasks_of_down_nodes(view, self._serving_down_nodes, current.dirty)
         node_ids: set[str] = set()
         for network_id, dirty_set in current.dirty.items():
             for readers in self._networks.refresh(view, network_id, dirty_set):

@@ -1,8 +1,8 @@
 """Workload identity: short-lived JWTs for tasks and for the leader, and the keys that sign them.
 
-    core/claims.py     what a token says          vault.py    does Vault trust a key?
+    core/claims.py     a token's claims           vault.py    checks a key with Vault
     core/audiences.py  which tokens a task gets   keys.py     issue tokens; list and rotate keys
-    core/keyring.py    the life of a key          loop.py     rotate on schedule
+    core/keyring.py    a key's states             loop.py     rotate on schedule
     core/documents.py  JWKS and OIDC discovery    signing.py  cryptography, in threads
 
 Invariants:

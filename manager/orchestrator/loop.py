@@ -6,7 +6,7 @@ global service, each node is a slot.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 
 import structlog
@@ -57,7 +57,7 @@ from skep.api.ids import new_object_id
 from skep.api.labels.table.services import REBALANCE
 from skep.api.types.tasks import TaskState
 from skep.process.clock import Clock
-from skep.process.time_slice import TimeSlice
+from skep.process.time_slice import TimeSlice, split_into_batches
 from skep.process.times import SECOND_NS
 
 log = structlog.get_logger(__name__)
@@ -246,7 +246,10 @@ class OrchestrateLoop:
             self._queue.add(service_id, now_s + max(plan.wake_ns - now_ns, 0) / SECOND_NS)
         if plan.actions:
             log.debug("service.reconciled", service_id=service_id, actions=len(plan.actions))
-        return [_build_actions_change(service_id, stored, chunk) for chunk in _chunks(plan.actions)]
+        return [
+            _build_actions_change(service_id, stored, chunk)
+            for chunk in split_into_batches(plan.actions, _ACTIONS_PER_CHANGE)
+        ]
 
     def _track_nodes(self, view: ServiceView) -> None:
         """Record how a service depends on nodes.
@@ -344,13 +347,8 @@ def _may_unblock_dependents(old: Task | None, task: Task) -> bool:
     return (is_target(task), is_complete) != (old is not None and is_target(old), was_complete)
 
 
-def _chunks(actions: list[Action]) -> Iterator[list[Action]]:
-    for start in range(0, len(actions), _ACTIONS_PER_CHANGE):
-        yield actions[start : start + _ACTIONS_PER_CHANGE]
-
-
 def _build_actions_change(
-    service_id: str, planned_service: Service | None, actions: list[Action]
+    service_id: str, planned_service: Service | None, actions: Sequence[Action]
 ) -> _Change:
     """Return a change that carries out these actions if the service is unchanged."""
 

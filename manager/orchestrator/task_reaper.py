@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Sequence
 
 from manager.loops.controller import RETRY_S, isolate, run_controller
 from manager.loops.delay_queue import DelayQueue
@@ -28,7 +28,7 @@ from manager.state.objects.task import Task
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.types.tasks import TaskState
 from skep.process.clock import Clock
-from skep.process.time_slice import TimeSlice
+from skep.process.time_slice import TimeSlice, split_into_batches
 
 # Deletion is not urgent, so terminated tasks are batched for this long.
 _DELAY_S = 0.1
@@ -88,7 +88,9 @@ class ReapLoop:
             if time_slice.is_over():
                 break
         if actions:
-            await self._store.batch(map(_build_delete_change, _chunks(actions)))
+            await self._store.batch(
+                map(_build_delete_change, split_into_batches(actions, _CHUNK_SIZE))
+            )
         return self._queue.delay_s(self._clock.now_s())
 
     def _plan(self, service_id: str) -> list[DeleteTask]:
@@ -132,12 +134,7 @@ def _may_be_deletable(old: Task, task: Task) -> bool:
     return has_ended or task.desired_state is not old.desired_state
 
 
-def _chunks(actions: list[DeleteTask]) -> Iterator[list[DeleteTask]]:
-    for start in range(0, len(actions), _CHUNK_SIZE):
-        yield actions[start : start + _CHUNK_SIZE]
-
-
-def _build_delete_change(actions: list[DeleteTask]) -> Callable[[Transaction], None]:
+def _build_delete_change(actions: Sequence[DeleteTask]) -> Callable[[Transaction], None]:
     """Return a change that deletes tasks. No recheck is needed: a task never restarts."""
 
     def change(tx: Transaction) -> None:

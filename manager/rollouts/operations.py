@@ -10,10 +10,7 @@ from msgspec.structs import replace
 
 from manager.rollouts.analysis.core.smoke import check_smoke_test_passed
 from manager.rollouts.collector import get_rollout_metrics
-from manager.rollouts.core.changes import (
-    split_canary_and_stable,
-    store_rollout,
-)
+from manager.rollouts.core.changes import split_canary_and_stable, store_rollout
 from manager.rollouts.core.history import get_strategy_name
 from manager.rollouts.core.machine import RolloutCommand, apply_command
 from manager.rollouts.core.state_id import STATE_ID_SCHEMA, compute_state_id, is_failing
@@ -21,9 +18,9 @@ from manager.rollouts.env import RolloutsEnv
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import Rollout, RolloutState
-from manager.state.objects.task import Task
 from manager.state.queries.rollout_reasons import is_halted
 from manager.state.queries.rollouts import describe, is_latest_update
+from manager.state.queries.task_state import keeps_running
 from manager.state.refs import resolve_service
 from skep.api.errors import Conflict, NotFound
 from skep.api.labels.table.http import HTTP_TARGET_PORT
@@ -35,7 +32,6 @@ from skep.api.types.rollouts import (
     RolloutStep,
     SideSeries,
 )
-from skep.api.types.tasks import TaskState
 from skep.process.times import to_api_time
 
 
@@ -170,8 +166,8 @@ def _to_api(env: RolloutsEnv, view: View, rollout: Rollout) -> RolloutStatus:
         StableRevision=rollout.stable,
         NewRevision=rollout.canary,
         Since=to_api_time(rollout.since_ns),
-        StableTasks=sum(map(_is_running, stable_tasks)),
-        NewTasks=sum(map(_is_running, canary_tasks)),
+        StableTasks=sum(map(keeps_running, stable_tasks)),
+        NewTasks=sum(map(keeps_running, canary_tasks)),
         IsHalted=is_halted(rollout),
         IsOutdated=not is_latest_update(service, rollout),
         StateID=compute_state_id(rollout, metrics.checks) if view.schema >= STATE_ID_SCHEMA else "",
@@ -179,7 +175,3 @@ def _to_api(env: RolloutsEnv, view: View, rollout: Rollout) -> RolloutStatus:
         Sides=metrics.sides,
         Checks=metrics.checks,
     )
-
-
-def _is_running(task: Task) -> bool:
-    return task.status.State is TaskState.RUNNING and task.desired_state <= TaskState.RUNNING

@@ -3,7 +3,7 @@
     core/one_off.py    derives a one-off task from its service, and describes it to the client
     core/placement.py  chooses its slot and its node: where the service's data is
     core/cleanup.py    decides when it is stopped and deleted; loop.py does it
-    core/job.py        starts a job's run, and tells its result
+    core/job.py        starts a job's run, and reports its result
     operations.py      creates, starts, renews and removes one-off tasks; runs jobs
 
 Invariants:
@@ -11,5 +11,5 @@ Invariants:
   the index `one_off` instead of `service` and `slot`, so nothing that counts replicas sees it.
 - Its desired state goes from READY, in which the client attaches, to COMPLETE. It is never RUNNING,
   so the task is never a target of traffic.
-- Leases are only in the leader's memory. A new leader gives each task a whole lease.
+- Leases are only in the leader's memory. A new leader renews each task's lease.
 """

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from manager.routing.env import ClusterEnv
 from manager.secrets.core.progress import assess_rotation
-from manager.secrets.core.retention import list_keepers
+from manager.secrets.core.retention import list_retaining_referrers
 from manager.secrets.core.sync_problems import describe_current_problem
 from manager.secrets.core.usage import collect_label_uses, list_users, list_uses
 from manager.secrets.expiry.core.expiry import get_expiry
@@ -50,7 +50,9 @@ def list_history(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) -> list
             IsCurrent=not is_older_version(version),
             SyncProblem=describe_current_problem(view, version),
             UsedBy=sorted(users[version.id]),
-            KeptFor=[n for n in list_keepers(view, version.id) if n not in users[version.id]],
+            KeptFor=[
+                n for n in list_retaining_referrers(view, version.id) if n not in users[version.id]
+            ],
         )
     return sorted(entries, key=lambda entry: -entry.Version)
 

@@ -8,6 +8,7 @@ from msgspec.structs import astuple, replace
 
 from manager.access.admission.core import references
 from manager.access.core.sockets import check_socket_grant
+from manager.allocator.core.ports import get_port_key
 from manager.gateway.core.admission import check_hosts
 from manager.routing.env import ClusterEnv
 from manager.secrets.core.label_references import check_named_secrets
@@ -139,9 +140,11 @@ def check_ports(tx: Transaction, spec: ServiceSpec, service_id: str) -> None:
     held = set() if service is None else set(map(astuple, service.endpoint.Ports))
     ports = [port for port in ports if astuple(port) not in held]
     ingress_ports = {
-        _port_key(port) for port in ports if port.PublishedPort and not _is_host_mode(port)
+        get_port_key(port) for port in ports if port.PublishedPort and not _is_host_mode(port)
     }
-    host_ports = {_port_key(port) for port in ports if port.PublishedPort and _is_host_mode(port)}
+    host_ports = {
+        get_port_key(port) for port in ports if port.PublishedPort and _is_host_mode(port)
+    }
     if not ingress_ports and not host_ports:
         return
     keys = list_port_keys(number for _, number in ingress_ports | host_ports)
@@ -153,7 +156,7 @@ def _check_port_conflicts(
     tx: Transaction, other: Service, ingress_ports: set[_Port], host_ports: set[_Port]
 ) -> None:
     for port in _list_published_ports(tx, other):
-        key = _port_key(port)
+        key = get_port_key(port)
         if _is_host_mode(port):
             if key in ingress_ports:
                 raise PublishedPortTaken(
@@ -170,10 +173,6 @@ def _list_published_ports(tx: Transaction, service: Service) -> Iterable[PortCon
         ports += [] if spec.EndpointSpec is None else spec.EndpointSpec.Ports
         ports += health_ports(spec)
     return (port for port in ports if port.PublishedPort)
-
-
-def _port_key(port: PortConfig) -> _Port:
-    return (port.Protocol or "tcp", port.PublishedPort)
 
 
 def _is_host_mode(port: PortConfig) -> bool:

@@ -10,7 +10,7 @@
     transitions.py   start a revision; carry out the state machine's decisions
     loop.py          run the state machine (core/machine.py) on the leader
     core/hotfix.py   let a deploy replace the one in progress
-    core/ended.py    tell a server that has ended from a command that has done its work
+    core/ended.py    distinguish a server that has exited from a completed command
     task_output.py   read the last output of failed tasks; core/masking.py hides their secrets
     status.py        list stacks, their progress and their history
 

@@ -11,7 +11,7 @@ from manager.networks.create import add_network, parse_network_request
 from manager.secrets.kinds import CONFIG, SECRET
 from manager.stacks.changeset import Changeset
 from manager.stacks.contents import check_new_contents, get_kind, put_content, restore_content
-from manager.stacks.core.admission import check_project, iter_hopeless_dependencies
+from manager.stacks.core.admission import check_project, iter_unsatisfiable_dependencies
 from manager.stacks.core.hotfix import find_in_progress, with_rotations
 from manager.stacks.core.members import list_contents, list_networks
 from manager.stacks.core.phases import with_single_attempts
@@ -225,5 +225,5 @@ def _check_dependencies(changeset: Changeset) -> None:
         return
     for watched in changeset.watched:
         service = changeset.tx.services.require(watched.id)
-        problems = iter_hopeless_dependencies(changeset.tx, service)
+        problems = iter_unsatisfiable_dependencies(changeset.tx, service)
         changeset.faults += [f"service {watched.name}: {problem}" for problem in problems]

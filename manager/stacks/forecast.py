@@ -10,8 +10,8 @@ from manager.stacks.core.trial import forecast_tasks
 from manager.stacks.downtime import list_downtime_hazards, list_outage_hazards
 from manager.state.objects.task import Task
 from manager.state.queries.stacks import list_services
+from manager.state.queries.task_state import is_active
 from skep.api.types.stacks import StackChange, StackDefaults, TaskForecast
-from skep.api.types.tasks import TaskState
 
 
 def forecast_changes(changeset: Changeset) -> list[StackChange]:
@@ -22,7 +22,7 @@ def forecast_changes(changeset: Changeset) -> list[StackChange]:
     if changeset.defaults is not StackDefaults.V0_3:
         changeset.hazards += list_outage_hazards(changeset)
     for service in filter(None, map(tx.services.get, changeset.pruned_ids)):
-        live = sum(map(_is_live, tx.tasks.by(service=service.id)))
+        live = sum(map(is_active, tx.tasks.by(service=service.id)))
         forecasts[service.spec.Name] = TaskForecast(Stopped=live)
     return [
         replace(change, Tasks=forecasts.get(change.Name)) if change.Kind == "service" else change
@@ -44,7 +44,3 @@ def _try_scheduler(changeset: Changeset) -> dict[str, TaskForecast]:
             tasks = "1 task" if count == 1 else f"{count} tasks"
             changeset.faults.append(f"service {name}: {tasks} would find no node: {reason}")
     return forecasts
-
-
-def _is_live(task: Task) -> bool:
-    return task.desired_state <= TaskState.COMPLETE and task.status.State <= TaskState.RUNNING

@@ -77,7 +77,7 @@ async def roll_back_stack(
         if request.RestoreSecrets is False:
             keep_deployed_secrets(tx, stack)
         if not request.Revision and (number := _abort(tx, stack, principal.author)):
-            _hurry(tx, stack, request)
+            _make_rollbacks_immediate(tx, stack, request)
             hazards = plan.Hazards if plan.IsAborted else []
             return StackDeployResponse(
                 Revision=number, IsAborted=True, Hazards=hazards, Defaults=plan.Defaults
@@ -91,7 +91,7 @@ async def roll_back_stack(
         if target.snapshot != snapshot:
             raise Conflict(f"stack {stack} has changed during the request: try again")
         apply_snapshot(changeset, images.pin_snapshot(snapshot))
-        _hurry(tx, stack, request)
+        _make_rollbacks_immediate(tx, stack, request)
         images.record(changeset)
         summary = f"{ROLLBACK_SUMMARY}{target.number}"
         response = commit_changes(changeset, baseline, summary, request.Deadline)
@@ -113,7 +113,7 @@ def _try_rollback(
     present = take_snapshot(tx, stack, uses_stable_side=True)
     target = _find_rollback_target(tx, stack, request.Revision, present)
     apply_snapshot(changeset, images.pin_snapshot(target.snapshot))
-    _hurry(tx, stack, request)
+    _make_rollbacks_immediate(tx, stack, request)
     images.record(changeset)
     return target.snapshot, _to_rollback_plan(changeset, target.number)
 
@@ -130,7 +130,7 @@ def _try_abort(tx: Transaction, stack: str, request: StackRollbackRequest) -> St
         )
     removals = [*iter_removals(tx, revision)]
     changeset = undo_deploy(tx, revision)
-    _hurry(tx, stack, request)
+    _make_rollbacks_immediate(tx, stack, request)
     plan = _to_rollback_plan(changeset, revision.number)
     return replace(
         plan,
@@ -141,7 +141,7 @@ def _try_abort(tx: Transaction, stack: str, request: StackRollbackRequest) -> St
     )
 
 
-def _hurry(tx: Transaction, stack: str, request: StackRollbackRequest) -> None:
+def _make_rollbacks_immediate(tx: Transaction, stack: str, request: StackRollbackRequest) -> None:
     """Make the running rollbacks of a stack's services immediate, if the request says so."""
     for service in list_services(tx, stack) if request.Immediate else ():
         if (immediate := make_immediate(service)) is not service:

@@ -16,6 +16,7 @@ from manager.state.objects.task import Task
 from manager.state.paging import get_id, iter_rows
 from manager.state.queries.node_status import is_up
 from manager.state.queries.rollouts import active_rollout
+from manager.state.queries.task_state import keeps_running
 from manager.state.refs import resolve, resolve_service
 from skep.api.errors import InvalidArgument
 from skep.api.filters import Filters
@@ -99,7 +100,7 @@ class TaskFilters:
             rollout = active_rollout(self._view, task.service_id)
             if rollout is not None and rollout.is_global:
                 continue
-            if rollout is not None and _is_running(task):
+            if rollout is not None and keeps_running(task):
                 running_counts[task.service_id] += 1
                 replicas = get_replicas(self._view.services.require(task.service_id).spec)
                 if running_counts[task.service_id] >= replicas:
@@ -129,10 +130,6 @@ class TaskFilters:
         # The Docker CLI would otherwise wait for tasks on nodes that are down.
         is_reachable = not task.node_id or is_up(node)
         return service is not None and is_reachable and not is_stale(service, task, node)
-
-
-def _is_running(task: Task) -> bool:
-    return task.status.State is TaskState.RUNNING and task.desired_state <= TaskState.RUNNING
 
 
 def _parse_states(values: tuple[str, ...]) -> frozenset[str]:

@@ -1,4 +1,4 @@
-"""Cluster volumes, which CSI plugins provide. A *publication* is a volume's tie to one node.
+"""Cluster volumes, which CSI plugins provide. A *publication* is a volume's use on one node.
 
     core/spec.py          validate a new volume, or an update
     core/placement.py     choose and reserve a task's volumes, or explain why it waits

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import deque
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from functools import lru_cache
 from itertools import islice
 from typing import TypeVar
@@ -74,6 +74,12 @@ async def wait_for_turn() -> None:
 @lru_cache(maxsize=1)
 def _get_tickets(_loop: asyncio.AbstractEventLoop) -> deque[object]:
     return deque()
+
+
+def split_into_batches(items: Sequence[T], size: int) -> Iterator[Sequence[T]]:
+    """Yield the items in batches of this size; the last one may be shorter."""
+    for start in range(0, len(items), size):
+        yield items[start : start + size]
 
 
 async def iter_batches(items: Iterable[T], size: int = _BATCH_SIZE) -> AsyncIterator[list[T]]:

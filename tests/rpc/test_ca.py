@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from msgspec.structs import replace
 
-from manager.ca.issue import NotAMember, NotYours
+from manager.ca.issue import NotAMember, NotOwnCertificate
 from manager.nodes.remove import remove_node
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
@@ -344,7 +344,7 @@ async def test_status_is_returned_to_the_node_itself_and_to_managers(
 
     assert credentials.chain == (await get_status(cluster, credentials)).chain
     assert credentials.chain == (await get_status(cluster, manager, node_id)).chain
-    with pytest.raises(NotYours):
+    with pytest.raises(NotOwnCertificate):
         await get_status(cluster, other, node_id)
     with pytest.raises(NotAMember):
         await get_status(cluster, other)
@@ -361,7 +361,7 @@ async def test_status_is_returned_to_a_joining_node_that_sends_its_csr(cluster: 
 
     assert first.chain == status.chain
     for wrong in (b"", new_csr(new_key())):
-        with pytest.raises(NotYours):
+        with pytest.raises(NotOwnCertificate):
             await get_status(cluster, token_credentials(cluster, token), first.node_id, wrong)
 
 

@@ -52,7 +52,7 @@ _MOUNT_KINDS: Final = {"bind": "host-path", "volume": "volume", "cluster": "volu
 
 def describe_writes(view: View, writes: Sequence[Difference]) -> list[ObjectChange]:
     """Return the changes of a transaction. `view` gives names to the ids in them."""
-    describer = _Describer(view)
+    describer = _ChangeDescriber(view)
     revisions = {new.service_id: new.number for _, _, new in writes if isinstance(new, Revision)}
     changes = []
     for table, old, new in writes:
@@ -68,7 +68,7 @@ def describe_writes(view: View, writes: Sequence[Difference]) -> list[ObjectChan
     return changes
 
 
-class _Describer:
+class _ChangeDescriber:
     def __init__(self, view: View) -> None:
         self._view = view
         self._scopes = ScopeIndex((get_access_policy(view) or AccessPolicy()).Scopes)

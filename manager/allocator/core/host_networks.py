@@ -71,7 +71,7 @@ def list_avoided_subnets(nodes: Iterable[Node]) -> set[str]:
     for node in nodes:
         networks = node.host_networks or _NO_NETWORKS
         avoided.update(networks.subnets, networks.routes, networks.bridges)
-        avoided.update(_list_surroundings(list_node_addresses(node), networks))
+        avoided.update(_guess_neighbour_networks(list_node_addresses(node), networks))
     return avoided
 
 
@@ -135,7 +135,7 @@ def _list_known_networks(
 
 
 @lru_cache(maxsize=1 << 14)
-def _list_surroundings(addresses: tuple[str, ...], networks: HostNetworks) -> frozenset[str]:
+def _guess_neighbour_networks(addresses: tuple[str, ...], networks: HostNetworks) -> frozenset[str]:
     """Return the networks that probably contain the machine's neighbours.
 
     Clouds give a machine a /32 address, and a very wide network may have to be given up. In both

@@ -54,8 +54,8 @@ class PortAllocator:
         self.release(service.id)
         for port in (*endpoint.Ports, *health_ports(service.spec)):
             if _is_ingress(port) and port.PublishedPort:
-                self._owners[_port_key(port)] = service.id
-                self._keys_by_service.setdefault(service.id, []).append(_port_key(port))
+                self._owners[get_port_key(port)] = service.id
+                self._keys_by_service.setdefault(service.id, []).append(get_port_key(port))
 
     def release(self, service_id: str) -> None:
         """Release all ports of a service."""
@@ -71,7 +71,9 @@ class PortAllocator:
         A target port keeps the dynamic port that it was assigned before.
         Errors:  PortsExhausted, PortConflict.
         """
-        planned_keys: set[_PortKey] = {_port_key(port) for port in requested if port.PublishedPort}
+        planned_keys: set[_PortKey] = {
+            get_port_key(port) for port in requested if port.PublishedPort
+        }
         previous_ports = {
             _target_key(port): port.PublishedPort for port in current if _is_ingress(port)
         }
@@ -84,7 +86,7 @@ class PortAllocator:
                 port = replace(port, PublishedPort=previous_ports.pop(_target_key(port), 0))  # noqa: PLW2901
             if not port.PublishedPort or not self._is_free(port, service_id):
                 port = self._choose_dynamic_port(port, service_id, planned_keys)  # noqa: PLW2901
-            planned_keys.add(_port_key(port))
+            planned_keys.add(get_port_key(port))
             ports.append(port)
         return ports
 
@@ -92,18 +94,18 @@ class PortAllocator:
         self, port: PortConfig, service_id: str, planned_keys: set[_PortKey]
     ) -> PortConfig:
         if port.PublishedPort:
-            raise PortConflict(port.PublishedPort, self._owners[_port_key(port)])
+            raise PortConflict(port.PublishedPort, self._owners[get_port_key(port)])
         span = DYNAMIC_PORT_END - DYNAMIC_PORT_START + 1
         for offset in range(span):
             number = DYNAMIC_PORT_START + (self._next - DYNAMIC_PORT_START + offset) % span
             candidate = replace(port, PublishedPort=number)
-            if _port_key(candidate) not in planned_keys and self._is_free(candidate, service_id):
+            if get_port_key(candidate) not in planned_keys and self._is_free(candidate, service_id):
                 self._next = number + 1
                 return candidate
         raise PortsExhausted(port.Protocol)
 
     def _is_free(self, port: PortConfig, service_id: str) -> bool:
-        return self._owners.get(_port_key(port), service_id) == service_id
+        return self._owners.get(get_port_key(port), service_id) == service_id
 
 
 class PortConflict(InvalidSpec):
@@ -133,7 +135,8 @@ def _is_ingress(port: PortConfig) -> bool:
     return port.PublishMode != PublishMode.HOST
 
 
-def _port_key(port: PortConfig) -> _PortKey:
+def get_port_key(port: PortConfig) -> _PortKey:
+    """Return the protocol and the published number of a port."""
     return port.Protocol or "tcp", port.PublishedPort
 
 

@@ -106,7 +106,9 @@ def find_dirty_for_node(view: View, old: Node | None, node: Node | None) -> dict
     return dirty
 
 
-def add_last_resorts(view: View, node_ids: Iterable[str], dirty: Mapping[str, DirtySet]) -> None:
+def add_global_tasks_of_down_nodes(
+    view: View, node_ids: Iterable[str], dirty: Mapping[str, DirtySet]
+) -> None:
     """Add the global tasks of down nodes whose services are dirty: see `gets_traffic`."""
     for node_id in node_ids:
         for task in view.tasks.by(node=node_id):

@@ -7,7 +7,7 @@
     core/placement.py    pins a pending task to its home, and explains a wait
     core/writers.py      refuses a database's second replica, and warns of others
     core/admission.py    checks the labels
-    core/hazards.py      foresees data left behind, for plans; core/warnings.py for other clients
+    core/hazards.py      predicts data left behind, for plans; core/warnings.py for other clients
     core/adoption.py     finds data that exists, for adopt.py and for manager/stacks/homes.py
     scheduler_hooks.py   gives the scheduler the steps of placement.py and binding.py
     operations.py        lists, moves and releases claims

@@ -25,7 +25,7 @@ Invariants:
 - A displaced task (node down, gone, or drained past its deadline) is replaced immediately whatever
   its restart policy, and this does not count as a restart attempt.
 - A large service is reconciled without the slots that need no work (slot_index.py). A step that
-  acts on a new condition of a slot must also keep such a slot active there.
+  acts on a new condition of a slot must also keep such a slot included there.
 - The last task of a slot is never deleted: it shows that the slot was filled.
 
 To add a service mode: write its module beside replicated.py, call it from reconcile.py, add its

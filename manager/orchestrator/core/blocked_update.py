@@ -25,9 +25,9 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.mounts import list_cluster_mounts
 from manager.state.queries.rollouts import active_rollout
+from manager.state.queries.task_state import is_active_on_node
 from manager.volumes.core import placement
 from skep.api.types.services import UpdateState
-from skep.api.types.tasks import TaskState
 from skep.process.times import SECOND_NS
 
 _BLOCKED = "start-first cannot start a new task while the old task"
@@ -122,7 +122,7 @@ def _find_outdated_tasks(view: View | Transaction, service: Service) -> dict[str
     """Return an outdated task of each node; {} while any replacement is making progress."""
     outdated: list[Task] = []
     updated_slots = set()
-    for task in filter(_is_placed, view.tasks.by(service=service.id)):
+    for task in filter(is_active_on_node, view.tasks.by(service=service.id)):
         if needs_update(service, task, view.nodes.get(task.node_id)):
             outdated.append(task)
         else:
@@ -132,17 +132,9 @@ def _find_outdated_tasks(view: View | Transaction, service: Service) -> dict[str
     return {task.node_id: task for task in outdated}
 
 
-def _is_placed(task: Task) -> bool:
-    """Return whether a task occupies its node, and is not about to stop."""
-    return (
-        task.desired_state <= TaskState.COMPLETE
-        and TaskState.ASSIGNED <= task.status.State <= TaskState.RUNNING
-    )
-
-
 def _build_node_info(view: View | Transaction, node: Node) -> NodeInfo:
     info = NodeInfo(node, 0)
-    for task in filter(_is_placed, view.tasks.by(node=node.id)):
+    for task in filter(is_active_on_node, view.tasks.by(node=node.id)):
         info.add(task, build_requirements(task))
     return info
 

@@ -12,6 +12,7 @@ from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_schedulable
+from manager.state.queries.task_state import is_active_on_node
 from skep.api.labels.host_access import is_allowed_by, list_privileges
 from skep.api.labels.tasks import required_task_version
 from skep.api.types.tasks import Placement, TaskState
@@ -38,7 +39,7 @@ def enforce_constraints(
     available = AvailableResources(node.description.Resources)
     rejected = []
     for task in sorted(tasks, key=lambda task: (task.meta.created_ns, task.id)):
-        if not _is_active(task):
+        if not is_active_on_node(task):
             continue
         if required_task_version(task.spec, task.service_labels) > supported_version(
             node.description
@@ -66,10 +67,3 @@ def _meets_constraints(node: Node, task: Task, service: Service | None) -> bool:
         specs.append(task.spec)
     placements = (spec.Placement or _NO_PLACEMENT for spec in specs)
     return any(is_met(parse_constraints(placement.Constraints), node) for placement in placements)
-
-
-def _is_active(task: Task) -> bool:
-    return (
-        task.desired_state <= TaskState.COMPLETE
-        and TaskState.ASSIGNED <= task.status.State <= TaskState.RUNNING
-    )

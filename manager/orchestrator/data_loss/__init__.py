@@ -1,4 +1,4 @@
-"""Warn before a task leaves the data of a volume without a home behind on its node.
+"""Warn before a task moves away from a local volume that no claim ties it to.
 
 core/exposure.py  selects the volumes without a home, from the inventory and the claims
 core/hazards.py   describes the risks of an update or a drain

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from manager.orchestrator.claims.core.placement import pin_to_claim
 from manager.orchestrator.core.overlap import explain_stop_first
 from manager.orchestrator.data_loss.core.exposure import get_node_name, is_live
-from manager.orchestrator.data_loss.core.hazards import foresee_idle_moves, foresee_moves
+from manager.orchestrator.data_loss.core.hazards import predict_idle_moves, predict_moves
 from manager.orchestrator.drain.operations import check_request
 from manager.orchestrator.drain.rehearsal import Outcome, rehearse_drain
 from manager.routing.env import ClusterEnv
@@ -53,8 +53,8 @@ def build_plan(
     placed = [task for task in successors.values() if task is not None and task.node_id]
     return DrainPlan(
         Hazards=[
-            *foresee_moves(view, placed),
-            *foresee_idle_moves(outcome.view, tasks),
+            *predict_moves(view, placed),
+            *predict_idle_moves(outcome.view, tasks),
             *_iter_downtimes(leaving, moves),
         ],
         Moves=moves,

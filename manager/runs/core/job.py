@@ -59,7 +59,7 @@ def describe_run(view: View, service: Service, iteration: int | None, now_ns: in
     current = require_run(service).iteration
     iteration = current if iteration is None else iteration
     tasks = _list_run_tasks(view.tasks.by(service=service.id), iteration)
-    state = _judge(service, tasks, now_ns, is_current=iteration == current)
+    state = _compute_run_state(service, tasks, now_ns, is_current=iteration == current)
     if iteration != current and state in (JobRunState.RUNNING, JobRunState.RETRYING):
         state = JobRunState.REPLACED
     described = [describe_task(view, task) for task in tasks]
@@ -81,7 +81,9 @@ def _list_run_tasks(tasks: Iterable[Task], iteration: int) -> list[Task]:
     return sorted(run_tasks, key=lambda task: (task.meta.created_ns, task.id))
 
 
-def _judge(service: Service, tasks: list[Task], now_ns: int, *, is_current: bool) -> JobRunState:
+def _compute_run_state(
+    service: Service, tasks: list[Task], now_ns: int, *, is_current: bool
+) -> JobRunState:
     newest = [*{get_slot_key(task): task for task in tasks}.values()]
     mode, total = service.spec.Mode.ReplicatedJob, 1
     if mode is not None:

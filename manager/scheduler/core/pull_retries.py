@@ -9,10 +9,11 @@ import re
 from collections.abc import Collection, Iterable
 from typing import Final
 
+from manager.reporting.search import get_image
 from manager.scheduler.core.filters import Filter
 from manager.state.core.query import View
 from manager.state.objects.task import Task
-from skep.api.types.tasks import TaskSpec, TaskState
+from skep.api.types.tasks import TaskState
 
 # Tasks report errors only as text.
 _REGISTRY_OUTAGE: Final = re.compile(r'Get "https?://|HTTP status 5|toomanyrequests')
@@ -48,17 +49,13 @@ def find_failed_pulls(task: Task, slot_tasks: Iterable[Task]) -> frozenset[str]:
 
 def find_image_nodes(view: View, task: Task) -> set[str]:
     """Return the nodes on which a task of any service has had a container of the task's image."""
-    image = _get_image(task.spec)
+    image = get_image(task.spec)
     return {
         other.node_id
         for service in view.services.scan()
-        if _get_image(service.spec.TaskTemplate) == image
+        if get_image(service.spec.TaskTemplate) == image
         for other in view.tasks.by(service=service.id)
-        if _get_image(other.spec) == image
+        if get_image(other.spec) == image
         and other.status.ContainerStatus is not None
         and other.status.ContainerStatus.ContainerID
     }
-
-
-def _get_image(spec: TaskSpec) -> str:
-    return spec.ContainerSpec.Image if spec.ContainerSpec else ""

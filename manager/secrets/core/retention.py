@@ -45,7 +45,7 @@ def split_surplus(view: View | Transaction, table: Table[T], name: str) -> tuple
     )
 
 
-def list_keepers(view: View | Transaction, version_id: str) -> list[str]:
+def list_retaining_referrers(view: View | Transaction, version_id: str) -> list[str]:
     """Return the services and stacks that have a version in a spec or in a revision."""
     services = {service.spec.Name for service in list_services_using(view, [version_id])}
     stacks = {f"stack {rev.stack}" for rev in view.stack_revisions.by(content=version_id)}
@@ -67,4 +67,4 @@ def _list_surplus(view: View | Transaction, versions: list[T]) -> list[T]:
 
 def _is_needed(view: View | Transaction, version_id: str) -> bool:
     has_tasks = any(map(is_active, view.tasks.by(content=version_id)))
-    return has_tasks or bool(list_keepers(view, version_id))
+    return has_tasks or bool(list_retaining_referrers(view, version_id))

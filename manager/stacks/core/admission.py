@@ -65,7 +65,7 @@ def check_deadline(deadline_ns: int) -> None:
         raise InvalidArgument("the deadline must be between one second and seven days")
 
 
-def iter_hopeless_dependencies(tx: Transaction, service: Service) -> Iterator[str]:
+def iter_unsatisfiable_dependencies(tx: Transaction, service: Service) -> Iterator[str]:
     """Describe each dependency for which a service's tasks would wait for ever."""
     for dependency in parse_dependencies(service.spec) if count_wanted_tasks(tx, service) else ():
         target = find_service(tx, service.spec, dependency.name)

@@ -97,7 +97,7 @@ def _iter_pending_services(
             state, message, wake_ns = pulls.get(pending.name, waiting)
             if _has_inherited_run(view, revision, pending):
                 state, message = ServiceState.STOPPING, "waits for the end of its earlier run"
-            if interference := _describe_interference(view, revision, pending):
+            if interference := _describe_concurrent_change(view, revision, pending):
                 state, message = ServiceState.SUPERSEDED, interference
             yield ServiceProgress(
                 pending.id, pending.name, state, sanitize_line(message), wake_ns=wake_ns
@@ -112,7 +112,7 @@ def _has_inherited_run(
     return service is not None and is_running_job(view, service)
 
 
-def _describe_interference(
+def _describe_concurrent_change(
     view: View | Transaction, revision: StackRevision, pending: WatchedService
 ) -> str:
     """Describe a later command's change of a service, which the deploy must not overwrite."""
@@ -154,7 +154,7 @@ def _assess_service(
             progress, state=ServiceState.SUPERSEDED, message="another command removed it"
         )
     is_changed = service.spec_version != watched.spec_version
-    if is_changed and (verdict := _judge_change(view, revision, service)):
+    if is_changed and (verdict := _assess_later_change(view, revision, service)):
         errors = _describe_errors(list_failures(view, revision, service))
         return replace(progress, state=verdict[0], message=verdict[1], errors=errors)
     if watched.id in revision.ready_ids:
@@ -198,7 +198,7 @@ def _check_crash_loop(
     )
 
 
-def _judge_change(
+def _assess_later_change(
     view: View | Transaction, revision: StackRevision, service: Service
 ) -> tuple[ServiceState, str] | None:
     """Assess a later change of a service's spec. Scaling and rotations do not affect the deploy."""

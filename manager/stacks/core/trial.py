@@ -28,12 +28,11 @@ from manager.scheduler.core.scheduler import Scheduler
 from manager.scheduler.core.scopes import get_task_constraints
 from manager.state.core.tables import slot_key
 from manager.state.core.transaction import Transaction
-from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import assume_registered
 from manager.state.queries.rollouts import active_rollout
 from skep.api.errors import SkepError
-from skep.api.types.nodes import NodeState
 from skep.api.types.stacks import TaskForecast
 from skep.api.types.tasks import TaskState, TaskStatus
 
@@ -94,13 +93,7 @@ def list_likely_nodes(tx: Transaction, service: Service) -> tuple[tuple[str, ...
 
 def _fits(tx: Transaction, task: Task, node_id: str) -> bool:
     node = tx.nodes.get(node_id)
-    return node is not None and fits_any(task, {node_id: _assume_registered(node)})
-
-
-def _assume_registered(node: Node) -> Node:
-    """Return a node as ready if it is unknown, as all nodes are directly after an election."""
-    is_unknown = node.status.State == NodeState.UNKNOWN
-    return replace(node, status=replace(node.status, State=NodeState.READY)) if is_unknown else node
+    return node is not None and fits_any(task, {node_id: assume_registered(node)})
 
 
 def _compute_turnover(tx: Transaction, service: Service) -> _Turnover:
@@ -200,7 +193,7 @@ class _Trial:
             list_data_nodes=partial(list_data_nodes, tx),
         )
         for node in tx.nodes:
-            self._scheduler.set_node(_assume_registered(node))
+            self._scheduler.set_node(assume_registered(node))
         for task in tx.tasks.scan():
             if task.status.State > TaskState.PENDING and task.desired_state <= TaskState.COMPLETE:
                 self._scheduler.set_task(task, tx.now_ns)

@@ -142,7 +142,9 @@ class CommandWriter:
         else:
             if old is not None:
                 action, base = Action.UPDATE, old
-            elif previous and self._schema >= COPIES_SCHEMA and table.is_alike(previous, new):
+            elif (
+                previous and self._schema >= COPIES_SCHEMA and table.is_in_same_group(previous, new)
+            ):
                 action, base = Action.COPY, previous
             else:
                 action, base = Action.CREATE, codec.blank

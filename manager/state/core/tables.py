@@ -102,7 +102,7 @@ class Table(Generic[T]):
         """Add the index `bucket`."""
         object.__setattr__(self, "indexes", {"bucket": _BUCKET, **self.indexes})
 
-    def is_alike(self, other: StoredObject, item: T) -> bool:
+    def is_in_same_group(self, other: StoredObject, item: T) -> bool:
         """Return whether another object, of any kind, is in the same group as one of this table."""
         return type(other) is self.type and self.group(other) == self.group(item) != ""
 

@@ -250,3 +250,9 @@ def is_outdated(node: Node | None) -> bool:
         and bool(node.data_path_address)
         and may_get_traffic(node)
     )
+
+
+def assume_registered(node: Node) -> Node:
+    """Return a node as ready if it is unknown, as all nodes are directly after an election."""
+    is_unknown = node.status.State == NodeState.UNKNOWN
+    return replace(node, status=replace(node.status, State=NodeState.READY)) if is_unknown else node

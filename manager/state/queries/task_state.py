@@ -102,3 +102,18 @@ def counts_as_desired(task: Task) -> bool:
     if task.job_iteration is None:
         return task.desired_state is TaskState.RUNNING
     return task.desired_state is TaskState.COMPLETE and task.status.State is not TaskState.COMPLETE
+
+
+def is_active(task: Task) -> bool:
+    """Return whether a task should run, and has not ended."""
+    return task.desired_state <= TaskState.COMPLETE and task.status.State <= TaskState.RUNNING
+
+
+def is_active_on_node(task: Task) -> bool:
+    """Return whether a task occupies its node, and is not about to stop."""
+    return is_active(task) and task.status.State >= TaskState.ASSIGNED
+
+
+def keeps_running(task: Task) -> bool:
+    """Return whether a task runs, and has not been told to stop."""
+    return task.status.State is TaskState.RUNNING and task.desired_state <= TaskState.RUNNING

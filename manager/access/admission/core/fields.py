@@ -94,18 +94,18 @@ def _list_swap_requirements(resources: ResourceRequirements) -> list[Requirement
     return require_if(is_beyond_default, "Resources.SwapBytes", Entitlement.NO_LIMITS)
 
 
-def _judge_part(value: Struct | list[Struct], field: str) -> list[Requirement]:
+def _list_part_requirements(value: Struct | list[Struct], field: str) -> list[Requirement]:
     """Apply the rules of a nested part. As in the manual, fields are named from TaskTemplate."""
     prefix = "" if field == "TaskTemplate" else f"{field}."
     parts = value if isinstance(value, list) else [value]
     return [r for part in parts for r in apply_rules(part, RULES[type(part)], prefix)]
 
 
-def _judge_mode(mode: str, field: str) -> list[Requirement]:
+def _list_mode_requirements(mode: str, field: str) -> list[Requirement]:
     return require_if(mode != "default", field, _SECURITY_OPTIONS)
 
 
-def _judge_network(target: str, _field: str) -> list[Requirement]:
+def _list_network_requirements(target: str, _field: str) -> list[Requirement]:
     is_host = find_predefined_network(target) == "host"
     return require_if(is_host, "the network host", Entitlement.HOST_NAMESPACES)
 
@@ -118,18 +118,18 @@ RULES: Final[Mapping[type[Struct], Mapping[str, FieldRule]]] = {
     ServiceSpec: {
         **_allow("Name Mode UpdateConfig RollbackConfig"),
         **_allow("Labels"),  # see `list_service_requirements`
-        **dict.fromkeys(("TaskTemplate", "Networks", "EndpointSpec"), _judge_part),
+        **dict.fromkeys(("TaskTemplate", "Networks", "EndpointSpec"), _list_part_requirements),
     },
-    EndpointSpec: {**_allow("Mode"), "Ports": _judge_part},
+    EndpointSpec: {**_allow("Mode"), "Ports": _list_part_requirements},
     PortConfig: _allow("Name Protocol TargetPort PublishMode PublishedPort"),  # see limits.py
     NetworkAttachmentConfig: {
         **_allow("Aliases"),  # see references.py
-        "Target": _judge_network,
+        "Target": _list_network_requirements,
         "DriverOpts": list_endpoint_requirements,
     },
     TaskSpec: {
         **_allow("RestartPolicy Placement ForceUpdate"),
-        **dict.fromkeys(("ContainerSpec", "Resources", "Networks"), _judge_part),
+        **dict.fromkeys(("ContainerSpec", "Resources", "Networks"), _list_part_requirements),
         **dict.fromkeys(("PluginSpec", "NetworkAttachmentSpec"), None),
         "LogDriver": lambda driver, field: list_log_requirements(
             driver.Name, driver.Options, field
@@ -139,7 +139,7 @@ RULES: Final[Mapping[type[Struct], Mapping[str, FieldRule]]] = {
     ResourceRequirements: {
         **_allow("Limits MemorySwappiness"),
         **_allow("SwapBytes"),  # see `list_service_requirements`
-        "Reservations": _judge_part,
+        "Reservations": _list_part_requirements,
     },
     ResourceObject: {**_allow("NanoCPUs MemoryBytes"), "GenericResources": Entitlement.DEVICES},
     ContainerSpec: {
@@ -147,18 +147,18 @@ RULES: Final[Mapping[type[Struct], Mapping[str, FieldRule]]] = {
         **_allow("StopGracePeriod Healthcheck Hosts DNSConfig Isolation CapabilityDrop"),
         **_allow("Labels Mounts Sysctls"),  # see `list_service_requirements`
         **_allow("Hostname Secrets Configs"),  # see references.py
-        "Privileges": _judge_part,
+        "Privileges": _list_part_requirements,
         "CapabilityAdd": list_capability_requirements,
         "Ulimits": list_ulimit_requirements,
         "OomScoreAdj": list_oom_requirements,
     },
     Privileges: {
         **_allow("NoNewPrivileges"),
-        **dict.fromkeys(("SELinuxContext", "Seccomp", "AppArmor"), _judge_part),
+        **dict.fromkeys(("SELinuxContext", "Seccomp", "AppArmor"), _list_part_requirements),
         "CredentialSpec": None,
     },
     SELinuxContext: dict.fromkeys(("Disable", "User", "Role", "Type", "Level"), _SECURITY_OPTIONS),
-    SeccompOptions: {"Mode": _judge_mode, "Profile": _SECURITY_OPTIONS},
-    AppArmorOptions: {"Mode": _judge_mode},
+    SeccompOptions: {"Mode": _list_mode_requirements, "Profile": _SECURITY_OPTIONS},
+    AppArmorOptions: {"Mode": _list_mode_requirements},
 }
 """The rule of each field, by the type that has it."""

@@ -26,9 +26,9 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner
 from manager.state.objects.rollout import Rollout
 from manager.state.objects.service import Service
-from manager.state.objects.task import Task
 from manager.state.queries.rollouts import stable_service
 from manager.state.queries.specs_in_use import specs_in_use
+from manager.state.queries.task_state import is_active
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import PermissionDenied
 from skep.api.go_text import parse_size
@@ -36,7 +36,7 @@ from skep.api.labels.autoscale import get_policy
 from skep.api.types.access import AccessScope, Quota
 from skep.api.types.resources import NANO_CPUS_PER_CPU, Limit, ResourceObject, ResourceRequirements
 from skep.api.types.services import ServiceSpec
-from skep.api.types.tasks import TaskSpec, TaskState
+from skep.api.types.tasks import TaskSpec
 
 _MAX_CPUS: Final = 10**9
 
@@ -81,7 +81,7 @@ def compute_scope_usage(state: View | Transaction, scope: AccessScope) -> QuotaU
     services = [service for stack in scope.stacks for service in state.services.by(owner=stack)]
     usages = [_measure(state, scope, s, state.rollouts.get(s.id)) for s in services]
     one_offs = (task for service in services for task in state.tasks.by(one_off=service.id))
-    return _add([*usages, *(_measure_task(task.spec) for task in one_offs if _is_live(task))])
+    return _add([*usages, *(_measure_task(task.spec) for task in one_offs if is_active(task))])
 
 
 def check_quotas(review: Review) -> None:
@@ -111,11 +111,11 @@ def check_quotas(review: Review) -> None:
         limits = parse_quota(scope)
         limits = QuotaLimits(*(n if up else None for n, up in zip(limits, raised, strict=False)))
         if any(limit is not None for limit in limits):
-            for excess in iter_excesses(compute_scope_usage(tx, scope), limits):
+            for excess in iter_quota_violations(compute_scope_usage(tx, scope), limits):
                 raise PermissionDenied(f"with this change, the scope {name} would use {excess}")
 
 
-def iter_excesses(usage: QuotaUsage, limits: QuotaLimits) -> Iterator[str]:
+def iter_quota_violations(usage: QuotaUsage, limits: QuotaLimits) -> Iterator[str]:
     """Describe each amount that is above its limit."""
     units = (("tasks", 1), ("CPUs", NANO_CPUS_PER_CPU), ("MiB of memory", 1 << 20))
     for used, limit, (unit, scale) in zip(usage, limits, units, strict=False):
@@ -163,7 +163,7 @@ def _measure(
             if service.previous_spec or service.update_status
             else ()
         )
-        if _is_live(task) and task.spec.Resources != resources
+        if is_active(task) and task.spec.Resources != resources
     ]
     # The second spec is the one to which a failed update would return.
     specs = specs_in_use(state, service)
@@ -200,14 +200,10 @@ def _count_tasks(state: View | Transaction, scope: AccessScope, service: Service
         return max(sum(may_run_on(scope, n) and meets_constraints(service, n) for n in nodes), 1)
     if (job := service.spec.Mode.ReplicatedJob) is not None:
         # A cron job's run keeps its tasks when the job shrinks.
-        live_count = sum(map(_is_live, state.tasks.by(service=service.id)))
+        live_count = sum(map(is_active, state.tasks.by(service=service.id)))
         return max(min(job.MaxConcurrent or 0, job.TotalCompletions or 0), live_count)
     policy = get_policy(service.spec)
     return max(get_replicas(service.spec), 0 if policy is None else policy.max_replicas)
-
-
-def _is_live(task: Task) -> bool:
-    return task.desired_state <= TaskState.COMPLETE and task.status.State <= TaskState.RUNNING
 
 
 def _measure_task(spec: TaskSpec) -> QuotaUsage:

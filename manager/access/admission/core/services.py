@@ -11,8 +11,8 @@ from manager.access.admission.core.limits import check_hosts, list_new_port_requ
 from manager.access.admission.core.owners import check_owner_kept, choose_new_owner, store_owner
 from manager.access.admission.core.quota import (
     compute_scope_usage,
-    iter_excesses,
     iter_missing_limits,
+    iter_quota_violations,
     parse_quota,
 )
 from manager.access.admission.core.references import check_references
@@ -157,7 +157,7 @@ def admit_one_off(review: Review, task: Task, *, is_new: bool) -> None:
         raise PermissionDenied(
             f"the scope {scope.Name} has a quota of {key}, so service {spec.Name} needs a limit"
         )
-    for excess in iter_excesses(compute_scope_usage(review.tx, scope), parse_quota(scope)):
+    for excess in iter_quota_violations(compute_scope_usage(review.tx, scope), parse_quota(scope)):
         raise PermissionDenied(f"with a one-off task, the scope {scope.Name} would use {excess}")
 
 

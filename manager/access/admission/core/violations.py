@@ -8,7 +8,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from manager.access.admission.core.limits import iter_foreign_hosts, list_new_port_requirements
-from manager.access.admission.core.quota import compute_scope_usage, iter_excesses, parse_quota
+from manager.access.admission.core.quota import (
+    compute_scope_usage,
+    iter_quota_violations,
+    parse_quota,
+)
 from manager.orchestrator.core.global_ import meets_constraints
 from manager.orchestrator.core.slots import is_global
 from manager.reporting.finding import FindingSubject
@@ -25,7 +29,7 @@ def list_violations(state: View | Transaction, policy: AccessPolicy) -> list[str
     """Return a warning for each scope above its quota, and for each service outside its limits."""
     scopes, warnings = ScopeIndex(policy.Scopes), []
     for scope in policy.Scopes:
-        warnings += _list_excesses(state, scope)
+        warnings += _list_quota_violations(state, scope)
         warnings += [
             f"service {service.spec.Name} {violation}"
             for service in list_services(state, scope)
@@ -37,7 +41,7 @@ def list_violations(state: View | Transaction, policy: AccessPolicy) -> list[str
 def check_scopes(view: View, policy: AccessPolicy) -> Iterator[Finding]:
     """Report scopes above their quota, and global services without a node: these have no task."""
     for scope in policy.Scopes:
-        for message in _list_excesses(view, scope):
+        for message in _list_quota_violations(view, scope):
             subject = FindingSubject("stack", scope.stacks[0])
             yield subject.report(FindingLevel.WARNING, "over-quota", message, "skep access show")
         for service in filter(is_global, list_services(view, scope)):
@@ -55,10 +59,10 @@ def list_services(state: View | Transaction, scope: AccessScope) -> list[Service
     return sorted((s for s in services if not s.is_removed), key=lambda s: s.spec.Name)
 
 
-def _list_excesses(state: View | Transaction, scope: AccessScope) -> list[str]:
+def _list_quota_violations(state: View | Transaction, scope: AccessScope) -> list[str]:
     if scope.Quota is None:
         return []
-    excesses = iter_excesses(compute_scope_usage(state, scope), parse_quota(scope))
+    excesses = iter_quota_violations(compute_scope_usage(state, scope), parse_quota(scope))
     return [f"the scope {scope.Name} uses {excess}" for excess in excesses]
 
 

@@ -92,7 +92,7 @@ def _check_slots(
     unfilled = [
         tasks
         for tasks in slots
-        if not any(_is_fine(view, t, now_ns) for t in tasks)
+        if not any(_is_stable_or_complete(view, t, now_ns) for t in tasks)
         and not _has_done_its_work(view, service, max(tasks, key=lambda task: task.meta.created_ns))
     ]
     running = len(slots) - len(unfilled) + (0 if known is None else known.steady_count)
@@ -170,7 +170,7 @@ def check_credentials(view: View, service: Service) -> list[Finding]:
     return [FindingSubject("service", name).report(level, "credentials", message, command)]
 
 
-def _is_fine(view: View, task: Task, now_ns: int) -> bool:
+def _is_stable_or_complete(view: View, task: Task, now_ns: int) -> bool:
     """Return whether a task runs, other than between two crashes, or has completed its job."""
     if task.status.State is not TaskState.RUNNING:
         return task.job_iteration is not None and task.status.State is TaskState.COMPLETE

@@ -20,9 +20,9 @@ from manager.scheduler.core.requirements import Requirements, build_requirements
 from manager.scheduler.core.scopes import list_scope_constraints
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
+from manager.state.queries.node_status import assume_registered
 from manager.state.queries.scopes import find_scope
 from manager.state.queries.targets import is_member
-from skep.api.types.nodes import NodeState
 from skep.api.types.tasks import TaskState
 
 _MAX_TRIED_TASKS: Final = 1000
@@ -43,7 +43,7 @@ def count_tasks(group: Sequence[VolumeUser]) -> int:
 
 def list_suitable_nodes(state: State, group: Sequence[VolumeUser]) -> list[Node]:
     """Return the nodes that take tasks, and meet the constraints of all sharers."""
-    infos = [NodeInfo(_assume_ready(node), 0) for node in state.nodes]
+    infos = [NodeInfo(assume_registered(node), 0) for node in state.nodes]
     for demand in _list_demands(state, group):
         infos = demand.pipeline.filter_static(infos)
     return [info.node for info in infos]
@@ -102,9 +102,3 @@ def _list_demands(state: State, group: Sequence[VolumeUser]) -> list[_Demand]:
 def _count_replicas(user: VolumeUser) -> int:
     replicated = user.spec.Mode.Replicated
     return 0 if replicated is None else 1 if replicated.Replicas is None else replicated.Replicas
-
-
-def _assume_ready(node: Node) -> Node:
-    """After an election, all nodes are unknown until they have registered again."""
-    is_unknown = node.status.State == NodeState.UNKNOWN
-    return replace(node, status=replace(node.status, State=NodeState.READY)) if is_unknown else node

@@ -34,7 +34,7 @@ def list_data_hazards(
 
     placed:  new tasks, each with the node that the scheduler would give it.
     """
-    hazards = [*foresee_moves(state, placed)]
+    hazards = [*predict_moves(state, placed)]
     hazards += filter(None, (find_left_data(state, service) for service in services))
     named = {hazard.Object for hazard in hazards}
     unnamed = (service for service in services if f"service {service.spec.Name}" not in named)
@@ -57,7 +57,7 @@ def list_service_hazards(state: View | Transaction, service: Service) -> list[Ha
     return [*filter(None, [own]), *splits]
 
 
-def foresee_moves(state: View | Transaction, placed: Iterable[Task]) -> Iterator[Hazard]:
+def predict_moves(state: View | Transaction, placed: Iterable[Task]) -> Iterator[Hazard]:
     """Yield a hazard for each service with a new task that is placed away from its data."""
     moves: dict[str, list[tuple[Task, str, str]]] = {}
     for task in placed:
@@ -80,7 +80,7 @@ def foresee_moves(state: View | Transaction, placed: Iterable[Task]) -> Iterator
         yield build_hazard(state, state.services.require(service_id), message, old_node_id)
 
 
-def foresee_idle_moves(state: View | Transaction, ended: Iterable[Task]) -> Iterator[Hazard]:
+def predict_idle_moves(state: View | Transaction, ended: Iterable[Task]) -> Iterator[Hazard]:
     """Yield a hazard for each job or stopped service whose data is on one of the drained nodes.
 
     ended:  the tasks of these nodes.
