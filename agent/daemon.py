@@ -32,7 +32,7 @@ from agent.swarm.resume import resume
 from engine.containers.restore import wait_for_boot_starts
 from engine.settings import LiveSettings, Settings
 from engine.system.env import SystemEnv
-from engine.system.reload import publish_reload
+from engine.system.info import publish_reload
 from engine.wiring import Engine, start
 from skep.api.access.control import AccessControl
 from skep.api.access.request import AccessRequest, ObjectState, OwnedObject

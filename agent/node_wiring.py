@@ -52,11 +52,11 @@ from agent.stats.sampler import UsageSampler
 from agent.swarm.certificates import NodeCertificates
 from agent.swarm.events import follow_events
 from agent.swarm.node import NodeEnv, SwarmNode
-from agent.swarm.unlock_key import fetch_unlock_key
+from agent.swarm.unlock import fetch_unlock_key
 from agent.swarm.volume_reporter import VolumeReporter
 from agent.tasks.cluster_volumes import LazyNodeVolumes
 from agent.tasks.worker import TaskWorker, WorkerEnv
-from agent.tunnel.rpc import serve_tunnel
+from agent.tunnel.dialer import serve_tunnel
 from agent.tunnel.server import TunnelServer
 from agent.volume_wiring import create_volumes, unmount_volumes
 from engine.containers.disconnect import disconnect

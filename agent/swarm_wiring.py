@@ -28,11 +28,9 @@ from agent.core.description import build_node_description
 from agent.core.node_state import SavedNodeState
 from agent.core.swarm_status import is_control_available
 from agent.ports.certificates import SourceAddress
-from agent.routes import audit as audit_routes
 from agent.routes import cluster_volumes
-from agent.routes import compatibility as compatibility_routes
-from agent.routes import health as health_routes
 from agent.routes import networks as network_routes
+from agent.routes import node as node_routes
 from agent.routes import openapi as openapi_routes
 from agent.routes import swarm as swarm_routes
 from agent.routes.manager_proxy import ManagerProxy, ManagerProxyEnv
@@ -61,10 +59,8 @@ from skep.process.clock import SystemClock
 from skep.registry.credentials import parse_credentials
 
 ROUTERS = (
-    audit_routes.router,
     auth_routes.router,
-    compatibility_routes.router,
-    health_routes.router,
+    node_routes.router,
     network_routes.router,
     openapi_routes.router,
     swarm_routes.router,

@@ -71,7 +71,6 @@ from engine.routes import exec as execs
 from engine.routes import images as image_routes
 from engine.routes import networks as network_routes
 from engine.routes import plugins as plugin_routes
-from engine.routes import registry as registry_routes
 from engine.routes import volumes as volume_routes
 from engine.security import apparmor, selinux
 from engine.settings import LiveSettings, container_root_ids
@@ -105,7 +104,6 @@ ROUTERS = (
     image_routes.router,
     network_routes.router,
     plugin_routes.router,
-    registry_routes.router,
     system.router,
     volume_routes.router,
 )

@@ -22,10 +22,10 @@ import uvloop
 from manager.overload.stop import exit_without_finalization, stop_on_signal
 from manager.startup.options import InitConfig, parse_init_config, parse_options
 from skep.api.errors import SkepError
-from skep.process.error_groups import unwrap_group
 from skep.process.gc_tuning import freeze_imports
 from skep.process.logs import configure_logging
 from skep.process.manager_exit import EXIT_CODE_REMOVED
+from skep.process.tasks import unwrap_group
 
 if TYPE_CHECKING:
     from manager.lifecycle.process import ReadyNotice

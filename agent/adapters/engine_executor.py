@@ -34,7 +34,7 @@ from engine.images.env import ImagesEnv
 from engine.images.pull import pull
 from engine.images.refresh import refresh_tag
 from engine.overlay.state import OverlayState
-from engine.rootless import task_ports
+from engine.rootless import host_ports
 from engine.volumes.create import add_labels
 from engine.volumes.inspect import has_volume
 from engine.volumes.mount import has_plugin_mounts
@@ -145,7 +145,7 @@ class EngineExecutor:
         """Create the container."""
         if self._env.settings.current.is_rootless:
             reservations, published = self._env.networks.reservations, self._overlay.published_ports
-            task_ports.check_ingress_ports(container.ports, reservations, published)
+            host_ports.check_ingress_ports(container.ports, reservations, published)
         file_mounts = {file.target: HiddenFile(file.source, file.link) for file in files}
         request = await _with_host_addresses(container.request)
         if container.prefers_init and request.HostConfig and self._may_add_init(container):

@@ -10,7 +10,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from agent.cli.confirmation import confirm
+from agent.cli.user_input import confirm
 from agent.core.daemon_json import decode
 from agent.core.installation import (
     CONFIG_PATH,

@@ -8,8 +8,7 @@ import sys
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from agent.cli.confirmation import confirm
-from agent.cli.host_flag import parse_socket_path
+from agent.cli.user_input import confirm, parse_socket_path
 from agent.core.migration.inventory import Json, get_name, get_restart_policy, is_running
 from agent.core.migration.plan import KINDS, MigrationPlan, plan_migration
 from agent.core.migration.requests import keeps_subnets

@@ -9,11 +9,11 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
-from agent.cli.confirmation import confirm
+from agent.cli.user_input import confirm
 from agent.core.claim import DATA_ROOT_MARKER, LOCK_FILE
 from agent.own_program import build_command
 from agent.rootless.config import ConfigSource, locate_config, read_rootless_config
-from agent.rootless.core.unit import HEADER, UNIT_NAME, render_user_unit
+from agent.rootless.core.options import HEADER, UNIT_NAME, render_user_unit
 from agent.rootless.host import ROOTLESSKIT, check_host, reject_root, try_command
 from agent.rootless.supervisor import lock_instance
 from skep.api.errors import Conflict, Internal, InvalidArgument, SkepError, Unsupported

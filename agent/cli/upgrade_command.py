@@ -18,7 +18,6 @@ from typing import Any
 
 from sqlalchemy.exc import SQLAlchemyError
 
-from agent.cli.host_flag import add_host_flag, parse_socket_path
 from agent.cli.take_over import is_listening
 from agent.cli.upgrade_changes import LevelInfo, check_behavior_changes
 from agent.cli.upgrade_start import (
@@ -28,6 +27,7 @@ from agent.cli.upgrade_start import (
     check_tcp_clients,
     read_daemon_command_line,
 )
+from agent.cli.user_input import add_host_flag, parse_socket_path
 from agent.core.upgrade import (
     ClusterUpgradeInfo,
     ManagerVersion,

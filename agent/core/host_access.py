@@ -1,4 +1,4 @@
-"""Apply the labels `skep.host.…` to a task's container, if the node allows them."""
+"""Apply a task's labels for privileges (`skep.host.…`) and a limited socket to its container."""
 
 from __future__ import annotations
 
@@ -6,10 +6,12 @@ from collections.abc import Collection, Iterator, Sequence
 
 from msgspec.structs import replace
 
+from skep.api.access.principal import STACK_SCOPE_PREFIX, Principal, PrincipalKind
 from skep.api.errors import Forbidden
-from skep.api.labels import host_access
+from skep.api.labels import host_access, limited_socket
 from skep.api.labels.host_access import HostAccess
-from skep.api.labels.table.privileges import DEVICE, HOST_DEVICES, RESERVED_DEVICES
+from skep.api.labels.limited_socket import LimitedSocket
+from skep.api.labels.table.privileges import DEVICE, HOST_DEVICES, RESERVED_DEVICES, SOCKET_SCOPE
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.containers import DeviceMapping, DeviceRequest, HostConfig
 from skep.api.types.resources import GenericResource
@@ -91,3 +93,26 @@ def _list_requests(cdi_names: list[str], gpus: str) -> Iterator[DeviceRequest]:
         yield DeviceRequest(DeviceIDs=ids, Capabilities=[["gpu"]])
     elif gpus:
         yield DeviceRequest(Count=-1 if gpus == "all" else int(gpus), Capabilities=[["gpu"]])
+
+
+def build_principal(task: AssignedTask, socket: LimitedSocket) -> Principal:
+    """Return the sender of all requests on a task's socket. Errors: InvalidSpec."""
+    if not (socket.scope or task.Owner):
+        raise SOCKET_SCOPE.error(limited_socket.NO_OWN_SCOPE)
+    return Principal(
+        PrincipalKind.SERVICE,
+        task.ServiceName,
+        role=socket.role,
+        scope=socket.scope or STACK_SCOPE_PREFIX + task.Owner,
+    )
+
+
+def build_socket_labels(task: AssignedTask) -> dict[str, str]:
+    """Return the labels that tell what a user needs to enter the container. Errors: InvalidSpec."""
+    socket = limited_socket.parse_socket(task.ServiceLabels)
+    if socket is None:
+        return {}
+    return {
+        limited_socket.CONTAINER_ROLE: socket.role,
+        limited_socket.CONTAINER_SCOPE: socket.scope,
+    }

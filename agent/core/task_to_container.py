@@ -11,10 +11,9 @@ from collections.abc import Collection, Mapping
 from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
-from agent.core.host_access import with_host_access
+from agent.core.host_access import build_socket_labels, with_host_access
 from agent.core.host_bindings import build_port_bindings
 from agent.core.privileges import build_security_options
-from agent.core.socket_grant import build_socket_labels
 from skep.api.container_templates import TemplateContext, expand_container
 from skep.api.errors import InvalidArgument, NoSuchNetwork, Unsupported
 from skep.api.labels.table.http import HTTP_TARGET_PORT

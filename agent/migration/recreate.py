@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
-from agent.core.migration.changed_files import select_changed_paths, select_deleted_paths
 from agent.core.migration.inventory import Inventory, Json, get_name
-from agent.core.migration.requests import build_container_request
+from agent.core.migration.requests import (
+    build_container_request,
+    select_changed_paths,
+    select_deleted_paths,
+)
 from agent.migration.daemon import with_query
 from agent.migration.env import MigrationEnv
 from agent.migration.images import resolve_image

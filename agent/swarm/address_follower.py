@@ -19,7 +19,7 @@ from agent.core.swarm_status import ManagerPhase
 from agent.swarm.bootstrap import ResumeSwarm
 from agent.swarm.env import SwarmEnv
 from agent.swarm.node import SwarmNode
-from agent.swarm.unlock_key import fetch_unlock_key
+from agent.swarm.unlock import fetch_unlock_key
 from skep.api.errors import SkepError
 from skep.api.types.node_health import NodeProblem
 from skep.process.tasks import wait_first

@@ -24,8 +24,7 @@ from engine.core.networks.network_options import DRIVERS, find_unknown_options, 
 from engine.networks import swarm_scope
 from engine.networks.create import NetworkExists, create, names_plugin
 from engine.networks.env import NetworksEnv
-from engine.networks.inspect import inspect
-from engine.networks.list import list_networks
+from engine.networks.inspect import inspect, list_networks
 from engine.networks.prune import prune
 from engine.networks.record import LOCAL, SWARM, NetworkRecord
 from engine.networks.remove import remove

@@ -49,8 +49,8 @@ from skep.api.types.nodes import NodeDescription, NodeRole
 from skep.pki.channels import Credentials
 from skep.process.backoff import Backoff, RandomSource
 from skep.process.clock import Clock
-from skep.process.error_groups import first_error
 from skep.process.notifier import Notifier
+from skep.process.tasks import first_error
 
 log = structlog.get_logger(__name__)
 

@@ -1,4 +1,4 @@
-"""`docker swarm unlock`: pass the unlock key to a locked manager."""
+"""Pass the unlock key to a locked manager (`docker swarm unlock`), or fetch it from a manager."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from contextlib import suppress
 import msgspec
 
 from agent.core.swarm_status import ManagerPhase, get_manager_unavailable_error
-from agent.ports.manager_api import ManagerRequest, fetch
+from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
 from agent.swarm.env import SwarmEnv
 from agent.swarm.leave import ManagerErrorResponse
 from skep.api.errors import Unavailable
 from skep.api.swarm_errors import NotManager, SwarmNotLocked
-from skep.api.types.swarm import SwarmUnlockRequest
+from skep.api.types.swarm import SwarmUnlockRequest, UnlockKeyResponse
 
 # How long a client waits until the manager has a quorum again.
 _QUORUM_TIMEOUT_S = 3.0
@@ -50,3 +50,15 @@ async def unlock(env: SwarmEnv, request: SwarmUnlockRequest) -> None:
         with suppress(TimeoutError):
             async with asyncio.timeout(_QUORUM_TIMEOUT_S):
                 await node.wait_ready()
+
+
+async def fetch_unlock_key(manager: LocalManagerClient) -> str:
+    """Return the cluster's unlock key. Errors: Unavailable until the manager is ready."""
+    response = await fetch(manager, ManagerRequest(b"GET", b"/swarm/unlockkey"))
+    try:
+        decoded = msgspec.json.decode(response.body, type=UnlockKeyResponse)
+    except msgspec.MsgspecError:
+        decoded = UnlockKeyResponse()
+    if response.status >= 400 or not decoded.UnlockKey:
+        raise Unavailable("the local manager cannot provide the unlock key yet")
+    return decoded.UnlockKey

@@ -13,7 +13,7 @@ from functools import partial
 
 import structlog
 
-from agent.core.socket_grant import build_principal
+from agent.core.host_access import build_principal
 from agent.core.task_files import TaskFile, TaskFileMount, find_env_file_targets
 from agent.core.task_to_container import TaskContainer, get_http_port, task_name
 from agent.ports.executor import Executor, ExitStatus, RunningContainer

@@ -1,4 +1,4 @@
-"""Create an image from a container's changes, for `docker commit`."""
+"""List a container's changes (`docker diff`), and create an image from them (`docker commit`)."""
 
 from __future__ import annotations
 
@@ -8,20 +8,29 @@ from dataclasses import dataclass
 
 import structlog
 
-from engine.containers.changes import layer_paths
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.pause import pause, unpause
 from engine.containers.record import ContainerRecord
 from engine.containers.rootfs_view import ensure_working_directory
+from engine.containers.user_namespace import get_export_id_maps
 from engine.core.containers.container_state import Status
 from engine.core.containers.merge import merge
 from engine.images.commit import CommitSpec, commit_image, parse_commit_reference
+from engine.ports.archiver import LayerPaths
 from skep.api.errors import SkepError
-from skep.api.types.containers import ContainerConfig
+from skep.api.types.containers import ContainerConfig, FilesystemChange
 from skep.process.tasks import run_to_completion
 
 log = structlog.get_logger(__name__)
+
+# Mount points that the engine creates when a container starts. They do not count as changes.
+_MOUNT_POINTS = (
+    "/.dockerenv", "/dev", "/dev/console", "/dev/mqueue", "/dev/pts", "/dev/shm",  # noqa: S108  (mount points)
+    "/etc", "/etc/mtab",
+    "/etc/hostname", "/etc/hosts", "/etc/resolv.conf", "/proc", "/run", "/run/secrets", "/sbin",
+    "/sbin/docker-init", "/sys", "/sys/fs", "/sys/fs/cgroup",
+)  # fmt: skip
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +71,7 @@ async def commit(env: ContainersEnv, ref: str, request: CommitRequest) -> str:
     )
     await ensure_working_directory(env, record)
     async with _pause_during_commit(env, record, should_pause=request.pause):
-        paths = layer_paths(env, record)
+        paths = _layer_paths(env, record)
         image = await commit_image(
             env.images, spec, lambda file: env.archiver.write_changes(paths, file)
         )
@@ -99,3 +108,20 @@ async def _resume(env: ContainersEnv, container_id: str) -> None:
     except SkepError as error:
         # A concurrent request has killed or unpaused the container.
         log.info("container.not_unpaused", container_id=container_id, reason=error.message)
+
+
+async def changes(env: ContainersEnv, ref: str) -> list[FilesystemChange] | None:
+    """Return the changes, directories before their content; None if there are none.
+
+    Errors:  NoSuchContainer.
+    """
+    record = env.store.resolve(ref)
+    await ensure_working_directory(env, record)
+    file_changes = await env.archiver.changes(_layer_paths(env, record))
+    return [FilesystemChange(change.path, change.kind) for change in file_changes] or None
+
+
+def _layer_paths(env: ContainersEnv, record: ContainerRecord) -> LayerPaths:
+    """Return the paths of a container's writable layer and of its image's layers."""
+    upper, lowers = env.images.snapshotter.rootfs_paths(record.id, record.chain_ids)
+    return LayerPaths(upper, lowers, _MOUNT_POINTS, get_export_id_maps(env))

@@ -21,7 +21,7 @@ from engine.containers.exec_process import prepare_process
 from engine.containers.stdio import StreamConfig, StreamEndReason, copy_streams, read_output
 from engine.core.containers.detach_keys import parse_detach_keys
 from engine.core.containers.exec_state import ExecEvent
-from engine.core.errors import RuntimeFailed
+from engine.core.runtime.runtime_errors import RuntimeFailed
 from engine.ports.runtime import MonitoredProcess, MonitorStream
 from skep.api.errors import InvalidArgument, NoSuchExec, SkepError
 from skep.api.frames import Stream, pack_frame

@@ -29,7 +29,7 @@ from engine.containers.secret_env import list_secret_names
 from engine.containers.teardown import get_runtime, teardown
 from engine.core.containers.container_state import LifecycleEvent, apply_event
 from engine.core.containers.health import HealthState, build_probe
-from engine.core.errors import RuntimeFailed
+from engine.core.runtime.runtime_errors import RuntimeFailed
 from engine.networks.sandbox import Sandbox
 from engine.ports.runtime import CreateContainer, MonitoredProcess, MonitorSpec
 from skep.api.errors import SkepError

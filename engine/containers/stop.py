@@ -12,7 +12,7 @@ from engine.containers.events import publish_event
 from engine.containers.record import ContainerRecord
 from engine.containers.teardown import get_runtime
 from engine.core.containers.container_state import LifecycleEvent, Status, apply_event
-from engine.core.errors import RuntimeFailed
+from engine.core.runtime.runtime_errors import RuntimeFailed
 from skep.api.errors import Expired, NotModified
 from skep.api.signals import KILL, TERM, parse_signal
 

@@ -13,9 +13,9 @@ from engine.containers.teardown import get_runtime
 from engine.core.containers import restart
 from engine.core.containers.container_state import Status
 from engine.core.containers.update import apply_update, list_ignored_changes
-from engine.core.errors import RuntimeFailed
 from engine.core.runtime.block_limits import with_removed_limits
 from engine.core.runtime.oci_limits import build_resources, check_limits
+from engine.core.runtime.runtime_errors import RuntimeFailed
 from skep.api.errors import Conflict, Internal, InvalidArgument
 from skep.api.types.containers import HostConfig
 from skep.api.types.update import ContainerUpdateRequest

@@ -18,8 +18,7 @@ from engine.containers.log_source import render_tag_or_id
 from engine.containers.record import ContainerRecord
 from engine.core.logs.log_details import extra_attributes
 from engine.core.logs.log_options import parse_rotation
-from engine.docker_files.core.container_config import render_config
-from engine.docker_files.core.json_lines import JsonLineEncoder
+from engine.docker_files.core.formats import JsonLineEncoder, render_config
 from engine.docker_files.journal import JournalEntry
 from engine.docker_files.json_file import JsonLogFile
 from engine.ports.logs import LogCursor

@@ -36,7 +36,7 @@ from skep.api.errors import InvalidArgument, NoSpaceLeft, NotFound
 from skep.api.ids import short_id
 from skep.api.references import Reference, is_digest, parse_normalized
 from skep.api.types.registry import AuthConfig
-from skep.process.error_groups import unwrap_group
+from skep.process.tasks import unwrap_group
 from skep.registry.core.digest import algorithm_of, digest_of
 from skep.registry.core.manifest import (
     OCI_INDEX,

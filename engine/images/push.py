@@ -27,7 +27,7 @@ from skep.api.errors import InvalidArgument, NotFound, SkepError
 from skep.api.ids import short_id
 from skep.api.references import Reference, parse_normalized
 from skep.api.types.registry import AuthConfig
-from skep.process.error_groups import unwrap_group
+from skep.process.tasks import unwrap_group
 from skep.registry.core.digest import digest_of
 from skep.registry.core.manifest import (
     DOCKER_MANIFEST,

@@ -21,7 +21,7 @@ from engine.images.upload import (
     push_layer,
 )
 from skep.api.ids import short_id
-from skep.process.error_groups import unwrap_group
+from skep.process.tasks import unwrap_group
 
 # The digests in an index must not change, so uncompressed layers are pushed without gzip.
 _UNCOMPRESSED = "none"

@@ -18,7 +18,7 @@ from engine.images.record import ImageRecord, IndexRecord, LayerRecord
 from engine.images.reuse import verify_diff_id
 from engine.ports.storage import Layer
 from skep.api.errors import InvalidArgument
-from skep.process.error_groups import unwrap_group
+from skep.process.tasks import unwrap_group
 from skep.registry.core.digest import digest_of
 from skep.registry.core.manifest import MAX_LAYERS
 

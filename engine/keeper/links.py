@@ -1,16 +1,27 @@
-"""Restore the host's bridges, the containers' links to them, and IP forwarding."""
+"""Restore the host's bridges, the containers' links, IP forwarding, and UDP flows."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
+import structlog
+
+from engine.networks.bridge import enable_ip_forwarding
 from engine.networks.default_gateway import choose_gateways
 from engine.networks.env import NetworksEnv
-from engine.networks.forwarding import enable_ip_forwarding
 from engine.networks.reconfigure import pair_with_networks
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
+from engine.networks.sandbox import HOST_NETNS
+from engine.overlay.env import OverlayEnv
+from engine.ports.flows import FlowKind
 from engine.ports.network import LinkSpec, Repairs
 from skep.api.errors import SkepError
+
+log = structlog.get_logger(__name__)
+
+# Each port costs a dump of the kernel's flows. With more, one dump deletes those of all ports.
+_MAX_FLOW_DUMPS = 16
+_ALL_PORTS = 0
 
 
 def list_own_links(env: NetworksEnv) -> set[str]:
@@ -128,3 +139,24 @@ def _list_bridge_endpoints(
         network = env.store.find(endpoint.network_id)
         if network is not None and network.bridge and endpoint.link:
             yield network, endpoint
+
+
+async def delete_untranslated_flows(env: OverlayEnv) -> None:
+    """Delete the flows to published UDP ports that end at the host itself. Errors: Internal.
+
+    The kernel translates a flow's addresses only at its first packet. A client that keeps sending
+    from one port would otherwise never reach its container.
+    """
+    ports = {number for protocol, number in env.state.published_ports if protocol == "udp"} | {
+        mapping.host_port
+        for sandbox in env.store.all_sandboxes()
+        for mapping in sandbox.port_mappings
+        if mapping.protocol == "udp" and mapping.host_port
+    }
+    if not ports:
+        return
+    addresses = await env.links.list_host_addresses()
+    for port in ports if len(ports) <= _MAX_FLOW_DUMPS else [_ALL_PORTS]:
+        errors = await env.flows.delete([HOST_NETNS], addresses, FlowKind.DATAGRAMS, port)
+        for error in errors.values():
+            log.warning("network.flows_remain", place=HOST_NETNS, error=error.message)

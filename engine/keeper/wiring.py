@@ -9,10 +9,15 @@ from engine.adapters.network.ruleset_watch import RulesetListener
 from engine.core.networks.nft_batch import INET
 from engine.core.networks.routing_filter import FAMILIES, routing_filter_table_name
 from engine.core.networks.table_journal import TableName
-from engine.keeper.flows import delete_untranslated_flows
 from engine.keeper.host_watch import HostWatch
 from engine.keeper.keeper import Keeper, Part
-from engine.keeper.links import list_own_links, restore_forwarding, restore_links, restore_parents
+from engine.keeper.links import (
+    delete_untranslated_flows,
+    list_own_links,
+    restore_forwarding,
+    restore_links,
+    restore_parents,
+)
 from engine.overlay.encryption import restore_encryption
 from engine.overlay.env import OverlayEnv
 from engine.ports.network import Repairs

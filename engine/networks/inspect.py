@@ -1,13 +1,16 @@
-"""Inspect a network: convert its record to the API type."""
+"""List and inspect networks: convert their records to the API type."""
 
 from __future__ import annotations
 
 import msgspec
 from msgspec import UNSET
 
+from engine.core.networks.network_filters import KEYS, matches
 from engine.networks.env import NetworksEnv
+from engine.networks.predefined import PREDEFINED_NAMES
 from engine.networks.record import NetworkRecord, SandboxRecord, SubnetRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX
+from skep.api.filters import Filters, InvalidFilter
 from skep.api.types.networks import (
     IPAM,
     ConfigReference,
@@ -84,3 +87,24 @@ def _to_endpoint_resource(sandbox: SandboxRecord, network_id: str) -> EndpointRe
             else ""
         ),
     )
+
+
+async def list_networks(env: NetworksEnv, filters: Filters) -> list[Network]:
+    """Return the networks that match all filters, oldest first. Errors: InvalidFilter."""
+    filters.check(KEYS)
+    dangling = filters.flag("dangling")
+    kinds = set(filters.get("type", ()))
+    if unknown := kinds - {"builtin", "custom"}:
+        raise InvalidFilter(f"type={unknown.pop()}")
+    networks = []
+    for record in env.store.all():
+        network = to_network_summary(record)
+        kind = "builtin" if record.name in PREDEFINED_NAMES else "custom"
+        is_dangling = kind == "custom" and not env.store.sandboxes_on(record.id)
+        if (
+            matches(network, filters)
+            and (not kinds or kind in kinds)
+            and (dangling is None or dangling == is_dangling)
+        ):
+            networks.append(network)
+    return networks

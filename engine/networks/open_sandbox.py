@@ -37,7 +37,7 @@ from engine.networks.sandbox import Sandbox, SandboxRequest
 from engine.networks.subnets import check_no_overlap
 from engine.ports.network import UserNamespace
 from skep.api.errors import SkepError
-from skep.process.error_groups import unwrap_group
+from skep.process.tasks import unwrap_group
 
 
 async def open_sandbox(env: NetworksEnv, request: SandboxRequest) -> Sandbox:

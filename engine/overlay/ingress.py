@@ -16,8 +16,7 @@ from msgspec import UNSET
 
 from engine.core.networks.bindings import HostAddressUnavailable
 from engine.core.networks.firewall import PROXIED_PROTOCOLS, PortMapping
-from engine.core.overlay.mesh import MeshTable, Port, TargetsByPort
-from engine.core.overlay.mesh_switch import compute_interim_targets
+from engine.core.overlay.mesh import MeshTable, Port, TargetsByPort, compute_interim_targets
 from engine.networks.close_sandbox import close_sandbox
 from engine.networks.open_sandbox import open_sandbox
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord

@@ -7,11 +7,16 @@ from __future__ import annotations
 
 import errno
 import socket
+from collections.abc import Collection, Iterable
+from contextlib import suppress
 
 from engine.adapters.network.host_ports import BoundPorts, bind_socket
 from engine.core.networks.bindings import HostAddressUnavailable
+from engine.core.networks.firewall import WILDCARDS
+from engine.ports.network import PortReservations
 from engine.rootless.host_sockets import HostSockets
 from skep.api.errors import Forbidden, Internal, InvalidArgument
+from skep.api.types.cluster_networks import PortConfig, PublishMode
 
 _SOCKET_TYPES = {"tcp": socket.SOCK_STREAM, "udp": socket.SOCK_DGRAM}
 
@@ -51,3 +56,22 @@ class RootlessPorts(BoundPorts):
             if isinstance(error.__cause__, PermissionError):
                 raise PrivilegedPort(port) from error
             raise
+
+
+def check_ingress_ports(
+    ports: Iterable[PortConfig],
+    reservations: PortReservations,
+    published: Collection[tuple[str, int]],
+) -> None:
+    """Try each port that the routing mesh lacks. Errors: PortInUse, PrivilegedPort.
+
+    With root, firewall rules serve a port that is in use. A rootless service would be unreachable.
+    """
+    for port in ports:
+        protocol, number = port.Protocol or "tcp", port.PublishedPort
+        if port.PublishMode == PublishMode.HOST or not number or (protocol, number) in published:
+            continue
+        for address in WILDCARDS:
+            with suppress(HostAddressUnavailable):
+                reservations.reserve(protocol, address, number)
+                reservations.release(protocol, address, number)

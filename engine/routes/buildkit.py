@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import partial
 
 from starlette.requests import Request
 from starlette.responses import Response
 
 from engine.builder.buildkit.server import BuildPeer
-from engine.routes.buildx import track_buildkit_connection
 from engine.routes.envs import BuildKit, get_user, restrict_build_env
 from skep.api.errors import InvalidArgument
 from skep.api.http.hijack import Duplex, UpgradeResponse, get_connection
@@ -24,7 +25,7 @@ async def serve_grpc(request: Request, server: BuildKit) -> Response:
     _check_upgrade(request)
 
     async def serve(duplex: Duplex) -> None:
-        with track_buildkit_connection(request):
+        with _track_buildkit_connection(request):
             await server.serve(duplex, _create_peer(request))
 
     return UpgradeResponse(serve, protocol="h2c")
@@ -53,3 +54,30 @@ def _check_upgrade(request: Request) -> None:
     connection = get_connection(request.scope)
     if connection is None or not connection.wants_upgrade:
         raise InvalidArgument("no upgrade proto in request")
+
+
+@contextmanager
+def _track_buildkit_connection(request: Request) -> Iterator[None]:
+    """Increment the number of open BuildKit gRPC connections for the duration of the block."""
+    request.app.state.buildkit_connections = _get_buildkit_connection_count(request) + 1
+    try:
+        yield
+    finally:
+        request.app.state.buildkit_connections -= 1
+
+
+def is_from_buildx(request: Request) -> bool:
+    """Return whether a request comes from buildx, or from Compose, which embeds buildx.
+
+    Its `GET /info` has the same User-Agent as any other Go client. A local client is recognized by
+    its process name. Behind ssh, TCP or a proxy, buildx is recognized by its tracing header while
+    a BuildKit connection is open.
+    """
+    if _get_buildkit_connection_count(request) > 0 and "traceparent" in request.headers:
+        return True
+    connection = get_connection(request.scope)
+    return connection is not None and connection.peer_process.endswith(("buildx", "compose"))
+
+
+def _get_buildkit_connection_count(request: Request) -> int:
+    return getattr(request.app.state, "buildkit_connections", 0)

@@ -11,8 +11,7 @@ from starlette.responses import Response
 
 from engine.builder.dockerfile.changes import apply_changes
 from engine.containers.archive import PutArchiveOptions, export, get_archive, path_stat, put_archive
-from engine.containers.changes import changes
-from engine.containers.commit import CommitRequest, commit
+from engine.containers.commit import CommitRequest, changes, commit
 from engine.routes.envs import Containers, Images
 from engine.routes.guards import get_guard
 from skep.api.access.unrestricted import UNRESTRICTED

@@ -1,9 +1,10 @@
-"""Routes of images: list, pull, import, load, save, search, inspect, tag, push and remove."""
+"""Routes of images and registries: list, pull, push, tag, remove, load, save, search, log in."""
 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
 from functools import partial
+from typing import Annotated
 
 import msgspec
 from starlette.requests import Request
@@ -12,7 +13,7 @@ from starlette.responses import Response
 from engine.builder.dockerfile.changes import apply_changes
 from engine.core.images.platform import normalize_platform, parse_platform
 from engine.images import attestations, import_url
-from engine.images.distribution import search
+from engine.images.distribution import inspect_distribution, login, search
 from engine.images.env import ImagesEnv
 from engine.images.history import list_history
 from engine.images.import_ import ImportSpec, import_image
@@ -39,6 +40,7 @@ from skep.api.http.bodies import (
     EncodedJsonResponse,
     JsonResponse,
     StreamResponse,
+    body,
     while_connected,
 )
 from skep.api.http.principals import get_rights
@@ -304,3 +306,16 @@ def _decode_platform(text: str) -> OciPlatform:
         return normalize_platform(decode_like_go(text, OciPlatform))
     except msgspec.MsgspecError as error:
         raise InvalidArgument(f"failed to parse platform: {error}") from error
+
+
+@router.post("/auth")
+async def post_auth(env: Images, auth: Annotated[AuthConfig, body(AuthConfig)]) -> JsonResponse:
+    """Check credentials. Returns 401 if the registry rejects them."""
+    return JsonResponse(await login(env, auth))
+
+
+@router.get("/distribution/{name:path}/json")
+async def get_distribution(request: Request, env: Images, name: str) -> JsonResponse:
+    """Describe an image in its registry: digest, size, platforms."""
+    auth = parse_credentials(request.headers.get("x-registry-auth", ""))
+    return JsonResponse(await inspect_distribution(env, name, auth))

@@ -7,7 +7,7 @@ from starlette.responses import Response
 
 from engine.events.batches import stream_batches
 from engine.events.stream import EventQuery, EventStream
-from engine.routes.buildx import is_from_buildx
+from engine.routes.buildkit import is_from_buildx
 from engine.routes.envs import System, get_ping_state
 from engine.routes.guards import get_event_check
 from engine.system.disk_usage import disk_usage, legacy_disk_usage

@@ -1,4 +1,4 @@
-"""GET /info: describe the engine and its host."""
+"""Describe the engine and its host: GET /info, and the event after a reload of the settings."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from urllib.parse import urlsplit, urlunsplit
 
+import msgspec
 from msgspec import UNSET
 from msgspec.structs import replace
 
@@ -38,7 +39,6 @@ _PLUGINS = PluginsInfo(
     Authorization=None,
     Log=sorted(LOG_DRIVERS - {"none"}),
 )
-
 
 _SECURITY_OPTION_PAIRS_SINCE = (1, 25)
 _RUNTIME_STATUS_SINCE = (1, 44)
@@ -265,3 +265,33 @@ def _get_redacted_proxy(name: str) -> str:
         return "xxxxx"
     host = parts.netloc.rpartition("@")[2]
     return urlunsplit(parts._replace(netloc=f"xxxxx:xxxxx@{host}"))
+
+
+async def publish_reload(env: SystemEnv) -> None:
+    """Publish the `daemon` `reload` event, with the host name and the current settings."""
+    host = await env.host.info()
+    attributes = {"name": env.host.hostname(), **_to_attributes(env.settings.current)}
+    env.events.publish("daemon", "reload", host.engine_id, attributes)
+
+
+def _to_attributes(settings: Settings) -> dict[str, str]:
+    """Return the settings in Docker's format: numbers and booleans as text, lists as JSON."""
+    return {
+        "debug": str(settings.debug).lower(),
+        "labels": _to_json(settings.labels),
+        "live-restore": str(settings.live_restore).lower(),
+        "insecure-registries": _to_json(settings.insecure_registries),
+        "registry-mirrors": _to_json(settings.registry_mirrors),
+        "max-concurrent-downloads": str(settings.max_concurrent_downloads),
+        "max-concurrent-uploads": str(settings.max_concurrent_uploads),
+        "max-download-attempts": str(settings.max_download_attempts),
+        "default-runtime": settings.default_runtime,
+        "runtimes": " ".join(sorted(settings.runtimes)),
+        "default-shm-size": str(settings.default_shm_size),
+        "default-ipc-mode": settings.default_ipc_mode,
+        "shutdown-timeout": str(settings.shutdown_timeout_s),
+    }
+
+
+def _to_json(values: tuple[str, ...]) -> str:
+    return msgspec.json.encode(values).decode()

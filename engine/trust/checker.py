@@ -23,7 +23,7 @@ from skep.process.clock import Clock
 from skep.process.ttl_cache import TtlCache
 from skep.registry.port import Registry
 from skep.signatures.core.rules import RuleMatch, UntrustedImage, compute_fingerprint, find_rule
-from skep.signatures.registry_repository import RegistryRepository
+from skep.signatures.repository import RegistryRepository
 from skep.signatures.verifier import Verifier
 
 log = structlog.get_logger(__name__)

@@ -21,7 +21,7 @@ from skep.registry.core.manifest import MAX_MANIFEST_BYTES, ImageIndex, Manifest
 from skep.signatures.core.errors import NotSigned
 from skep.signatures.core.proof import Proof, Verified
 from skep.signatures.core.rules import RuleMatch
-from skep.signatures.registry_repository import RegistryRepository
+from skep.signatures.repository import RegistryRepository
 from skep.signatures.verifier import Verifier
 
 _TIMEOUT_S: Final = 30.0

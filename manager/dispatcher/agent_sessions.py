@@ -47,8 +47,8 @@ from skep.api.ids import new_object_id
 from skep.api.types.usage import UsageReport
 from skep.api.wire_version import supported_version
 from skep.process.clock import Clock
-from skep.process.error_groups import first_error
 from skep.process.feed import Feed
+from skep.process.tasks import first_error
 from skep.process.time_slice import iter_batches
 from skep.process.times import SECOND_NS
 

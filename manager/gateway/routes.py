@@ -12,7 +12,7 @@ from manager.rollouts.env import RolloutsEnv
 from manager.routing.dependencies import Manager, get_cluster_env
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
-from skep.api.types.gateway_status import GatewayStatus
+from skep.api.types.gateway import GatewayStatus
 
 Env = Annotated[RolloutsEnv, Depends(get_cluster_env)]
 

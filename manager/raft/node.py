@@ -32,7 +32,7 @@ from manager.raft.storage.interface import RaftStorage, StoredLog, StoredSnapsho
 from manager.raft.transport.interface import LinkSample, RaftTransport, SnapshotNotSent
 from manager.raft.writer import LogWriter
 from skep.process.clock import Clock
-from skep.process.error_groups import unwrap_group
+from skep.process.tasks import unwrap_group
 
 log = structlog.get_logger(__name__)
 

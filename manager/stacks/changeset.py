@@ -13,8 +13,13 @@ from manager.state.objects.stack import DeployStep, StackRevision, StackSnapshot
 from manager.state.queries.stacks import find_latest, get_defaults
 from skep.api.errors import SkepError, strip_rpc_prefix
 from skep.api.types.hazards import Hazard, HazardKind
-from skep.api.types.projects import StackProject
-from skep.api.types.stacks import NAMESPACE_LABEL, FieldChange, StackChange, StackDefaults
+from skep.api.types.stacks import (
+    NAMESPACE_LABEL,
+    FieldChange,
+    StackChange,
+    StackDefaults,
+    StackProject,
+)
 
 
 def describe_fault(kind: str, name: str, error: SkepError) -> str:

@@ -14,7 +14,7 @@ from skep.process.clock import Clock
 from skep.registry.client import HttpRegistry
 from skep.registry.config_file import RegistryConfig, read_registry_config
 from skep.registry.credentials import parse_credentials
-from skep.signatures.registry_repository import RegistryRepository
+from skep.signatures.repository import RegistryRepository
 from skep.signatures.verifier import Verifier
 
 

@@ -11,7 +11,7 @@ from skep.api.data_root import DEFAULT_DATA_ROOT
 from skep.api.errors import SkepError
 from skep.client.command_table import import_node_module
 from skep.client.connection.api_client import ApiClient, limit_requests
-from skep.client.connection.compatibility import fetch_node_level
+from skep.client.connection.node import fetch_node_level
 from skep.client.core.endpoint import DEFAULT_SOCKET, Endpoint
 from skep.client.output.terminal import is_terminal, print_warning
 

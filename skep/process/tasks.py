@@ -13,6 +13,8 @@ T = TypeVar("T")
 OtherT = TypeVar("OtherT")
 P = ParamSpec("P")
 
+_ErrorT = TypeVar("_ErrorT", bound=Exception)
+
 
 async def cancel(*tasks: asyncio.Future[Any]) -> None:
     """Cancel tasks and wait until all are done; ignore their results.
@@ -110,3 +112,20 @@ def resolve_future(future: asyncio.Future[None]) -> None:
     """Complete the future, unless it was cancelled."""
     if not future.done():
         future.set_result(None)
+
+
+def unwrap_group(error: BaseException) -> BaseException:
+    """Return a group's first error, at any depth; return other errors unchanged."""
+    while isinstance(error, BaseExceptionGroup):
+        error = error.exceptions[0]
+    return error
+
+
+def first_error(errors: BaseExceptionGroup, error_type: type[_ErrorT]) -> _ErrorT | None:
+    """Return the first error, which caused the others; None unless all are of the given type.
+
+    Use this with `except BaseExceptionGroup` instead of `except*`. Before Python 3.11.4, an error
+    raised under `except*` is wrapped in a group again, and Debian 12 has Python 3.11.2.
+    """
+    first = unwrap_group(errors)
+    return first if isinstance(first, error_type) and errors.split(error_type)[1] is None else None

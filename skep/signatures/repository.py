@@ -1,8 +1,21 @@
-"""The interface through which signatures are read from a registry."""
+"""The interface through which signatures are read from a registry, and its implementation."""
 
 from __future__ import annotations
 
-from typing import NamedTuple, Protocol
+from http import HTTPStatus
+from typing import Final, NamedTuple, Protocol
+
+from skep.api.references import Reference
+from skep.api.types.registry import AuthConfig
+from skep.registry.port import Registry
+
+_ABSENT: Final = frozenset({HTTPStatus.NOT_FOUND})
+# Registries without the referrers API send any of these.
+_NO_REFERRERS: Final = _ABSENT | {
+    HTTPStatus.BAD_REQUEST,
+    HTTPStatus.METHOD_NOT_ALLOWED,
+    HTTPStatus.NOT_ACCEPTABLE,
+}
 
 
 class Document(NamedTuple):
@@ -22,3 +35,20 @@ class Repository(Protocol):
         the excess, and checks digests.
         Errors:  SkepError, for every failure of the registry or the network.
         """
+
+
+class RegistryRepository:
+    """Implements `Repository` for the repository of an image."""
+
+    def __init__(self, registry: Registry, image: Reference, auth: AuthConfig | None) -> None:
+        self._registry = registry
+        self._repository = image.bare()
+        self._auth = auth
+
+    async def read(self, path: str, *, accept: str, max_bytes: int) -> Document | None:
+        """Implement `Repository.read`."""
+        absent = _NO_REFERRERS if path.startswith("referrers/") else _ABSENT
+        page = await self._registry.read_page(
+            self._repository, path, self._auth, accept=accept, max_bytes=max_bytes, absent=absent
+        )
+        return None if page is None else Document(page.body, link=page.link)

@@ -48,7 +48,7 @@ from skep.registry.client import HttpRegistry
 from skep.registry.core.errors import RegistryBusy, RegistryUnreachable
 from skep.signatures.core.errors import VerificationUnavailable
 from skep.signatures.keyless.tuf_cache import fetch_trusted_root
-from skep.signatures.registry_repository import RegistryRepository
+from skep.signatures.repository import RegistryRepository
 from skep.vault.client import VaultClient
 from skep.vault.errors import VaultUnavailable
 from tests.fakes.egress_proxy import (

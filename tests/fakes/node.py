@@ -13,9 +13,9 @@ from engine.containers.env import ContainersEnv
 from engine.containers.in_use import create_image_ref_lister
 from engine.containers.live import LiveContainers
 from engine.containers.store import ContainerStore
-from engine.core.errors import RuntimeFailed
 from engine.core.runtime.cdi import CdiSpec
 from engine.core.runtime.kernel_features import Device, KernelFeatures
+from engine.core.runtime.runtime_errors import RuntimeFailed
 from engine.events.bus import EventBus
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord, LayerRecord

@@ -16,8 +16,7 @@ from fastapi import Request
 from msgspec.structs import replace
 
 from agent.ports.dispatcher import DialOrder
-from agent.tunnel.dialer import TunnelDialer
-from agent.tunnel.rpc import serve_tunnel
+from agent.tunnel.dialer import TunnelDialer, serve_tunnel
 from agent.tunnel.server import TunnelServer
 from manager.dispatcher.agent_sessions import AgentSessions
 from manager.state.objects.task import Task

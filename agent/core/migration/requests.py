@@ -1,7 +1,9 @@
-"""Build the API requests that recreate Docker's networks, volumes and containers on Skep."""
+"""Build the API requests that recreate Docker's objects on Skep, and select the files to copy."""
 
 from __future__ import annotations
 
+from collections.abc import Collection, Sequence
+from pathlib import PurePosixPath
 from typing import Any
 
 from agent.core.migration.inventory import (
@@ -15,6 +17,8 @@ from agent.core.migration.inventory import (
 _LOG_DRIVERS = frozenset(
     {"", "fluentd", "gelf", "journald", "json-file", "local", "none", "syslog"}
 )
+
+_CHANGE_ADDED, _CHANGE_DELETED = 1, 2
 
 
 def keeps_subnets(network: Json) -> bool:
@@ -167,3 +171,32 @@ def _keeps_addresses(network: str, docker_inventory: Inventory) -> bool:
 
 def _get_log_driver(host_config: Json) -> str:
     return str((host_config.get("LogConfig") or {}).get("Type", ""))
+
+
+def select_changed_paths(changes: Sequence[Json], mount_points: Collection[str] = ()) -> list[str]:
+    """Return the topmost paths that were added or changed and contain no mount.
+
+    Docker reports mount points as added. They are skipped, because copying a mount point would
+    overwrite the content of its volume or host directory.
+    """
+    kinds = {PurePosixPath(change["Path"]): change["Kind"] for change in changes}
+    parents = {path.parent for path in kinds}
+    excluded_trees = {PurePosixPath(mount_point) for mount_point in mount_points}
+    mount_ancestors = {parent for mount_point in excluded_trees for parent in mount_point.parents}
+    paths = []
+    for path, kind in sorted(kinds.items()):
+        if (
+            kind == _CHANGE_DELETED
+            or path in mount_ancestors
+            or excluded_trees & {path, *path.parents}
+        ):
+            continue
+        if kind == _CHANGE_ADDED or path not in parents:
+            excluded_trees.add(path)
+            paths.append(str(path))
+    return paths
+
+
+def select_deleted_paths(changes: Sequence[Json]) -> list[str]:
+    """Return the image's paths that the container deleted."""
+    return sorted(change["Path"] for change in changes if change["Kind"] == _CHANGE_DELETED)

@@ -1,8 +1,8 @@
-"""The defaults of a rootless daemon, and the configuration that it rejects."""
+"""The defaults of a rootless daemon, the configuration that it rejects, and its systemd unit."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import PurePath
 from typing import Any
 
@@ -21,6 +21,36 @@ _REASON_BY_KEY = {
     "selinux-enabled": "containers get no SELinux labels",
     "metrics-addr": _NOT_REACHABLE,
 }
+
+UNIT_NAME = "skep.service"
+HEADER = "# Written by `skep rootless install`. Change it with `systemctl --user edit skep`.\n"
+_TEMPLATE = """\
+[Unit]
+Description=Skep container engine (rootless)
+Documentation=man:skep(1)
+
+[Service]
+Type=notify
+# The daemon is a descendant of the main process.
+NotifyAccess=all
+Environment={environment}
+ExecStart={command}
+ExecReload=/bin/kill -s HUP $MAINPID
+# The daemon stops the containers in order, so only the main process gets SIGTERM.
+KillMode=mixed
+Delegate=yes
+Restart=on-failure
+RestartSec=2
+TimeoutStartSec=120
+TimeoutStopSec=90
+LimitCORE=0
+TasksMax=infinity
+# A container that exceeds its memory limit must not stop the unit.
+OOMPolicy=continue
+
+[Install]
+WantedBy=default.target
+"""
 
 
 class NeedsRoot(InvalidArgument):
@@ -52,3 +82,17 @@ def apply_rootless_defaults(
         "live-restore": False,
         "group": _SOCKET_GROUP,
     }
+
+
+def render_user_unit(command: Sequence[str], environment: Mapping[str, str]) -> str:
+    """Return the unit file that runs a command."""
+    return HEADER + _TEMPLATE.format(
+        command=" ".join(map(_quote, command)),
+        environment=" ".join(_quote(f"{name}={value}") for name, value in environment.items()),
+    )
+
+
+def _quote(word: str) -> str:
+    """Quote a word as systemd.syntax(7) requires."""
+    escapes = {"\\": "\\\\", '"': '\\"', "%": "%%", "\n": "\\n"}
+    return '"' + "".join(escapes.get(character, character) for character in word) + '"'

@@ -19,7 +19,7 @@ import msgspec
 
 from engine.adapters.mounts import detach, mount_private_tmpfs
 from engine.adapters.runtime.runtime_command import PRIVATE_STATE_DIRECTORY
-from engine.core.errors import RuntimeFailed
+from engine.core.runtime.runtime_errors import RuntimeFailed
 from engine.settings import LiveSettings
 from skep.api.errors import Internal
 from skep.process.tasks import finish_in_thread

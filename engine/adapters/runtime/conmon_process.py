@@ -15,8 +15,8 @@ import msgspec
 from engine.adapters.runtime import pidfd
 from engine.adapters.runtime.conmon_stream import ConmonStream, connect
 from engine.adapters.runtime.runtime_command import get_runtime_name
-from engine.core.errors import RuntimeFailed
 from engine.core.runtime.runtime_errors import (
+    RuntimeFailed,
     exit_code_for_error,
     format_create_error,
     format_exec_error,

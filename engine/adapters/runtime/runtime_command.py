@@ -6,7 +6,7 @@ import shutil
 from functools import lru_cache
 from pathlib import Path
 
-from engine.core.errors import RuntimeFailed
+from engine.core.runtime.runtime_errors import RuntimeFailed
 from engine.settings import RuntimeBinary
 
 PRIVATE_STATE_DIRECTORY = "state"

@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
+import re
 import time
-from collections.abc import AsyncGenerator, Mapping
+from collections.abc import AsyncGenerator, Iterable, Mapping
 
 from engine.builder.buildkit.builds import BuildRegistry, ClientBuild
 from engine.builder.buildkit.errors import ClientReportedError, to_status
 from engine.builder.buildkit.history import BuildHistory
 from engine.builder.buildkit.history_records import create_history_record, watch_history
-from engine.builder.buildkit.progress import to_status_responses
+from engine.builder.buildkit.progress import to_status_responses, to_timestamp
 from engine.builder.buildkit.solver import BuildKitSolver, parse_exporters
-from engine.builder.buildkit.usage import parse_filters, to_prune_rule, to_usage_record
 from engine.builder.buildkit.worker import describe_worker, get_builder_version
-from engine.builder.cache.core.usage import matches_filters
+from engine.builder.cache.core.usage import CacheUsage, PruneRule, matches_filters
 from engine.builder.cache.prune import prune
 from engine.builder.cache.usage import list_cache_usage
 from engine.builder.env import BuildEnv
@@ -21,8 +21,9 @@ from engine.builder.exporters.export import check_exports
 from engine.builder.plan.export_options import check_exporter
 from engine.builder.progress.events import CANCELED
 from protos.buildkit import control_pb2 as wire
+from protos.buildkit.control_pb2 import PruneRequest, UsageRecord
 from protos.buildkit.status_pb2 import Status
-from skep.api.errors import SkepError, Unsupported
+from skep.api.errors import InvalidArgument, SkepError, Unsupported
 from skep.process.tasks import run_to_completion
 from skep.transport.h2.call import Call
 from skep.transport.h2.methods import server_streaming_handler, unary_handler
@@ -31,6 +32,8 @@ from skep.transport.h2.status import CANCELLED
 
 # Each message costs both sides a window update and a ping, so progress is sent in batches.
 _STATUS_INTERVAL_S = 0.05
+
+_FILTER = re.compile(r"([a-z]+)(?:(==|~=)(.*))?")
 
 
 class ControlService:
@@ -139,13 +142,13 @@ class ControlService:
         entries = [
             entry for entry in await list_cache_usage(self._env) if matches_filters(entry, filters)
         ]
-        return wire.DiskUsageResponse(record=map(to_usage_record, entries))
+        return wire.DiskUsageResponse(record=map(_to_usage_record, entries))
 
     async def _prune(
         self, request: wire.PruneRequest, _: Call
     ) -> AsyncGenerator[wire.UsageRecord, None]:
-        for entry in await prune(self._env, to_prune_rule(request)):
-            yield to_usage_record(entry)
+        for entry in await prune(self._env, _to_prune_rule(request)):
+            yield _to_usage_record(entry)
 
     def _listen_history(
         self, request: wire.BuildHistoryRequest, _: Call
@@ -162,3 +165,43 @@ class ControlService:
         elif not request.Finalize:
             await self._history.pin(request.Ref, is_pinned=request.Pinned)
         return wire.UpdateBuildHistoryResponse()
+
+
+def _to_usage_record(entry: CacheUsage) -> UsageRecord:
+    """Convert a cache entry to its protobuf message."""
+    return UsageRecord(
+        ID=entry.id,
+        Mutable=entry.is_mutable,
+        InUse=entry.is_in_use,
+        Size=entry.size,
+        CreatedAt=to_timestamp(entry.created_ns),
+        LastUsedAt=to_timestamp(entry.used_ns),
+        UsageCount=entry.uses,
+        Description=entry.description,
+        RecordType=entry.kind,
+        Shared=entry.is_shared,
+        Parents=entry.parents,
+    )
+
+
+def _to_prune_rule(request: PruneRequest) -> PruneRule:
+    """Convert a prune request to a rule. Errors: InvalidArgument."""
+    return PruneRule(
+        filters=parse_filters(request.filter),
+        all=request.all,
+        keep_ns=request.keepDuration,
+        reserved_bytes=request.reservedSpace,
+        max_used_bytes=request.maxUsedSpace,
+        min_free_bytes=request.minFreeSpace,
+    )
+
+
+def parse_filters(texts: Iterable[str]) -> Mapping[str, list[str]]:
+    """Parse filters such as `type==regular,inuse` into values by name. Errors: InvalidArgument."""
+    filters: dict[str, list[str]] = {}
+    for text in filter(None, ",".join(texts).split(",")):
+        match = _FILTER.fullmatch(text)
+        if match is None:
+            raise InvalidArgument(f"invalid filter '{text}'")
+        filters.setdefault(match[1], []).extend([match[3]] if match[2] else [])
+    return filters

@@ -22,9 +22,9 @@ from engine.builder.buildkit.history import BuildHistory
 from engine.builder.buildkit.history_content import HistoryContentService
 from engine.builder.buildkit.sessions import SessionManager
 from engine.builder.buildkit.solver import BuildKitSolver
-from engine.builder.buildkit.tunnel import SessionTunnel
 from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
+from protos.buildkit.control_pb2 import BytesMessage
 from skep.api.access.control import CallCheck
 from skep.api.access.redactor import Redactor
 from skep.api.access.request import AccessRequest
@@ -34,6 +34,28 @@ from skep.transport.h2.call import Call, Headers
 from skep.transport.h2.server import GrpcServer, Handler
 
 SESSION_METHOD = "/moby.buildkit.v1.Control/Session"
+
+_CHUNK_BYTES = 1 << 20
+
+
+class SessionTunnel:
+    """Implements `ByteTransport` on a call whose messages are the bytes of another connection."""
+
+    def __init__(self, call: Call) -> None:
+        self._call = call
+
+    async def read(self, limit: int = 65536) -> bytes:
+        """Return all bytes received so far, which the call's flow-control window limits."""
+        while messages := await self._call.receive():
+            if data := b"".join(BytesMessage.FromString(message).data for message in messages):
+                return data
+        return b""
+
+    async def write(self, data: bytes) -> None:
+        """Implement `ByteTransport.write`."""
+        for offset in range(0, len(data), _CHUNK_BYTES):
+            message = BytesMessage(data=data[offset : offset + _CHUNK_BYTES])
+            await self._call.send(message.SerializeToString())
 
 
 class BuildPeer(Struct, frozen=True):

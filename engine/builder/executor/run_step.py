@@ -27,8 +27,8 @@ from engine.containers.cgroups import with_cgroup_driver
 from engine.containers.oci_spec import MountedRootfs, lookup_user
 from engine.containers.record import ContainerRecord
 from engine.containers.teardown import get_runtime
-from engine.core.errors import RuntimeFailed
 from engine.core.runtime.oci_mounts import SpecMount
+from engine.core.runtime.runtime_errors import RuntimeFailed
 from engine.core.runtime.users import ProcessUser
 from engine.networks.sandbox import Sandbox
 from skep.api.access.unrestricted import UNRESTRICTED

@@ -25,8 +25,7 @@ from engine.adapters.runtime.runtime_command import (
     get_runtime_name,
     state_root,
 )
-from engine.core.errors import RuntimeFailed
-from engine.core.runtime.runtime_errors import exit_code_for_error, parse_last_error
+from engine.core.runtime.runtime_errors import RuntimeFailed, exit_code_for_error, parse_last_error
 from engine.settings import LiveSettings, RuntimeBinary
 from skep.api.errors import Internal
 from skep.process import linux

@@ -20,8 +20,7 @@ from engine.builder.solver.commit import write_records
 from engine.builder.solver.execute import execute_step
 from engine.builder.solver.job import BuildJob
 from skep.api.errors import SkepError
-from skep.process.error_groups import unwrap_group
-from skep.process.tasks import run_to_completion
+from skep.process.tasks import run_to_completion, unwrap_group
 
 _STEPS_PER_BATCH = 100
 

@@ -23,7 +23,7 @@ from engine.images.release import release
 from engine.images.select_platform import choose_image
 from skep.api.errors import NoSuchImage, NotFound, SkepError
 from skep.api.references import parse_normalized
-from skep.process.error_groups import unwrap_group
+from skep.process.tasks import unwrap_group
 
 _INPUT_PREFIX = "input:"
 _FINAL_STATUSES = {"Pull complete", "Already exists"}

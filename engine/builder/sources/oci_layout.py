@@ -16,7 +16,7 @@ from engine.core.images.pull_plan import LayerPlan, check_image, plan_layers
 from engine.images.progress import ProgressOutput
 from engine.images.release import release
 from skep.api.errors import InvalidArgument
-from skep.process.error_groups import unwrap_group
+from skep.process.tasks import unwrap_group
 
 OCI_LAYOUT_SCHEME = "oci-layout://"
 

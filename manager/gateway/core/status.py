@@ -27,8 +27,7 @@ from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.certificate import list_host_names, parse_certificate_label
 from skep.api.labels.http import http_settings
 from skep.api.labels.table.http import ACME, HTTP_CERTIFICATE, HTTP_TARGET_PORT
-from skep.api.types.gateway import GatewayReport
-from skep.api.types.gateway_status import GatewayStatus, RouteStatus
+from skep.api.types.gateway import GatewayReport, GatewayStatus, RouteStatus
 from skep.process.times import DAY_NS
 
 ORDER_IN_PROGRESS: Final = "its order is in progress"

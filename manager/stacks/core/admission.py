@@ -18,8 +18,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from skep.api.errors import InvalidArgument
 from skep.api.labels.table.services import DEPENDS_ON, Condition
-from skep.api.types.projects import MAX_PROJECT_BYTES, StackProject
-from skep.api.types.stacks import StackSpec
+from skep.api.types.stacks import MAX_PROJECT_BYTES, StackProject, StackSpec
 from skep.process.times import DAY_NS, SECOND_NS
 
 OBJECT_LIMIT: Final = 250

@@ -13,8 +13,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, StackSnapshot
 from manager.state.queries.stacks import find_latest, get_defaults, list_revisions, list_services
-from skep.api.types.projects import StackProject
-from skep.api.types.stacks import DeployState, StackSettings
+from skep.api.types.stacks import DeployState, StackProject, StackSettings
 
 KEPT_REVISIONS: Final = 10
 """A stack keeps this many deployed revisions, and as many others."""

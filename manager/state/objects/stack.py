@@ -10,7 +10,6 @@ from manager.state.objects.service import ImageCheck
 from skep.api.types.access import Entitlement
 from skep.api.types.assignments import Confinement
 from skep.api.types.cluster_networks import NetworkSpec
-from skep.api.types.projects import StackProject
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import (
     DeployPhase,
@@ -18,6 +17,7 @@ from skep.api.types.stacks import (
     FailedTask,
     StackDefaults,
     StackDeployRequest,
+    StackProject,
 )
 
 

@@ -192,7 +192,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldClass]]]] = {
         "ProcessConfig": classify("user", entrypoint=REVEAL, arguments=REVEAL),
         "ExecInspectResponse": classify("ID ContainerID DetachKeys"),
     },
-    "skep.api.types.gateway_status": {
+    "skep.api.types.gateway": {
         "RouteStatus": classify("Service Host Path Certificate ExpiresAt"),
         "GatewayStatus": classify(Problems=MESSAGE),
     },
@@ -324,8 +324,8 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldClass]]]] = {
         "NotationSigner": classify("Certificates Identities RevocationLists"),
         "Signer": classify("Name", Annotations=CREDENTIALS),
     },
-    "skep.api.types.projects": {"StackProject": classify("Dialect Directory Folders")},
     "skep.api.types.stacks": {
+        "StackProject": classify("Dialect Directory Folders"),
         "FieldChange": classify("Path", Old=CHANGED_VALUE, New=CHANGED_VALUE),
         "TaskForecast": classify("Unplaced"),
         "StackChange": classify("Kind Name Action Strategy"),

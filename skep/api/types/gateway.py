@@ -1,4 +1,4 @@
-"""HTTP routes as managers describe them to nodes, and the reports of the nodes' gateways.
+"""HTTP routes as managers describe them to nodes, the gateways' reports, and their status.
 
 Only managers and agents use these types. Their strings come from users' labels, and must never be
 interpreted as proxy configuration syntax. A target is a backend task of a service.
@@ -211,3 +211,25 @@ class GatewayReport(Struct, frozen=True, kw_only=True):
     counts: tuple[SideRequestCount, ...] = ()
     problem: str = ""
     requests: tuple[ServiceRequests, ...] = ()
+
+
+class RouteStatus(Struct, frozen=True, kw_only=True):
+    """A service's HTTP port, under one host name and path; `Host` is "" if it has none.
+
+    Certificate: `acme`, `secret NAME`, or "" for plain HTTP. ExpiresAt: "" without a certificate.
+    """
+
+    Service: str
+    Port: int
+    Host: str = ""
+    Path: str = ""
+    IsPreview: bool = False
+    Certificate: str = ""
+    ExpiresAt: str = ""
+
+
+class GatewayStatus(Struct, frozen=True, kw_only=True):
+    """The cluster's HTTP routes, and a message for each certificate or gateway problem."""
+
+    Routes: list[RouteStatus]
+    Problems: list[str]

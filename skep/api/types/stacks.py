@@ -9,7 +9,6 @@ from msgspec import Struct, field
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.hazards import Hazard
 from skep.api.types.networks import NetworkCreateRequest
-from skep.api.types.projects import StackProject
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec
 from skep.process.times import MINUTE_NS
@@ -30,6 +29,21 @@ DIRTY_SUFFIX = "-dirty"
 
 ABORTED_BY = "aborted by "
 """The start of a revision's reason if a user rolled back its deploy. The user's name follows."""
+
+MAX_PROJECT_BYTES = 64 << 10
+
+
+class StackProject(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The choices that the first reading of a stack's files has made. Managers only store them.
+
+    Dialect: `compose` or `stack`: the program whose rules apply to the files.
+    Directory: the folder on the nodes in which the relative sources of bind mounts start.
+    Folders: the sources, relative to it, that the nodes create and that tasks write to.
+    """
+
+    Dialect: str = ""
+    Directory: str = ""
+    Folders: tuple[str, ...] = ()
 
 
 class StackDefaults(StrEnum):

@@ -8,7 +8,7 @@ from typing import Any
 from skep.api.compatibility import CHANGES, NEWEST_LEVEL, Compatibility, CompatibilityLevel
 from skep.client.command import Command
 from skep.client.connection.api_client import ApiClient, connect
-from skep.client.connection.compatibility import CLUSTER_PATH, NODE_PATH, fetch_level
+from skep.client.connection.node import CLUSTER_PATH, NODE_PATH, fetch_level
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_object
 from skep.client.output.terminal import print_lines

@@ -12,14 +12,13 @@ from msgspec import Struct
 
 from skep.api.compatibility import DOCTOR_EXPIRY
 from skep.api.errors import SkepError
-from skep.api.types.gateway_status import GatewayStatus
+from skep.api.types.gateway import GatewayStatus
 from skep.api.types.overview import Finding, FindingLevel, Overview
 from skep.api.types.swarm import MANAGER_TIMEOUT_MESSAGE
 from skep.client.command import Command
 from skep.client.command_table import import_node_module
 from skep.client.connection.api_client import ApiClient, ErrorResponse, connect
-from skep.client.connection.compatibility import is_withheld
-from skep.client.connection.node_health import fetch_node_problems
+from skep.client.connection.node import fetch_node_problems, is_withheld
 from skep.client.core.diagnosis import (
     ClusterStatusView,
     SystemInfoView,

@@ -17,7 +17,7 @@ from skep.client.commands.rollout_watch import (
 )
 from skep.client.commands.service import add_service_argument, print_revisions
 from skep.client.connection.api_client import api_path, connect
-from skep.client.connection.compatibility import is_withheld
+from skep.client.connection.node import is_withheld
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, format_items, print_listing, print_object
 from skep.client.output.terminal import Color, colored, print_lines, print_warning

@@ -22,7 +22,7 @@ from skep.api.types.contents import (
 from skep.client.command import Command
 from skep.client.commands.rotation_watch import WAIT_HELP, add_wait_flags, watch_rotation
 from skep.client.connection.api_client import ApiClient, api_path, connect
-from skep.client.connection.compatibility import is_withheld
+from skep.client.connection.node import is_withheld
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_object
 from skep.client.output.terminal import print_lines, print_warning

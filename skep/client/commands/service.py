@@ -17,7 +17,7 @@ from skep.client.command import Command
 from skep.client.commands.rollout_watch import add_wait_flags, is_waiting, watch_rollback
 from skep.client.commands.stack_secrets import add_secret_flags
 from skep.client.connection.api_client import ApiClient, api_path, connect
-from skep.client.connection.compatibility import is_withheld, require_newer_manager
+from skep.client.connection.node import is_withheld, require_newer_manager
 from skep.client.core.spec_changes import describe_changes
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, format_items, print_listing

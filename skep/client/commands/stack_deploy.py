@@ -48,7 +48,7 @@ from skep.client.commands.stack_secrets import (
 )
 from skep.client.commands.stack_watch import WAIT_HELP, add_wait_flags, watch_deploy
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path, connect
-from skep.client.connection.compatibility import require_newer_manager
+from skep.client.connection.node import require_newer_manager
 from skep.client.credentials import find_registry_auth
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_object

@@ -16,7 +16,7 @@ from skep.api.types.overview import MANAGER_SILENT, Finding, Overview
 from skep.api.types.overview import FindingLevel as Level
 from skep.client.command import Command
 from skep.client.connection.api_client import ApiClient, ErrorResponse, connect
-from skep.client.connection.node_health import fetch_node_problems
+from skep.client.connection.node import fetch_node_problems
 from skep.client.core.diagnosis import add_node_problems
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_object

@@ -18,8 +18,7 @@ from typing import BinaryIO, Final
 import msgspec
 
 from skep.api.types.hazards import Hazard, HazardKind
-from skep.api.types.projects import StackProject
-from skep.api.types.stacks import StackDefaults, StackSettings, StackSpec
+from skep.api.types.stacks import StackDefaults, StackProject, StackSettings, StackSpec
 from skep.client.compose.core.binds import BindPlacer, iterate_local_binds
 from skep.client.compose.core.dialects import is_written_for_swarm
 from skep.client.compose.core.env_secrets import (

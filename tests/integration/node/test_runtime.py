@@ -20,8 +20,8 @@ from engine.adapters.runtime.bundles import BundleDirectories
 from engine.adapters.runtime.conmon import Conmon
 from engine.adapters.runtime.conmon_stream import ConmonStream
 from engine.adapters.runtime.runc import Runc
-from engine.core.errors import RuntimeFailed
 from engine.core.runtime.oci_spec import Namespaces, SpecInput, build_exec_process, build_spec
+from engine.core.runtime.runtime_errors import RuntimeFailed
 from engine.core.runtime.users import ProcessUser
 from engine.ports.runtime import ExecSpec, MonitoredProcess, MonitorSpec
 from engine.settings import LiveSettings, RuntimeBinary, Settings

@@ -23,7 +23,7 @@ from skep.registry.core.manifest import OCI_INDEX, OCI_MANIFEST
 from skep.signatures.core.errors import NotSigned
 from skep.signatures.core.proof import SignatureFormat
 from skep.signatures.core.signers import validate_signer
-from skep.signatures.registry_repository import RegistryRepository
+from skep.signatures.repository import RegistryRepository
 from skep.signatures.verifier import Verifier
 from tests.fakes.signatures import build_index, push_signatures
 from tests.integration.node.registry import BINARY, run_intercepting_proxy, run_registry

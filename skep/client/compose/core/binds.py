@@ -18,7 +18,7 @@ from pathlib import PurePath
 from typing import Final
 
 from skep.api.types.hazards import HazardKind
-from skep.api.types.projects import StackProject
+from skep.api.types.stacks import StackProject
 from skep.client.compose.core.namespace import Namespace, derive_name
 from skep.client.compose.core.project_files import (
     MAX_STACK_BYTES,

@@ -2,14 +2,21 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, Final
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
+from skep.api.labels.table.autoscale import AUTOSCALING
+from skep.api.labels.table.http import HTTP
 from skep.api.labels.table.networks import EARLY_NAMES, PUBLISH_ADDRESS
-from skep.api.labels.table.services import DEPENDS_ON
+from skep.api.labels.table.rollouts import ROLLOUTS
+from skep.api.labels.table.services import DEPENDS_ON, MAY_EXIT
 from skep.api.types.cluster_networks import EndpointSpec, NetworkAttachmentConfig
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.containers import HealthConfig
 from skep.api.types.nodes import Platform
 from skep.api.types.objects import Driver
 from skep.api.types.resources import (
@@ -31,14 +38,29 @@ from skep.api.types.services import (
 from skep.api.types.stacks import IMAGE_LABEL
 from skep.api.types.tasks import Placement, PlacementPreference, RestartPolicy, SpreadOver, TaskSpec
 from skep.client.compose.core import dependencies
-from skep.client.compose.core.braces import protect_container
 from skep.client.compose.core.container_spec import convert_container
 from skep.client.compose.core.host_access import convert_host_access
-from skep.client.compose.core.life_cycle import allow_exit, allow_slow_start
 from skep.client.compose.core.namespace import DEFAULT_NETWORK, PREDEFINED_NETWORKS, Namespace
 from skep.client.compose.core.ports import convert_ports, list_publish_addresses
 from skep.client.compose.core.report import Report
 from skep.client.compose.core.values import Section
+from skep.process.times import MINUTE_NS, SECOND_NS
+
+START_PERIOD_NS: Final = 5 * MINUTE_NS
+"""Compose never stops an unhealthy container. This is half of a deploy's default deadline."""
+
+_START_INTERVAL_NS: Final = 5 * SECOND_NS  # the engine's default
+_SERVER_LABELS: Final = (AUTOSCALING.prefix, HTTP.prefix, ROLLOUTS.prefix)
+
+_FIELD: Final = re.compile(
+    r"(?<![\w.)])\$?\.(?:Service\.(?:ID|Name|Labels)|Node\.(?:ID|Hostname|Platform)"
+    r"|Task\.(?:ID|Name|Slot))\b"
+)
+# The template's own way to write braces, `{{"{{"}}`, or else an action without braces inside.
+_ACTION: Final = re.compile(
+    r"""(?P<escape>\{\{ ?(?=["`][^"`]*?[{}]{2})(?:"[^"\\\n]*"|`[^`]*`) ?\}\})|\{\{[^{}]*\}\}"""
+)
+_OPENING: Final = re.compile(r"\{\{+|\{\Z")
 
 
 def convert_service(
@@ -84,12 +106,12 @@ def convert_service(
 def _with_compose_behavior(spec: ServiceSpec, service: Section) -> ServiceSpec:
     """Return a spec with the settings under which a swarm treats it as Compose would."""
     assert spec.TaskTemplate.ContainerSpec is not None
-    container = protect_container(spec.TaskTemplate.ContainerSpec)
+    container = _protect_container(spec.TaskTemplate.ContainerSpec)
     if "start_period" not in service.get("healthcheck", ()):
-        container = replace(container, Healthcheck=allow_slow_start(container.Healthcheck))
+        container = replace(container, Healthcheck=_allow_slow_start(container.Healthcheck))
     template = replace(spec.TaskTemplate, ContainerSpec=container)
     labels = {EARLY_NAMES.name: "auto", **spec.Labels}
-    return allow_exit(replace(spec, Labels=labels, TaskTemplate=template))
+    return _allow_exit(replace(spec, Labels=labels, TaskTemplate=template))
 
 
 def _convert_labels(
@@ -255,3 +277,58 @@ def _convert_networks(
             )
         )
     return sorted(attachments, key=lambda attachment: attachment.Target)
+
+
+def _allow_exit(spec: ServiceSpec) -> ServiceSpec:
+    """Let a command end with 0, unless the service is a server: its end would be an outage."""
+    is_job = spec.Mode.ReplicatedJob is not None or spec.Mode.GlobalJob is not None
+    has_ports = spec.EndpointSpec is not None and bool(spec.EndpointSpec.Ports)
+    is_server = has_ports or any(label.startswith(_SERVER_LABELS) for label in spec.Labels)
+    policy = spec.TaskTemplate.RestartPolicy or RestartPolicy(Condition="on-failure")
+    if is_job or is_server or policy.Condition not in ("none", "on-failure"):
+        return spec
+    template = replace(spec.TaskTemplate, RestartPolicy=policy)
+    return replace(spec, Labels={MAY_EXIT.name: "auto", **spec.Labels}, TaskTemplate=template)
+
+
+def _allow_slow_start(check: HealthConfig | None) -> HealthConfig:
+    """Give a health check a start period. Without a test, it applies to the image's check."""
+    check = check or HealthConfig()
+    if check.Test == ["NONE"] or check.StartPeriod:
+        return check
+    # The start period must not make the first success come later.
+    is_frequent = check.Interval is not UNSET and check.Interval < _START_INTERVAL_NS
+    interval_ns = check.StartInterval or (check.Interval if is_frequent else UNSET)
+    return replace(check, StartPeriod=START_PERIOD_NS, StartInterval=interval_ns)
+
+
+def _protect_container(spec: ContainerSpec) -> ContainerSpec:
+    """Return a spec whose texts reach the container as they are, apart from placeholders."""
+    if "{{" not in repr((spec.Hostname, spec.Env, spec.Mounts)):
+        return spec
+    from skep.api.container_templates import map_templates  # noqa: PLC0415 - slow to import
+
+    return map_templates(spec, protect_braces)
+
+
+def protect_braces(text: str) -> str:
+    """Return a template that yields the text, with placeholders such as `{{.Task.Slot}}` filled."""
+    if "{{" not in text or (_FIELD.search(text) and _is_valid(text)):
+        return text
+    parts, position = [], 0
+    for action in _ACTION.finditer(text):
+        if (action["escape"] or _FIELD.search(action[0])) and _is_valid(action[0]):
+            parts += [_escape(text[position : action.start()]), action[0]]
+            position = action.end()
+    return "".join([*parts, _escape(text[position:])])
+
+
+def _escape(text: str) -> str:
+    """Quote the opening braces, and a last one, which would join those of a placeholder."""
+    return _OPENING.sub(lambda braces: '{{"' + braces[0] + '"}}', text)
+
+
+def _is_valid(template: str) -> bool:
+    from skep.api.container_templates import is_valid_template  # noqa: PLC0415 - slow to import
+
+    return is_valid_template(template)

@@ -6,11 +6,14 @@ from typing import Any
 
 import pytest
 
-from agent.core.migration.changed_files import select_changed_paths
 from agent.core.migration.inventory import Inventory
 from agent.core.migration.journal import MigrationJournal
 from agent.core.migration.plan import plan_migration
-from agent.core.migration.requests import build_container_request, list_differences
+from agent.core.migration.requests import (
+    build_container_request,
+    list_differences,
+    select_changed_paths,
+)
 from skep.api.errors import InvalidArgument
 
 DATABASE: dict[str, Any] = {

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.swarm.unlock_key import fetch_unlock_key
+from agent.swarm.unlock import fetch_unlock_key
 from skep.api.errors import Unavailable
 from tests.fakes.manager_api import FakeManagerClient, FakeManagerResponse
 

@@ -12,7 +12,7 @@ from engine.containers.create import create as create_container
 from engine.containers.list import list_containers
 from engine.containers.remove import remove as remove_container
 from engine.networks.create import create as create_network
-from engine.networks.list import list_networks
+from engine.networks.inspect import list_networks
 from engine.networks.remove import remove as remove_network
 from engine.volumes.create import create as create_volume
 from engine.volumes.list import list_volumes
@@ -95,7 +95,7 @@ def test_routes_get_environments_only_from_their_dependencies():
     readers = [str(path.relative_to(ROOT)) for path in ROUTES if pattern.search(path.read_text())]
 
     assert readers == [
-        "agent/routes/compatibility.py",  # reads the settings and the swarm's status, no store
+        "agent/routes/node.py",  # reads the settings and the swarm's status, no store
         "agent/routes/networks.py",
         "engine/routes/envs.py",
         "engine/routes/guards.py",

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from engine.containers.health import watch_health
 from engine.core.containers.container_state import Status
 from engine.core.containers.health import HealthState, HealthStatus
-from engine.core.errors import RuntimeFailed
+from engine.core.runtime.runtime_errors import RuntimeFailed
 from skep.api.types.containers import ContainerConfig, HealthConfig
 from tests.fakes.container_io import CONTAINER_ID, ContainerHarness
 

@@ -9,7 +9,7 @@ import pytest
 from engine.containers.start import start
 from engine.containers.wait import wait
 from engine.core.containers.container_state import Status
-from engine.core.errors import RuntimeFailed
+from engine.core.runtime.runtime_errors import RuntimeFailed
 from engine.settings import Settings
 from skep.api.errors import Internal
 from skep.api.types.containers import HostConfig

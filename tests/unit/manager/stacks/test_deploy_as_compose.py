@@ -13,11 +13,11 @@ from skep.api.labels.table.networks import EARLY_NAMES
 from skep.api.labels.table.services import MAY_EXIT, Condition
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.containers import Mount
-from skep.api.types.projects import StackProject
 from skep.api.types.services import ServiceSpec, UpdateConfig
 from skep.api.types.stacks import (
     DeployState,
     StackDefaults,
+    StackProject,
     StackRollbackRequest,
     StackSettings,
     StackSpec,

@@ -1,6 +1,6 @@
 """The systemd user unit."""
 
-from agent.rootless.core.unit import render_user_unit
+from agent.rootless.core.options import render_user_unit
 
 
 def test_paths_with_spaces_and_specifiers_are_quoted():

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from skep.api.errors import NotFound, SkepError, Unavailable
-from skep.process.error_groups import first_error, unwrap_group
+from skep.process.tasks import first_error, unwrap_group
 from tests.support.source_packages import PACKAGES, find_source_files
 
 _ROOT = Path(__file__).parents[4]

@@ -1,27 +1,39 @@
-"""The route behind `skep doctor`, and behind `skep status` where no leader answers."""
+"""Skep's routes about this node: its health, its audit log and its compatibility level."""
 
 from __future__ import annotations
 
 import asyncio
 import os
+from typing import Annotated
 
 from starlette.requests import Request
 
+from agent.access.audit import NodeAudit
 from agent.core.swarm_status import ManagerPhase
 from agent.health.diagnosis import describe_stopped_manager, expire
 from agent.ports.manager_api import ManagerRequest, fetch
+from agent.startup.origin import set_node_level
 from agent.swarm.env import SwarmEnv
-from skep.api.errors import SkepError
-from skep.api.http.bodies import JsonResponse
+from agent.swarm.networks import NodeNetworksEnv
+from skep.api.audit.recorder import SEARCH_PARAMETERS
+from skep.api.compatibility import Compatibility
+from skep.api.errors import Conflict, SkepError
+from skep.api.http.bodies import JsonResponse, body
 from skep.api.http.openapi import describe
 from skep.api.http.query import Query
 from skep.api.http.routing import Router
+from skep.api.types.audit import AuditPage
 from skep.api.types.node_health import NodeProblem
 from skep.api.types.overview import MANAGER_SILENT, Finding, FindingLevel, NodeDiagnosis
 from skep.process.printable import sanitize_line
 from skep.process.tasks import wait_first
 
 router = Router()
+
+_AUDIT_PARAMETERS = {
+    **SEARCH_PARAMETERS,
+    "manager": (bool, "Include the records of the node's manager."),
+}
 
 
 @router.get("/skep/health", openapi_extra=describe(NodeDiagnosis))
@@ -60,3 +72,29 @@ async def _check_own_manager(env: SwarmEnv) -> list[NodeProblem]:
         )
         return [NodeProblem(reason=MANAGER_SILENT, message=message)]
     return []
+
+
+@router.get("/skep/audit", openapi_extra=describe(AuditPage, query=_AUDIT_PARAMETERS))
+async def get_local_audit(request: Request, arguments: Query) -> JsonResponse:
+    """Search the audit log of this node."""
+    audit: NodeAudit = request.app.state.audit
+    return JsonResponse(await audit.search(arguments, with_manager=arguments.boolean("manager")))
+
+
+@router.get("/skep/compatibility", openapi_extra=describe(Compatibility))
+async def get_node_compatibility(request: Request) -> JsonResponse:
+    """Show the node's compatibility level."""
+    return JsonResponse(Compatibility(request.app.state.system_env.settings.compatibility_level))
+
+
+@router.post("/skep/compatibility", openapi_extra=describe(Compatibility))
+async def post_node_compatibility(
+    request: Request, wanted: Annotated[Compatibility, body(Compatibility)]
+) -> JsonResponse:
+    """Set the compatibility level of a node outside a swarm: 409 in a swarm."""
+    node: NodeNetworksEnv = request.app.state.node_networks
+    await node.wait_for_status()
+    if node.status().in_swarm:
+        raise Conflict("this node has the compatibility level of its swarm: set it on a manager")
+    await set_node_level(request.app.state.system_env.settings, wanted.Level)
+    return JsonResponse(wanted)

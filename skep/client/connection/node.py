@@ -1,10 +1,11 @@
-"""Ask a daemon or manager which release's behaviour the commands should have."""
+"""Ask a daemon or manager for its compatibility level, and for the problems that it sees."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import Any
+from http import HTTPStatus
+from typing import Any, Final
 
 from skep.api.compatibility import (
     NEWEST_LEVEL,
@@ -14,10 +15,13 @@ from skep.api.compatibility import (
     get_level_of_release,
 )
 from skep.api.errors import SkepError
+from skep.api.types.overview import Finding, NodeDiagnosis
 from skep.client.connection.api_client import ApiClient, ErrorResponse
 
 CLUSTER_PATH = "/cluster/compatibility"
 NODE_PATH = "/skep/compatibility"
+
+_TIMEOUT_S: Final = 20.0
 
 
 def fetch_level(api: ApiClient) -> CompatibilityLevel:
@@ -61,3 +65,14 @@ def require_newer_manager(api: ApiClient, flags: Sequence[str]) -> None:
         raise SkepError(
             f"the managers need release 0.4.0 for {' and '.join(flags)}: upgrade them first"
         ) from error
+
+
+def fetch_node_problems(api: ApiClient, *, probes_paths: bool) -> list[Finding]:
+    """Return a node's problems; none from release 0.3.0, or from a manager without an engine."""
+    query = {"probe": 1 if probes_paths else None}
+    try:
+        return api.get("/skep/health", NodeDiagnosis, query=query, timeout_s=_TIMEOUT_S).Problems
+    except ErrorResponse as error:
+        if error.http_status in (HTTPStatus.NOT_FOUND, HTTPStatus.NOT_IMPLEMENTED):
+            return []
+        raise

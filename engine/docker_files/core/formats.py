@@ -1,4 +1,4 @@
-"""Convert the CRI records that conmon writes to the lines of Docker's `json-file` driver.
+"""Docker's file formats: `json-file` lines, converted from conmon's records, and `config.v2.json`.
 
 conmon gives one timestamp to all lines of a read from the container. A busy log therefore consists
 of runs of records with the same prefix, and one `bytes.replace` converts a whole run.
@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from engine.core.logs.line_reader import BufferedOutput, LineReader, LogLine, parse_record_time
 from engine.core.logs.log_renderer import PREFIX_BYTES, TIMESTAMP_BYTES
 from engine.core.timestamps import format_utc
+from skep.api.types.containers import ContainerInspectResponse
 
 # A run of full records with one prefix, or else any single record.
 _RUN = re.compile(rb"(([0-9T:.+-]{35}) (stdout|stderr) F ).*\n(?:\1.*\n|(?!))*+|.*\n")
@@ -104,3 +105,33 @@ def _escape(text: bytes) -> bytes:
         return text
     decoded = text.decode(errors="replace")
     return decoded.replace("\u2028", r"\u2028").replace("\u2029", r"\u2029").encode()
+
+
+def render_config(container: ContainerInspectResponse) -> bytes:
+    """Return a container's names, labels and state.
+
+    Variables, the command and the output of health checks may hold secrets, and are left out.
+    """
+    config, state = container.Config, container.State
+    document = {
+        "ID": container.Id,
+        "Name": container.Name,
+        "Created": container.Created,
+        "Image": container.Image,
+        "LogPath": container.LogPath,
+        "Config": {
+            "Hostname": config.Hostname,
+            "Image": config.Image,
+            "Labels": config.Labels or {},
+            "Tty": config.Tty,
+            "Env": [],
+        },
+        "State": {
+            "Running": state.Running,
+            "Pid": state.Pid,
+            "ExitCode": state.ExitCode,
+            "StartedAt": state.StartedAt,
+            "FinishedAt": state.FinishedAt,
+        },
+    }
+    return msgspec.json.encode(document) + b"\n"

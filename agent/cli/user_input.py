@@ -1,9 +1,10 @@
-"""The `--host` flag of commands that work only with the daemon on this machine."""
+"""Input that several commands share: the `--host` flag of the local daemon, and confirmations."""
 
 from __future__ import annotations
 
 import argparse
 import os
+import sys
 from pathlib import Path
 
 from agent.startup.config import DEFAULT_HOST
@@ -28,3 +29,10 @@ def parse_socket_path(host: str) -> Path:
             f"{host} is not a unix:// address: run this on the daemon's own machine"
         )
     return Path(host.removeprefix("unix://"))
+
+
+def confirm(question: str) -> bool:
+    """Ask a question on the terminal; only an explicit yes counts."""
+    sys.stdout.write(f"{question} [y/N] ")
+    sys.stdout.flush()
+    return sys.stdin.readline().strip().lower() in {"y", "yes"}
