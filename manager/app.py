@@ -17,7 +17,6 @@ from manager.access.store import limit_env
 from manager.autoscale import routes as autoscalers
 from manager.ca.issue import CaEnv
 from manager.gateway import routes as gateway
-from manager.gateway import traefik_routes
 from manager.identity import routes as identity
 from manager.logs import routes as logs
 from manager.logs.read import LogsEnv
@@ -37,7 +36,6 @@ from manager.secrets import routes as secrets_and_configs
 from manager.secrets import version_routes
 from manager.server.app import create_app
 from manager.services import routes as services
-from manager.services import volume_routes
 from manager.services.revisions import retry_rollout
 from manager.stacks import routes as stacks
 from manager.swarm import cluster_routes
@@ -80,9 +78,7 @@ ROUTERS = (
     stacks.router,
     stats.router,
     summaries.router,
-    traefik_routes.router,
     trust.router,
-    volume_routes.router,
     volumes.router,
     router,
 )

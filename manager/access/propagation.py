@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, Protocol
 
-from manager.access.confirmations import NodeConfirmations
 from manager.reporting.finding import join_names
 from manager.routing.env import ClusterEnv
 from manager.state.objects.node import Node
@@ -14,6 +13,14 @@ from manager.trust.core.checks import list_older_nodes
 from skep.api.types.nodes import NodeState, has_engine
 
 _TIMEOUT_S: Final = 2.0
+
+
+class NodeConfirmations(Protocol):
+    """Waits until nodes confirm that they enforce the policy."""
+
+    async def wait_confirmed(self, node_ids: Collection[str], timeout_s: float) -> list[str]:
+        """Wait until some nodes enforce the current state; return those that do not in time."""
+        ...
 
 
 @dataclass(frozen=True, kw_only=True)

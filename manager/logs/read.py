@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
+from typing import Protocol
 
 from manager.logs.core.selection import LogSelector
-from manager.logs.interface import ClusterLogs
 from manager.routing.env import ClusterEnv
 from manager.state.refs import resolve_service, resolve_task
 from skep.api.errors import InvalidArgument
@@ -17,6 +17,17 @@ from skep.process.times import SECOND_NS, from_api_time
 
 _UNIX_TIMESTAMP = re.compile(r"([0-9]{1,10})(?:\.([0-9]{1,9}))?")
 _LINE_COUNT = re.compile(r"[0-9]{1,18}")
+
+
+class ClusterLogs(Protocol):
+    """Gives any manager access to the leader's log broker."""
+
+    def read(self, selector: LogSelector, options: LogOptions) -> AsyncIterator[bytes]:
+        """Yield complete frames of Docker's multiplexed stream, or raw text for tasks with a TTY.
+
+        Errors:  Unavailable if there is no leader, or the leader is lost.
+        """
+        ...
 
 
 @dataclass(frozen=True, kw_only=True)

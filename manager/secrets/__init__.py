@@ -9,7 +9,7 @@
     sources.py  complete_spec.py          the table of sources; asks one for a spec's value
     findings.py  metrics.py               `skep status`; gauges
     retention_loop.py                     removes older versions
-    core/  expiry/  reload/               decisions about versions, their expiry, and reloads
+    core/  expiry/                        decisions about versions and reloads; their expiry
     generate/  vault/  drivers/           one folder for each source
 
 Invariants:

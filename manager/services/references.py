@@ -12,8 +12,8 @@ from manager.allocator.core.ports import get_port_key
 from manager.gateway.core.admission import check_hosts
 from manager.routing.env import ClusterEnv
 from manager.secrets.core.label_references import check_named_secrets
+from manager.secrets.core.reload_admission import check_variable_templates
 from manager.secrets.core.variables import check_variable_values
-from manager.secrets.reload.core.admission import check_variable_templates
 from manager.state.core.endpoint_keys import list_port_keys
 from manager.state.core.node_local import NODE_LOCAL_DRIVERS
 from manager.state.core.query import View

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from starlette.responses import Response
 
 from manager.rollouts.env import RolloutsEnv
-from manager.routing.dependencies import DIFF_QUERY, Query, body, get_cluster_env
+from manager.routing.dependencies import DIFF_QUERY, Cluster, Query, body, get_cluster_env
 from manager.routing.object_version import parse_object_version
 from manager.services.api_versions import STATUS_SINCE, restrict_spec_to_version
 from manager.services.create import create_service
@@ -21,6 +21,7 @@ from manager.services.revisions import (
     roll_back_to_revision,
 )
 from manager.services.update import AuthSource, roll_back_service, update_service
+from manager.services.volumes import list_service_volumes
 from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import EmptyResponse, JsonResponse, get_header
 from skep.api.http.lists import PageResponse, describe_list, parse_page
@@ -28,6 +29,7 @@ from skep.api.http.openapi import describe
 from skep.api.http.principals import get_principal
 from skep.api.http.query import Arguments
 from skep.api.types.revisions import RevisionDiff, ServiceRevision
+from skep.api.types.service_volumes import ServiceVolumes
 from skep.api.types.services import (
     Service,
     ServiceCreateResponse,
@@ -36,9 +38,10 @@ from skep.api.types.services import (
 )
 from skep.api.versions import get_api_version
 
-Env = Annotated[RolloutsEnv, Depends(get_cluster_env)]
-
 router = APIRouter()
+
+
+Env = Annotated[RolloutsEnv, Depends(get_cluster_env)]
 
 
 @router.get("/services", openapi_extra=describe_list(Service))
@@ -135,6 +138,12 @@ async def post_revision(
             env, ref, number, principal, restores, is_immediate=is_immediate
         )
     )
+
+
+@router.get("/services/{ref}/volumes", openapi_extra=describe(ServiceVolumes))
+async def get_service_volumes(ref: str, env: Cluster) -> JsonResponse:
+    """List a service's named volumes, with their homes, their copies and their hazards."""
+    return JsonResponse(await list_service_volumes(env, ref))
 
 
 def _with_warnings(

@@ -6,7 +6,7 @@ from functools import cache
 
 from msgspec.structs import replace
 
-from manager.gateway.core.serving import list_serving_tasks
+from manager.gateway.core.traefik_provider import list_serving_tasks
 from manager.orchestrator.core.reload_progress import is_reloading
 from manager.routing.env import ClusterEnv
 from manager.state.objects.task import Task as StoredTask

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import TypeVar
+from typing import Any, Protocol, TypeVar
 
 import structlog
 from msgspec.structs import replace
@@ -23,7 +23,6 @@ from manager.access.oidc.core.claims import (
 from manager.access.oidc.core.providers import describe_provider, get_lifetime_s
 from manager.access.oidc.core.tokens import IdToken, verify_nonce
 from manager.access.oidc.core.users import UserRefused, admit_user, record_refused_login
-from manager.access.oidc.interface import IdTokenVerifier
 from manager.access.propagation import AccessEnv, wait_for_nodes
 from manager.state.core.transaction import Transaction
 from manager.state.queries.scopes import get_access_policy
@@ -42,6 +41,25 @@ from skep.process.printable import sanitize_line
 log = structlog.get_logger(__name__)
 
 T = TypeVar("T")
+
+
+class IdTokenVerifier(Protocol):
+    """Verifies ID tokens with the keys that it fetches from their providers."""
+
+    async def verify(self, text: str, provider: Provider) -> IdToken:
+        """Verify a provider's token. Errors: InvalidIdToken, ProviderUnavailable."""
+        ...
+
+    async def fetch_userinfo(self, access_token: str, provider: Provider) -> dict[str, Any]:
+        """Return the claims at a provider's `/userinfo`; {} if it has no such endpoint.
+
+        Call it after `verify`. Errors: ProviderUnavailable.
+        """
+        ...
+
+    def get_failure(self, provider: Provider) -> str:
+        """Return the reason why the last fetch of a provider's keys failed; "" if it did not."""
+        ...
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -26,11 +26,12 @@ from manager.gateway.core.traefik_options import (
 )
 from manager.rollouts.core.changes import split_canary_and_stable
 from manager.rollouts.core.http_split import build_split
+from manager.rollouts.core.traffic import compute_target_weights
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.rollouts import active_rollout
-from manager.state.queries.targets import is_target_of
+from manager.state.queries.targets import gets_traffic, is_target_of
 from skep.api.labels.http import HttpSettings, http_settings
 from skep.api.labels.traefik import (
     HTTP_PROVIDER,
@@ -56,6 +57,13 @@ def build_traefik_configuration(view: View, default_network: str = "") -> Docume
     # Traefik rejects an empty section.
     sections = {name: section for name, section in http.items() if section}
     return {"http": sections} if sections else {}
+
+
+def list_serving_tasks(view: View, service: Service) -> list[Task]:
+    """Return the running, healthy tasks, except canary or stable tasks whose weight is 0."""
+    targets = [task for task in view.tasks.by(service=service.id) if gets_traffic(view, task)]
+    weights = compute_target_weights(view, service, targets)
+    return [task for task in targets if weights[task.id]]
 
 
 def _add_service(http: Document, view: View, service: Service, default_network: str) -> None:

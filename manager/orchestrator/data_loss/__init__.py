@@ -2,5 +2,6 @@
 
 core/exposure.py  selects the volumes without a home, from the inventory and the claims
 core/hazards.py   describes the risks of an update or a drain
-core/findings.py  puts them into `skep status`; services/volumes.py into a service's page
+
+`skep status` shows these risks, and services/volumes.py puts them into a service's page.
 """

@@ -12,8 +12,8 @@ from manager.orchestrator.claims.core.admission import check_stateful_service
 from manager.orchestrator.core import cron_schedule
 from manager.orchestrator.core.overlap import check_order_label
 from manager.rollouts.core.policy import parse_rollout_policy, validate_labels
+from manager.secrets.core.reload_admission import check_reloadable
 from manager.secrets.core.variables import check_variable_labels
-from manager.secrets.reload.core.admission import check_reloadable
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.labels import host_access, identity_token, limited_socket

@@ -1,4 +1,4 @@
-"""Findings about images without an accepted signature, and nodes that enforce no policy."""
+"""Findings and events about the trust policy, untrusted images, and nodes that are too old."""
 
 from __future__ import annotations
 
@@ -6,7 +6,10 @@ import shlex
 from collections.abc import Iterator, Sequence
 
 from manager.reporting.finding import FindingSubject, join_names
+from manager.reporting.object_events import ObjectEvent
+from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View
+from manager.state.objects.cluster import Cluster
 from manager.state.objects.service import Service
 from manager.trust.core.checks import (
     describe_expiry,
@@ -43,6 +46,30 @@ def describe_older_nodes(view: View) -> str:
         f"the trust policy is not enforced on {join_names(names)}, whose version of Skep is too "
         "old: upgrade, or drain the node"
     )
+
+
+def to_policy_event(event: StoreEvent) -> ObjectEvent | None:
+    """Return the event for a new or removed policy; None for any other change of the cluster."""
+    cluster: Cluster = event.object
+    policy = cluster.trust_policy
+    if event.old is None or policy == event.old.trust_policy:
+        return None
+    if policy is None:
+        return ObjectEvent("trust", "remove", cluster.id, {"name": "policy"})
+    attributes = {"name": "policy", "rules": str(len(policy.Rules))}
+    return ObjectEvent("trust", "update", cluster.id, attributes)
+
+
+def to_untrusted_event(event: StoreEvent) -> ObjectEvent | None:
+    """Return the event for a service whose image has just failed a check."""
+    service = event.object
+    if not isinstance(service, Service) or service.is_removed or not service.image_checks:
+        return None
+    check = service.image_checks[-1]
+    if not check.problem or (event.old is not None and event.old.image_checks[-1:] == [check]):
+        return None
+    attributes = {"name": service.spec.Name, "image": check.image, "reason": check.problem}
+    return ObjectEvent("service", "untrusted", service.id, attributes)
 
 
 def _check_service(service: Service, rule: RuleMatch, now_ns: int) -> Finding | None:

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Final
 
 from manager.inventory.core.locations import has_volume, locate_used_copies
-from manager.inventory.core.mounts import list_task_mounts
+from manager.inventory.core.mounts import has_named_volumes, list_task_mounts
 from manager.orchestrator.core.replicated import get_replicas
 from manager.orchestrator.data_loss.core.exposure import (
     find_only_node,
@@ -16,13 +16,14 @@ from manager.orchestrator.data_loss.core.exposure import (
     list_exposed_volumes,
     list_own_copies,
 )
-from manager.reporting.finding import join_names
+from manager.reporting.finding import FindingSubject, join_names
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from skep.api.types.hazards import Hazard, HazardKind
+from skep.api.types.overview import Finding, FindingLevel
 
 _HOMES_SCHEMA: Final = 4
 
@@ -148,6 +149,23 @@ def format_adoption(service: Service, node_name: str = "") -> str:
     return f"skep claim adopt {service.spec.Name} {node_name}".rstrip()
 
 
+def check_left_data(view: View) -> Iterator[Finding]:
+    """Report the services that run beside another copy of their volume."""
+    for service in _list_services_with_volumes(view):
+        if (hazard := find_left_data(view, service)) is not None:
+            yield FindingSubject("service", service.spec.Name).report(
+                FindingLevel.WARNING,
+                "data-left-behind",
+                f"{hazard.Message}: adopt the right copy, or remove the other",
+                format_adoption(service, "NODE"),
+            )
+
+
+def list_cluster_risks(view: View) -> list[Hazard]:
+    """Return the hazards that have not caused a loss yet, and so do not count as problems."""
+    return list_risks(view, _list_services_with_volumes(view))
+
+
 def _is_in_use(state: View | Transaction, node_id: str, name: str, task: Task) -> bool:
     """Return whether a copy is that of another service, or of a task that has not stopped."""
     return any(
@@ -201,3 +219,8 @@ def _describe_split(state: View | Transaction, name: str, services: Sequence[Ser
         f"{join_names([service.spec.Name for service in services])} share the volume {name}, "
         f"but {where}: each node has its own copy"
     )
+
+
+def _list_services_with_volumes(view: View) -> list[Service]:
+    services = (s for s in view.services.scan() if has_named_volumes(s.spec.TaskTemplate))
+    return sorted(services, key=lambda service: service.spec.Name)

@@ -7,11 +7,7 @@ import posixpath
 
 from manager.state.core.transaction import Transaction
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.labels.change_mode import (
-    RESERVED_PREFIX,
-    is_reloadable,
-    split_target,
-)
+from skep.api.labels.change_mode import RESERVED_PREFIX, is_reloadable, split_target
 from skep.api.labels.secret_variables import VariableSource, list_sources, list_variable_sources
 from skep.api.labels.table.secrets import CHANGE_MODE
 from skep.api.types.services import ServiceSpec

@@ -1,1 +1,0 @@
-"""Reloads: give running tasks new versions of secrets and configs, without a restart."""

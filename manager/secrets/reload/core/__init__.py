@@ -1,1 +1,0 @@
-"""The decisions about reloads. The orchestrator applies them where it would replace a task."""
