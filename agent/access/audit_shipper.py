@@ -40,7 +40,7 @@ _TIME: Final = re.compile(rb'"Time":"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{9})Z"')
 
 
 class AuditShipper:
-    """Ships the files in a directory. `problem` tells why it is behind; "" if it is not."""
+    """Ships the files in a directory. `problem` is the reason for a delay, or ""."""
 
     def __init__(
         self, directory: Path, config: LogConfig, delivery: LogDelivery, clock: Clock

@@ -1,7 +1,7 @@
 """A node's copy of the cluster's policy, users and credentials.
 
 The node keeps it on disk, and enforces it while no manager answers. A document that this release
-cannot read gives nobody any right.
+cannot read grants no rights.
 """
 
 from __future__ import annotations
@@ -76,7 +76,7 @@ class AccessReplica:
             self._set_documents(documents)
 
     async def set_enabled(self, *, is_enabled: bool) -> None:
-        """Remove the copy, or refuse everybody but root until the cluster's policy arrives."""
+        """Remove the copy, or refuse all users but root until the cluster's policy arrives."""
         if not is_enabled:
             await self.apply(AccessUpdate(0, is_complete=True, documents={}))
         elif self._policy is None:

@@ -9,7 +9,7 @@ from skep.process.tasks import wait_first
 
 
 class AccessSync:
-    """Follows the leader's updates. Session messages say whether there are any."""
+    """Follows the leader's updates. Session messages report whether a policy exists."""
 
     def __init__(self, replica: AccessReplica) -> None:
         self._replica = replica

@@ -190,7 +190,7 @@ class _GrpcDispatcher:
         )
 
     async def ping(self, timeout_s: float) -> None:
-        """Wait for an answer; that of a manager before 0.4.0 is a refusal."""
+        """Wait for a response. A manager before 0.4.0 responds with a refusal."""
         with suppress(Unsupported, Forbidden), _translate_unary_errors():
             await self._stub.Ping(wire.PingRequest(), timeout=timeout_s)
 
@@ -392,7 +392,7 @@ class _GrpcDispatcher:
     async def publish_logs(
         self, session_id: str, subscription_id: str, messages: AsyncIterator[PublishLogsMessage]
     ) -> None:
-        """Stream a subscription's logs on a connection of its own, apart from the heartbeats."""
+        """Stream a subscription's logs on a separate connection from the heartbeats."""
         async with self._open_log_channel() as channel:
             call = AnyStub(channel, "skep.v1.Logs").Publish()
             with translate_rpc_errors():

@@ -167,7 +167,7 @@ class EngineExecutor:
         return response.Id
 
     def _may_add_init(self, container: TaskContainer) -> bool:
-        """Return whether the node has an init program, and the container does not bring its own."""
+        """Return whether the node has an init program, and the container runs no other init."""
         admission = self._get_admission(container.owner, container.confinement)
         env, request = self._env, container.request
         images = (

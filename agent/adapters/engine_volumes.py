@@ -10,7 +10,7 @@ from skep.api.types.node_volumes import MAX_TEXT_LENGTH, ReportedVolume, classif
 
 
 def list_named_volumes(store: VolumeStore) -> list[ReportedVolume]:
-    """Return the named volumes: first those of stacks and claims, then those in use, oldest first.
+    """Return the named volumes: owned or claimed volumes first, then used volumes, each by age.
 
     A report that is cut short thus keeps the volumes of services, and ignores short-lived ones.
     """

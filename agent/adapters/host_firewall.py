@@ -29,7 +29,7 @@ def _list_flows(state: OverlayState) -> set[PortFlow]:
     """Return each published port with the ports to which the host translates it for IPv4.
 
     The gateway's rules come first. The mesh translates to the target port for a local task, and
-    keeps the published port for the ingress sandbox, which stands for the other nodes' tasks.
+    keeps the published port for the ingress sandbox, which forwards to the other nodes' tasks.
     """
     ports = set(state.published_ports)
     for route in state.iter_routes():

@@ -1,4 +1,4 @@
-"""A directory whose files all switch to new content at one moment, by the rename of a link.
+"""A directory whose files are all replaced atomically, by renaming a symlink.
 
     secrets/                      mounted at /run/secrets
         ..1/  ..2/                the previous and the current generation of the files
@@ -6,7 +6,7 @@
         NAME -> ..data/NAME
     link.0 -> /run/secrets/..data/..root/etc/app.conf     mounted on a target elsewhere
     placeholder                   the mount point for such links
-    notified -> ..1               the last generation that the task was told of
+    notified -> ..1               the last generation that the task was notified of
 
 All state is in these files, so it survives a crash of the daemon. The functions block, and raise
 OSError. They never create the root, which is gone once the task's tmpfs is unmounted.
@@ -81,12 +81,12 @@ class SwitchedDirectory:
         self._publish(generation + 1, files_by_path)
 
     def find_unnotified(self) -> int | None:
-        """Return the current generation if the task has not been told of it."""
+        """Return the current generation if the task has not been notified of it."""
         generation = _read_generation(self._mounted / _CURRENT)
         return None if generation == _read_generation(self._notified) else generation
 
     def mark_notified(self, generation: int) -> None:
-        """Record that the task was told of a generation."""
+        """Record that the task was notified of a generation."""
         self._replace_link(self._notified, generation)
 
     def _publish(self, generation: int, files_by_path: dict[PurePosixPath, TaskFile]) -> None:

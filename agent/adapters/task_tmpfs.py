@@ -52,11 +52,11 @@ class TmpfsTaskFiles:
         await run_in_thread(lambda: self._open_directory(task_id).switch(files))
 
     async def find_unnotified(self, task_id: str) -> int | None:
-        """Return the current generation if the task has not been told of it."""
+        """Return the current generation if the task has not been notified of it."""
         return await run_in_thread(self._open_directory(task_id).find_unnotified)
 
     async def mark_notified(self, task_id: str, generation: int) -> None:
-        """Record that a task was told of a generation."""
+        """Record that a task was notified of a generation."""
         await run_in_thread(lambda: self._open_directory(task_id).mark_notified(generation))
 
     async def remove(self, task_id: str) -> None:

@@ -1,7 +1,7 @@
-"""Decide what happens when the machine loses one of the node's addresses.
+"""Choose a replacement when the machine loses one of the node's addresses.
 
 An address that Skep chose, or that was given as an interface name, follows its interface. An
-address that the user gave as such never changes: it may have become that of a NAT router.
+explicit IP address never changes, because it may now belong to a NAT router.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _HELP = '"When an address changes" in docs/cluster-setup.md'
 
 
 class Machine(Struct, frozen=True, kw_only=True):
-    """The facts from which a lost address is chosen again.
+    """The machine's network state, from which a lost address is replaced.
 
     addresses, link_names:  these include the interfaces that are down.
     source:                 the address from which another manager is reached now; "" if none is.
@@ -66,7 +66,7 @@ def find_sources(
 
 
 def list_lost_addresses(state: SavedNodeState, addresses: Collection[str]) -> list[str]:
-    """Return the node's addresses that the machine once had, and has no more."""
+    """Return the node's addresses that the machine no longer has."""
     sources, advertise = state.sources, _get_host(state.advertise)
     local_addresses = state.local, sources.local_data_path
     own = [
@@ -81,8 +81,8 @@ def list_lost_addresses(state: SavedNodeState, addresses: Collection[str]) -> li
     ]
 
 
-def choose_again(state: SavedNodeState, machine: Machine) -> SavedNodeState:
-    """Return the state with a successor for each lost address that has a certain one."""
+def replace_lost_addresses(state: SavedNodeState, machine: Machine) -> SavedNodeState:
+    """Return the state with each lost address replaced, if the replacement is unambiguous."""
     lost, sources = list_lost_addresses(state, machine.addresses), state.sources
 
     def follow(address: str, interface: str) -> str:
@@ -114,12 +114,12 @@ def choose_again(state: SavedNodeState, machine: Machine) -> SavedNodeState:
 
 
 def list_other_managers(state: SavedNodeState) -> list[str]:
-    """Return the addresses of the known managers, without that of this node."""
+    """Return the addresses of the known managers, except this node's."""
     return [manager.address for manager in state.managers if manager.address != state.advertise]
 
 
 def describe_lost_address(state: SavedNodeState, address: str, node_file: str) -> NodeProblem:
-    """Return the problem of an address for which `choose_again` has found no successor."""
+    """Return the problem of a lost address that has no replacement."""
     sources = state.sources
     interface = {
         _get_host(state.listen): sources.listen,
@@ -149,7 +149,7 @@ def describe_pending_restart(address: str) -> NodeProblem:
 
 
 def _find_successor(machine: Machine, name: str, lost: str) -> str:
-    """Return the interface's address of the same family; "" if there is none, or a choice."""
+    """Return the interface's address of the same family; "" unless there is exactly one."""
     candidates = [
         str(address)
         for interface in machine.host.interfaces
@@ -165,8 +165,8 @@ def _find_successor(machine: Machine, name: str, lost: str) -> str:
 def _choose_elsewhere(state: SavedNodeState, machine: Machine) -> str:
     """Return an address on another interface, or "".
 
-    An interface may only be late, or briefly without its lease. So another one needs proof: it
-    reaches a manager, or the only manager's interface no longer exists.
+    The original interface may just start late, or briefly lack its DHCP lease. So switch only if
+    the new interface reaches a manager, or if the only manager's interface no longer exists.
     """
     address = machine.source
     if not list_other_managers(state) and state.sources.advertise not in machine.link_names:

@@ -48,10 +48,10 @@ def find_foreign_entries(names: Iterable[str], marker: str) -> list[str]:
 
 
 def is_own_plugins_directory(exec_root_name: str, file_names: Iterable[str]) -> bool:
-    """Return whether `plugins` in an exec root only holds what plugins put there for Skep.
+    """Return whether `plugins` in an exec root only holds the files of Skep's plugins.
 
     A plugin may start before the daemon. Docker's exec root looks the same before dockerd starts,
-    so only its name tells it apart.
+    so only its name distinguishes it.
     """
     is_dockers = exec_root_name == _DOCKER_DIRECTORY
     return not is_dockers and all(name.endswith(_PLUGIN_SUFFIXES) for name in file_names)

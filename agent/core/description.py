@@ -18,7 +18,7 @@ def build_node_description(
     """Return the node description without `TLSInfo`, which comes from the certificate.
 
     `version` is Skep's version, so that `docker node ls` shows the progress of an upgrade.
-    `privileges` are those that the node allows to services.
+    `privileges` lists the privileges that services may use on the node.
     If the configuration sets a label twice, the last value wins.
     """
     plugins = {

@@ -1,4 +1,4 @@
-"""Decide whether a file system is low on space or full, and say what follows from it."""
+"""Decide whether a file system is low on space or full, and describe the consequences."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class SpaceLevel(IntEnum):
 
 
 class DiskUse(Enum):
-    """What the node keeps on a file system; the value says what fails when that is full."""
+    """The purpose of a file system. The value describes the failures when it is full."""
 
     DATA = "containers and pulls cannot write"
     RUNTIME = "containers cannot start"
@@ -28,7 +28,7 @@ class DiskUse(Enum):
 
 
 class Consumer(Enum):
-    """A kind of files, with the way to free their space."""
+    """A category of files, and how to free its space."""
 
     LOGS = ("container logs", "set the log option max-size, and replace the containers")
     CONTAINERS = ("containers' own files", "see `docker ps --size`, and `docker container prune`")
@@ -41,7 +41,7 @@ class Consumer(Enum):
 
 
 class DiskSpace(Struct, frozen=True):
-    """A file system's size and free part. One without a limit reports a total of 0."""
+    """A file system's size and free space. An unlimited file system reports a total of 0."""
 
     total_bytes: int
     free_bytes: int
@@ -49,19 +49,19 @@ class DiskSpace(Struct, frozen=True):
     free_inodes: int = 0
 
 
-# A level begins below the share or the amount, whichever is less. So a large disk is not low while
-# it has many gigabytes, and a small one is not low from the start.
+# A level applies below the fraction or the absolute amount, whichever is less. So a large disk is
+# not low while it has many gigabytes, and a small one is not low from the start.
 _LIMITS: Final = (
     # level, share, bytes, inodes
     (SpaceLevel.FULL, 0.01, 32 << 20, 100),
     (SpaceLevel.LOW, 0.1, 2 << 30, 20_000),
 )
-# A level ends only this far above its limit, so that a finding does not come and go.
+# A level ends only this far above its limit, so that a finding does not flap.
 _RECOVERY_FACTOR: Final = 1.5
 
 
-def judge_space(space: DiskSpace, previous: SpaceLevel) -> tuple[SpaceLevel, bool]:
-    """Return the level, and whether it is for a lack of inodes instead of bytes."""
+def classify_space(space: DiskSpace, previous: SpaceLevel) -> tuple[SpaceLevel, bool]:
+    """Return the level, and whether inodes are scarce rather than bytes."""
     for level, share, limit_bytes, limit_inodes in _LIMITS:
         factor = _RECOVERY_FACTOR if previous >= level else 1
         if space.free_bytes < factor * min(share * space.total_bytes, limit_bytes):
@@ -74,7 +74,7 @@ def judge_space(space: DiskSpace, previous: SpaceLevel) -> tuple[SpaceLevel, boo
 def find_largest(
     amounts: Mapping[Consumer, int], used: int, *, is_complete: bool
 ) -> Consumer | None:
-    """Return the largest consumer of the `used` amount; None if the measurement does not tell.
+    """Return the largest consumer of the `used` amount; None if the measurement is inconclusive.
 
     is_complete:  whether `amounts` are exact. Otherwise they are lower bounds.
     """

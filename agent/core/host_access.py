@@ -108,7 +108,7 @@ def build_principal(task: AssignedTask, socket: LimitedSocket) -> Principal:
 
 
 def build_socket_labels(task: AssignedTask) -> dict[str, str]:
-    """Return the labels that tell what a user needs to enter the container. Errors: InvalidSpec."""
+    """Return the labels with the socket's grant, which an exec requires. Errors: InvalidSpec."""
     socket = limited_socket.parse_socket(task.ServiceLabels)
     if socket is None:
         return {}

@@ -1,4 +1,4 @@
-"""Tell the machine's own networks from those of its containers."""
+"""Separate the machine's networks from its containers' networks."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def build_host_networks(
 ) -> HostNetworks:
     """Return the networks of these addresses and routes, which are in CIDR form.
 
-    The subnets of the engine's bridges are listed apart, without the routes into them.
+    The subnets of the engine's bridges are listed separately, without the routes into them.
     """
     excluded = [*_LOCAL_BLOCKS, *bridge_subnets]
     subnets = _select(addresses, excluded)
@@ -29,12 +29,12 @@ def build_host_networks(
 
 
 def has_moved(old: HostNetworks | None, new: HostNetworks | None) -> bool:
-    """Return whether the change is worth a new session. Bridges come and go too often for that."""
+    """Return whether the change needs a new session. Bridges change too often to count."""
     return (old and (old.subnets, old.routes)) != (new and (new.subnets, new.routes))
 
 
 def _select(cidrs: Iterable[str], excluded: Sequence[str]) -> tuple[str, ...]:
-    """Return the networks outside `excluded`. Narrow ones inside wide ones stay, if they fit."""
+    """Return the networks outside `excluded`. Nested networks are kept, up to the limit."""
     selected = {
         subnet
         for subnet in {str(ip_network(cidr, strict=False)) for cidr in set(cidrs)}

@@ -15,7 +15,7 @@ from msgspec import Struct
 
 
 class LinkState(Enum):
-    """The way of the latest attempt, and so of the next."""
+    """The route of the latest attempt, which determines the next attempt's route."""
 
     DIRECT = auto()
     SUSPECT = auto()

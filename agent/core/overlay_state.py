@@ -1,4 +1,4 @@
-"""The sum of the overlay updates that a node has applied, in the form in which it is saved."""
+"""Accumulate the overlay updates that a node has applied, so that they can be saved."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ class _Network:
 
 
 class AppliedUpdates:
-    """Adds up updates into the one complete update that has the same effect."""
+    """Merges updates into one equivalent complete update."""
 
     def __init__(self) -> None:
         self._networks: dict[str, _Network] = {}

@@ -1,7 +1,7 @@
 """Find the rules of the host's own firewall that drop the traffic of published ports.
 
 Published ports are forwarded, so input chains do not see them. Only plain rules count: a rule with
-another condition, or behind one that may accept the packet, is taken to be meant as it is.
+another condition, or behind one that may accept the packet, is assumed to be intentional.
 After destination NAT, `dport` is the translated port, and only `ct original proto-dst` is the
 published one.
 Source: libnftables-json(5).
@@ -21,10 +21,10 @@ _DROPS: Final = frozenset({"drop", "reject"})
 _ESCAPES: Final = frozenset({"accept", "return", "jump", "goto", "vmap", "queue"})
 _WITHOUT_EFFECT: Final = frozenset({"counter", "log"})
 _INTERFACE_KEYS: Final = ("iif", "iifname")
-# No client from outside arrives on these.
+# No external client arrives on these interfaces.
 _INNER_INTERFACE: Final = re.compile(r"lo|docker0|docker_gwbridge|br-[0-9a-f]{12}")
 _CONNTRACK_PRIORITY: Final = -200
-# The kernel runs all NAT chains at this priority, whatever their own.
+# The kernel runs all NAT chains at this priority, regardless of their declared priority.
 _DSTNAT_PRIORITY: Final = -100
 
 
@@ -50,7 +50,7 @@ def select_foreign_chains(listing: _Json) -> list[_Json]:
 
 
 def find_dropped_flows(chain: _Json, listing: _Json, flows: Set[PortFlow]) -> set[PortFlow]:
-    """Return the flows that a chain surely drops. `listing` is from `nft -j list chain`."""
+    """Return the flows that a chain certainly drops. `listing` is from `nft -j list chain`."""
     is_forward, priority = chain["hook"] == "forward", chain["prio"]
     is_tracked = is_forward or priority > _CONNTRACK_PRIORITY
     dropped = set(flows)
@@ -90,7 +90,7 @@ def _names_only_ports(matches: Sequence[_Json], *, is_tracked: bool) -> bool:
 
 
 def _get_subject(match: _Json) -> str:
-    """Return what a condition tests; "" if it is negated or not understood."""
+    """Return the field that a condition tests; "" if it is negated or not understood."""
     left = match["left"]
     if match["op"] not in ("==", "in") or not isinstance(left, Mapping):
         return ""
@@ -105,7 +105,7 @@ def _get_subject(match: _Json) -> str:
 
 
 def _excludes(match: _Json, flow: PortFlow, packet_port: int) -> bool:
-    """Return whether a condition surely fails for a new connection of a flow."""
+    """Return whether a condition certainly fails for a new connection of a flow."""
     protocol = flow.protocol
     match _get_subject(match):
         case "port":

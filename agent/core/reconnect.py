@@ -1,8 +1,8 @@
 """How often an agent checks its session, and how soon it tries again after a failure.
 
-The leader replaces a node's tasks some seconds after its last contact, so a node hurries back. In a
-large cluster, the leader names a reconnect window, which slows all nodes down and adds to its
-patience.
+The leader replaces a node's tasks some seconds after its last contact, so a node reconnects
+quickly. In a large cluster, the leader sets a reconnect window, which spreads the nodes' attempts
+and extends the leader's time-out.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _HURRY_HEARTBEATS = 4
 
 
 class Failure(Enum):
-    """How far an attempt to register came."""
+    """The stage at which an attempt to register failed."""
 
     UNREACHABLE = auto()  # no manager accepted a connection, so the attempt cost them nothing
     NOT_REGISTERED = auto()

@@ -278,7 +278,7 @@ def _get_stop_timeout_s(spec: ContainerSpec) -> int | None:
 
 
 def is_predefined(network: ClusterNetwork) -> bool:
-    """Return whether a swarm network stands for each node's own `host`, `none` or `bridge`."""
+    """Return whether a swarm network represents each node's own `host`, `none` or `bridge`."""
     return network.Spec.Labels.get(PREDEFINED_LABEL) == "true"
 
 

@@ -1,4 +1,4 @@
-"""The node's own view of what is wrong. It needs no manager."""
+"""Diagnose the node's problems locally, without a manager."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ def describe_paths(
 
 
 def describe_stopped_manager(status: SwarmStatus) -> list[NodeProblem]:
-    """Return a problem while the node's manager has ended with an error, and is started again."""
+    """Return a problem while the node's manager is restarting after an error."""
     if status.manager is not ManagerPhase.STARTING or not status.error:
         return []
     message = f"its own manager has stopped, and is started again: {status.error}"
@@ -100,7 +100,7 @@ async def _check_manager(env: DiagnosisEnv, address: str) -> list[NodeProblem]:
 
 
 async def expire(clock: Clock, timeout_s: float = _TIMEOUT_S) -> None:
-    """Raise NoAnswer in time. It passes in steps, so a stall of this process counts as one."""
+    """Raise NoAnswer after a time-out. It sleeps in steps, so a stall costs only one step."""
     for _ in range(round(timeout_s / _STEP_S)):
         await clock.sleep(_STEP_S)
     raise NoAnswer

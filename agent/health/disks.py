@@ -18,9 +18,9 @@ from agent.core.disk_space import (
     DiskSpace,
     DiskUse,
     SpaceLevel,
+    classify_space,
     describe_space,
     find_largest,
-    judge_space,
 )
 from skep.api.types.node_health import NodeProblem
 from skep.process.clock import Clock
@@ -45,7 +45,7 @@ _CONSUMERS: Final = {
 
 @dataclass(slots=True)
 class _Disk:
-    """A file system, under the first of the node's directories on it."""
+    """A file system, named by the first of the node's directories on it."""
 
     path: Path
     device: int
@@ -86,7 +86,7 @@ class DiskWatch:
             await self._clock.sleep(_CHECK_INTERVAL_S)
 
     async def check(self) -> None:
-        """Read the free space. Then find what fills a scarce disk, which can take seconds."""
+        """Read the free space. If it is low, find the largest consumer, which can take seconds."""
         directories = {DiskUse.DATA: self._data_root, DiskUse.RUNTIME: self._exec_root}
         if self._is_manager():
             directories[DiskUse.RAFT] = self._data_root / "swarm"
@@ -94,7 +94,7 @@ class DiskWatch:
         for device, disk in disks.items():
             old = self._disks.get(device, disk)
             old_state = old.level, old.lacks_inodes
-            disk.level, disk.lacks_inodes = judge_space(disk.space, old.level)
+            disk.level, disk.lacks_inodes = classify_space(disk.space, old.level)
             if (disk.level, disk.lacks_inodes) == old_state:
                 disk.largest, disk.measured_s = old.largest, old.measured_s
             else:

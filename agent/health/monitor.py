@@ -31,15 +31,15 @@ _TIME_UNITS: Final = (("days", 86400), ("hours", 3600), ("minutes", 60), ("secon
 
 
 class ClockOffset:
-    """How far this node's clock is ahead of the leader's, at least."""
+    """A lower bound on the offset between this node's clock and the leader's."""
 
     def __init__(self) -> None:
         self._offset_s = 0.0
 
     def record(self, sent_ns: int, received_ns: int, leader_ns: int) -> None:
-        """Record the node's times around a call, and the leader's in it; 0 if it sent none.
+        """Record a call's start and end, and the leader's time in its response (0 if absent).
 
-        Only the distance from the whole interval counts, so a slow answer is no offset.
+        Only a time outside the call's interval counts, so latency is not mistaken for an offset.
         """
         earliest_ns, latest_ns = sorted((sent_ns, received_ns))
         offset_s = (min(max(leader_ns, earliest_ns), latest_ns) - leader_ns) / 1e9
@@ -63,11 +63,11 @@ class ClockOffset:
 
 
 class HealthMonitor:
-    """Polls the sources of faults. A source returns what it already knows, and does no I/O.
+    """Polls the sources of faults. A source returns cached state, and does no I/O.
 
     spread_s:   each report waits for a random part of this time, so that the nodes of a large
                 cluster do not all report the same dead peer at once.
-    hostnames:  the names of the unreachable peers by their ids, as far as a leader has told them.
+    hostnames:  the names of the unreachable peers by their ids, as last reported by a leader.
     """
 
     def __init__(self, clock: Clock, random: RandomSource) -> None:
@@ -87,7 +87,7 @@ class HealthMonitor:
     def add_problem_source(
         self, name: str, list_problems: Callable[[], Iterable[NodeProblem]]
     ) -> None:
-        """Add a function that returns present problems. `name` says what it checks: "the disk"."""
+        """Add a function that returns current problems. `name` is its subject, like "the disk"."""
         self._problem_sources[name] = list_problems
 
     def add_check(self, name: str, check: Callable[[], Awaitable[Iterable[NodeProblem]]]) -> None:
@@ -106,7 +106,7 @@ class HealthMonitor:
             self._probes["the tunnels"] = probe_now
 
     def build_report(self) -> HealthReport:
-        """Return the present faults. A source that fails is a problem, and hides no others."""
+        """Return the current faults. A source that raises an error is reported as a problem."""
         failures: list[NodeProblem] = []
         paths = _collect(self._path_sources, failures)
         problems = _collect(self._problem_sources, failures)
@@ -119,7 +119,7 @@ class HealthMonitor:
         )
 
     async def probe(self) -> HealthReport:
-        """Send packets through all tunnels now, and return the present faults."""
+        """Send packets through all tunnels now, and return the current faults."""
         await self._run_checks()
         failures = []
         for name, probe_now in self._probes.items():
@@ -146,7 +146,7 @@ class HealthMonitor:
                 self._check_results[name] = [describe_failed_check(name, error)]
 
     async def run(self, dispatcher: DispatcherClient, session_id: str) -> Never:
-        """Report each change during a session. A failure never ends it: older leaders refuse all.
+        """Report each change during a session. Failures are ignored: older leaders reject reports.
 
         The leader forgets a report with its session, so a healthy node has nothing to send.
         """
@@ -179,6 +179,6 @@ def _collect(sources: dict[str, Callable[[], Iterable[T]]], failures: list[NodeP
 
 
 def describe_failed_check(name: str, error: Exception) -> NodeProblem:
-    """Return the problem that stands for a check which could not be made."""
+    """Return the problem that reports a check that could not run."""
     message = f"the check of {name} failed: {str(error) or type(error).__name__}"
     return NodeProblem(reason="check-failed", message=message, is_error=False)

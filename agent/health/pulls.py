@@ -1,4 +1,4 @@
-"""Find the pulls of tasks that hang. A slow pull that still gets bytes is no fault."""
+"""Detect tasks' image pulls that hang. A slow pull that still receives bytes is not a fault."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from skep.api.types.tasks import WAITS_FOR_REGISTRY
 from skep.process.clock import Clock
 from skep.registry.activity import RegistryActivity
 
-# Checks are counted instead of seconds, so that a stall of this node is not the registry's.
+# Checks are counted instead of seconds, so that a stall of this node is not blamed on the registry.
 _CHECK_INTERVAL_S: Final = 1.0
 _MAX_SILENT_CHECKS: Final = 10
 
 
 class PullWatch:
-    """Knows the registries for which the node's tasks wait in vain."""
+    """Tracks the unresponsive registries that the node's tasks wait for."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock

@@ -84,7 +84,7 @@ async def check_paused_tasks(env: ContainersEnv) -> list[NodeProblem]:
 
 
 async def check_stopped_processes(list_pids: Callable[[], Mapping[str, int]]) -> list[NodeProblem]:
-    """Return the problems of the tasks, whose first processes `list_pids` has by task id."""
+    """Return a problem for each stopped task. `list_pids` returns init pids by task id."""
     pids = list_pids()
     return await asyncio.to_thread(_find_stopped, pids) if pids else []
 
@@ -111,6 +111,6 @@ def _find_stopped(pids: Mapping[str, int]) -> list[NodeProblem]:
 
 
 def _read_stat(pid: int) -> tuple[bytes, int]:
-    """Return a process's state and its parent. Its name, before them, may have any character."""
+    """Return a process's state and parent pid. The name before them may contain any character."""
     state, parent, _ = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split(None, 2)
     return state, int(parent)

@@ -48,7 +48,7 @@ def resolve_image(env: MigrationEnv, container: Json) -> str:
     name: str = container["Config"]["Image"]
     old_id: str = container["Image"]
     new_id = env.journal.current.images.get(old_id, old_id)
-    # In Docker's containerd store, the id is that of an index; the manifest selects the platform.
+    # In Docker's containerd store, the id identifies an index; the manifest selects the platform.
     if manifest := container.get("ImageManifestDescriptor"):
         with suppress(DaemonError):
             new_id = env.skep_api.get(f"/images/{manifest['digest']}/json")["Id"]

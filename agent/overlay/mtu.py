@@ -4,8 +4,8 @@
     its probes of paths ──┼─► the smallest ──┘
     the leader ───────────┘◄── the smallest that any node has reported of the first two
 
-Nodes share their results, because a node probes only the peers to which it opens connections, but
-also sends large answers to the others.
+Nodes share their measurements, because a node probes only the peers to which it opens connections,
+but also sends large answers to the others.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ _HOLD_S: Final = 600.0
 
 
 class MtuFollower:
-    """Lowers the MTU of overlay networks at once, and raises it when the cause is long gone.
+    """Lowers the MTU of overlay networks at once, and raises it after a hold time.
 
     get_addresses:  returns the addresses that may carry the tunnels, the most likely first.
     measured_bytes: this node's own result, for the leader; 0 if Ethernet's MTU fits.

@@ -32,11 +32,11 @@ class TaskFiles(Protocol):
         ...
 
     async def find_unnotified(self, task_id: str) -> int | None:
-        """Return the current generation if the task has not been told of it. Errors: Internal."""
+        """Return the current generation unless the task was notified of it. Errors: Internal."""
         ...
 
     async def mark_notified(self, task_id: str, generation: int) -> None:
-        """Record that a task was told of a generation. Errors: Internal."""
+        """Record that a task was notified of a generation. Errors: Internal."""
         ...
 
     async def remove(self, task_id: str) -> None:
@@ -59,7 +59,7 @@ class CredentialFiles(Protocol):
     """
 
     async def write(self, path: str, content: bytes) -> None:
-        """Replace a file at one moment."""
+        """Replace a file atomically."""
         ...
 
     async def read(self, path: str) -> bytes | None:

@@ -16,7 +16,7 @@ from skep.process.clock import Clock
 from skep.process.notifier import Notifier
 from skep.process.tasks import race, wait_first
 
-# The part of its lifetime after which a token is replaced. The rest bridges a loss of the managers.
+# A token is replaced after this fraction of its lifetime. The rest covers an outage of managers.
 _REFRESH_MIN: Final = 0.4
 _REFRESH_SPREAD: Final = 0.1
 

@@ -19,7 +19,7 @@ log = structlog.get_logger(__name__)
 T = TypeVar("T")
 
 TEMPORARY_ERRORS: Final = (Unavailable, Expired)
-"""The errors that a new task waits out. Any other error rejects it."""
+"""The errors that a new task retries. Any other error rejects the task."""
 
 _BACKOFF: Final = Backoff(initial_s=0.5, max_s=15.0)
 _MAX_ERROR_LENGTH: Final = 1000

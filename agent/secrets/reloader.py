@@ -1,7 +1,7 @@
 """Give a running task new secrets and configs: switch its files, signal it, and check its health.
 
 The managers request a *reload* by sending the task with new references and a new `ReloadNumber`.
-The node reports twice: when the task was told, and when it has stayed healthy afterwards.
+The node reports twice: when the task was signalled, and when it has stayed healthy afterwards.
 """
 
 from __future__ import annotations

@@ -8,11 +8,11 @@ import structlog
 
 from agent.core.address_change import (
     Machine,
-    choose_again,
     describe_lost_address,
     describe_pending_restart,
     list_lost_addresses,
     list_other_managers,
+    replace_lost_addresses,
 )
 from agent.core.node_state import SavedNodeState
 from agent.core.swarm_status import ManagerPhase
@@ -37,7 +37,7 @@ async def update_saved_addresses(env: SwarmEnv, state: SavedNodeState) -> SavedN
     except SkepError as error:
         log.warning("swarm.addresses_not_checked", error=error.message)
         return state
-    return await _save_change(env, state, choose_again(state, machine))
+    return await _save_change(env, state, replace_lost_addresses(state, machine))
 
 
 async def follow_addresses(env: SwarmEnv) -> Never:
@@ -57,7 +57,7 @@ async def follow_addresses(env: SwarmEnv) -> Never:
             previous = addresses
         except SkepError as error:
             log.warning("swarm.addresses_not_checked", error=error.message)
-        except Exception:  # nothing awaits this task, so it would end without a word
+        except Exception:  # nothing awaits this task, so it would fail silently
             log.exception("swarm.addresses_not_checked")
 
 
@@ -70,7 +70,7 @@ async def check_addresses(env: SwarmEnv, node: SwarmNode, addresses: frozenset[s
     if lost and state.sources.has_interface and state.pending is None:
         source = await env.find_connected_source(list_other_managers(state))
         machine = await _inspect_machine(env, source)
-        if choose_again(state, machine) != state:
+        if replace_lost_addresses(state, machine) != state:
             if await _would_lock(env, node):
                 problems = [describe_pending_restart(address) for address in lost]
             else:
@@ -113,7 +113,7 @@ async def _restart(env: SwarmEnv, node: SwarmNode, machine: Machine) -> None:
             return
         await node.pause()
         await node.stop()
-        state = await _save_change(env, node.state, choose_again(node.state, machine))
+        state = await _save_change(env, node.state, replace_lost_addresses(node.state, machine))
         successor = await env.new_node(state)
         env.membership.replace_node(successor)
         successor.start(ResumeSwarm())

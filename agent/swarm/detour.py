@@ -1,4 +1,4 @@
-"""The node's way to the leader through a follower, while the direct link is broken."""
+"""Relay the node's connections to the leader through a follower while the direct link is down."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class NoDetour(Unavailable):
 
 
 class Detour:
-    """Holds the route of the present session, if it has one."""
+    """Holds the relay route of the current session, if it has one."""
 
     def __init__(self, relays: Relays, clock: Clock) -> None:
         self._relays = relays
@@ -45,7 +45,7 @@ class Detour:
     async def open(
         self, relay_address: str, leader_address: str, credentials: Credentials
     ) -> AsyncIterator[None]:
-        """Lead new connections to the leader through a follower in the block. Errors: NoDetour."""
+        """Relay new connections to the leader through a follower in the block. Errors: NoDetour."""
         async with AsyncExitStack() as stack:
             try:
                 self._route = await stack.enter_async_context(
@@ -68,7 +68,7 @@ class Detour:
         route = self._route
         return route.dial_address if route and route.leader_address == address else address
 
-    async def wait_until_needless(
+    async def wait_for_direct_link(
         self, is_leader_reachable: Callable[[], Awaitable[bool]], spread_s: float
     ) -> None:
         """Return when the direct link has worked for some checks in a row."""
@@ -79,7 +79,7 @@ class Detour:
         log.info("session.direct_again")
 
     def list_problems(self) -> list[NodeProblem]:
-        """Return the warning about the broken link, while the node goes around it."""
+        """Return the warning about the broken link, while the node uses a relay."""
         if (route := self._route) is None:
             return []
         host, port = split_host_port(route.leader_address, 0)

@@ -76,7 +76,7 @@ class SwarmEnv:
     host_interfaces:     returns the machine's current interfaces and addresses.
     find_source_address: returns the local address that routes to managers (host:port), or "".
     find_connected_source: the same, but only if one of the managers accepts a connection.
-    ask_source_address:  asks the manager at an address, with a join token, whom it sees.
+    ask_source_address:  asks a manager, with a join token, for this node's source address.
     list_addresses:      returns all of the machine's addresses; this is cheap enough for a poll.
     list_link_names:     returns the names of all interfaces, including those that are down.
     host_networks:       returns the networks that the machine is on.

@@ -1,6 +1,6 @@
 """A session's heartbeats, and the pings between them.
 
-Only a side that sends learns that its connection is lost, and the heartbeat period may be minutes.
+A lost connection is only detected by sending, and the heartbeat period may be minutes.
 """
 
 from __future__ import annotations

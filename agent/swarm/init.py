@@ -98,7 +98,7 @@ async def _create_swarm(
     )
     node = None
     try:
-        # The manager loads its modules while the daemon loads those of the node.
+        # The manager loads its modules while the daemon loads the node's.
         async with env.launch_early(arguments):
             node = await env.new_node(state)
             env.membership.error = ""

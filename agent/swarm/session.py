@@ -275,7 +275,7 @@ class ManagerSession:
             await client.close()
 
     async def _find_reachable(self, address: str, *, may_change: bool = True) -> str:
-        """Return this address if it accepts connections, or else that of another manager.
+        """Return this address if it accepts connections, or else another manager's.
 
         Errors:  Unreachable.
         """
@@ -434,7 +434,7 @@ class ManagerSession:
         if self._env.detour is None or self._resolve(address) == address:
             await asyncio.Event().wait()
         else:
-            await self._env.detour.wait_until_needless(
+            await self._env.detour.wait_for_direct_link(
                 partial(self._is_directly_reachable, address), self._reconnect_window_s
             )
 

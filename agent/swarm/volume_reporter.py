@@ -24,7 +24,7 @@ log = structlog.get_logger(__name__)
 
 _BURST = 20
 _MIN_PAUSE_S = 0.05
-_PAUSE_PER_VOLUME_S = 0.0005  # about 50 times what listing a volume takes
+_PAUSE_PER_VOLUME_S = 0.0005  # about 50 times the cost of listing a volume
 _RETRY_S = 30.0
 
 
@@ -48,7 +48,7 @@ class VolumeReporter:
         self._random = random
 
     async def run(self, dispatcher: DispatcherClient) -> Never:
-        """Report until cancelled. A failure never ends the session: older managers refuse all."""
+        """Report until cancelled. Failures are ignored, because older managers reject reports."""
         while True:
             try:
                 await self._report_changes(dispatcher)

@@ -23,10 +23,10 @@ def list_volume_users(store: ContainerStore, publication_id: str) -> set[str]:
 def check_start(
     store: ContainerStore, holders: Mapping[str, Collection[str]], record: ContainerRecord
 ) -> None:
-    """Refuse a writer that the managers do not count. `holders` has each publication's tasks.
+    """Refuse a writer that the managers are unaware of. `holders` has each publication's tasks.
 
     A volume stays mounted for a node's readers after its writer has moved. A plain container may
-    write beside a running task that does.
+    write while a running task also writes.
     Errors:  Conflict.
     """
     for id_, task_ids in holders.items():

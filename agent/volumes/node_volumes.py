@@ -1,4 +1,4 @@
-"""Follow the publications on this node: mount them for tasks, and give them back."""
+"""Follow the publications on this node: mount them for tasks, and release them."""
 
 from __future__ import annotations
 

@@ -37,7 +37,7 @@ _DESCRIBE_TIMEOUT_S: Final = 0.5  # the node's registration waits for this
 
 
 class CsiMountRecord(msgspec.Struct, frozen=True):
-    """The stored facts with which a mount can be undone without the managers."""
+    """The stored data that is needed to undo a mount without the managers."""
 
     name: str
     plugin: str
@@ -161,7 +161,7 @@ class CsiNodePlugins:
 
 
 def _to_node_info(name: str, info: csi.NodeGetInfoResponse) -> NodeCSIInfo:
-    if not info.node_id:  # ControllerUnpublishVolume would take it for all nodes
+    if not info.node_id:  # ControllerUnpublishVolume would apply it to all nodes
         raise CsiError(f"plugin {name}: NodeGetInfo: the answer has no node id")
     segments = dict(info.accessible_topology.segments)
     return NodeCSIInfo(

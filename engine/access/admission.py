@@ -44,11 +44,11 @@ class UserAdmission:
     rights: Rights
 
     def select_images(self, stack: str) -> ImagesEnv:
-        """Return the shared images, those of the stack's scope, and the user's own."""
+        """Return the shared images, the scope's images, and the user's images."""
         return restrict_to_container(self.env.images, self.rights, stack)
 
     def adjust(self, record: ContainerRecord) -> ContainerRecord:
-        """Confine the container, and drop what it must not inherit from its image or a task."""
+        """Confine the container, and drop unsafe settings inherited from its image or a task."""
         labels = {
             key: value
             for key, value in (record.config.Labels or {}).items()
@@ -76,7 +76,8 @@ class UserAdmission:
         scope = rights.get_scope(stack)
         for ref in (*list_joined_ids(record), *volumes_from_names(host_config)):
             self._check_container(stack, self.env.store.resolve(ref))
-        if parse_links(host_config):  # each start copies the variables of whoever has the name
+        # Each start would copy the variables of the container that has the linked name then.
+        if parse_links(host_config):
             raise AdminRequired(rights.user, "HostConfig.Links on the default bridge")
         for mount in record.mounts:
             if mount.kind == "volume":

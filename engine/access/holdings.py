@@ -1,4 +1,4 @@
-"""List the entitlements that a container holds. Whoever creates or enters it needs them all."""
+"""List the entitlements that a container holds. A user needs them all to create or enter it."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ from skep.api.types.networks import EndpointSettings
 def list_holdings(
     env: ContainersEnv, record: ContainerRecord, scope: AccessScope | None
 ) -> list[Requirement]:
-    """Return the requirements of a container, and of those whose namespaces it shares."""
+    """Return the requirements of a container, and of containers whose namespaces it shares."""
     requirements: list[Requirement] = []
     seen, pending = {record.id}, [record]
     while pending:
@@ -95,8 +95,8 @@ def _iter_own_holdings(
 ) -> Iterator[Requirement]:
     defaults = _get_defaults(env)
     if record.is_task:
-        # Its log driver may be the cluster's default, which a node cannot tell. Managers have
-        # judged its ulimits without this node's defaults.
+        # Its log driver may be the cluster's default, which a node cannot check. Managers have
+        # checked its ulimits without this node's defaults.
         defaults = replace(defaults, LogConfig=record.host_config.LogConfig, Ulimits=None)
     yield from apply_rules(record.config, CONFIG_RULES)
     yield from list_host_requirements(record.host_config, defaults)

@@ -46,7 +46,7 @@ def check_not_an_id(kind: Resource, name: str) -> None:
 
 
 def is_visible(rights: Rights, verb: Action, kind: ListedKind, name: str, owner: str) -> bool:
-    """Return whether the user may read an object, as its scope's own or as one that it lists."""
+    """Return whether the user may read an object, because a scope owns or lists it."""
     return rights.allows(verb, kind, owner) or any(
         (verb, kind) in permissions.rights
         and name in get_listed_names(rights.scopes.by_name[scope], kind)

@@ -1,8 +1,8 @@
 """The stores of containers, volumes and networks for one request of a restricted user.
 
 Each is a view that shares all state with the node's store. It lists only the objects on which the
-user has the request's right, refuses references to others, and takes no new object for another
-owner. So a route or an operation that forgets a check gets a refusal.
+user has the request's right, refuses references to others, and rejects new objects of other owners.
+So a route or an operation that forgets a check gets a refusal.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from skep.api.access.rights import MissingRight, Rights
 from skep.api.errors import NoSuchContainer, PermissionDenied
 
 _VERBS_ON_LISTED: Final = frozenset({"list", "inspect", "create"})
-"""These also reach the objects that a scope only lists. `create` returns an existing volume."""
+"""These verbs also cover objects that a scope only lists. `create` returns an existing volume."""
 
 
 def restrict_containers(env: ContainersEnv, rights: Rights, verb: Action) -> ContainersEnv:

@@ -1,4 +1,4 @@
-"""Admit the container of a task. Managers have judged all but the node's mounts and images."""
+"""Admit the container of a task. Managers have checked all but its mounts and images."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ class TaskAdmission:
     scopes: ScopeIndex
 
     def select_images(self, stack: str) -> ImagesEnv:
-        """Return the shared images, and those of the stack's scope."""
+        """Return the shared images, and the images of the stack's scope."""
         return restrict_to_task(self.env.images, self.scopes, stack)
 
     def adjust(self, record: ContainerRecord) -> ContainerRecord:

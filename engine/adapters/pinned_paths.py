@@ -50,7 +50,7 @@ class BindMountPinner:
     ) -> Path:
         """Bind-mount a host path read-only, and return the mount point.
 
-        A missing path is returned as it is. So is one that contains the daemon's own mounts: its
+        A missing path is returned as it is. So is a path that contains the daemon's own mounts: its
         copy would keep them busy, and each pin would multiply all earlier ones.
         """
 

@@ -73,7 +73,7 @@ async def create(
 
     `files` maps container paths to host files, which are mounted read-only and hidden from inspect.
     `secret_env` maps the names of secret variables to the host files with their values, and
-    `secret_env_files` those of others to the files of variables that have them.
+    `secret_env_files` maps further variables to the env files that define them.
     An image for another platform causes a warning, unless `platform` requests that platform.
     With `shallow_read_only`, submounts of read-only binds stay writable.
     `is_task` marks a service's container; see `redirect_docker_socket`.

@@ -59,7 +59,7 @@ class ImagesEnv:
 
     @property
     def namespace(self) -> str:
-        """The namespace of what operations store; "" if that is shared."""
+        """The namespace in which operations store images; "" for the shared namespace."""
         return (
             ""
             if self.access is UNRESTRICTED or self.store is self.store.whole

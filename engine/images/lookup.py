@@ -15,7 +15,7 @@ _SHORT_ID_LENGTH = 12
 
 
 def resolve_image_id(catalog: ImageCatalog, ref: str, may_abbreviate: Callable[[str], bool]) -> str:
-    """Return an image's id. `may_abbreviate` tells whether less than a short id finds an image.
+    """Return an image's id. `may_abbreviate` allows a very short id prefix for an image.
 
     Errors:  NoSuchImage, AmbiguousPrefix, InvalidArgument (malformed reference).
     """

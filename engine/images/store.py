@@ -191,8 +191,8 @@ class ImageStore:
     def select_namespaces(self, image_id: str, reference: str) -> frozenset[str]:
         """Return the namespaces whose names and proofs count when the caller uses an image.
 
-        These are the shared one, the caller's own, and that of the `reference` by which the caller
-        asks. Other scopes count only for a private image that has no origin in those.
+        These are the shared namespace, the caller's, and the namespace of `reference`. Other scopes
+        count only for a private image that has no origin in those.
         """
         own = frozenset({"", *self._list_own_namespaces(reference)})
         has_origin = any("@" in name for name in self.list_names(image_id, own))
@@ -267,7 +267,7 @@ class ImageStore:
         """Write an image with its layers and references in one transaction.
 
         `index` replaces any index that the references had. With `owners`, even if empty, a new
-        image is private. Private images, also those of `index`, gain these owners.
+        image is private. Private images, including the images of `index`, gain these owners.
         """
         layers = list(layers)
         if self._has_new_files(image, index):

@@ -1,4 +1,4 @@
-"""Tell the keeper about changes to the host's links, addresses, routes, forwarding and IPsec.
+"""Notify the keeper of changes to the host's links, addresses, routes, forwarding and IPsec.
 
 Source:  linux/rtnetlink.h, linux/netconf.h, linux/xfrm.h.
 """

@@ -52,7 +52,7 @@ class Keeper:
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._changed = {part: asyncio.Event() for part in Part}
-        # A firewall that refuses our accept rules may let the bridges through by its own.
+        # A firewall that refuses our accept rules may allow the bridges by its own rules.
         self._histories = {
             part: RepairHistory(is_error=part is not Part.ACCEPT_RULES) for part in Part
         }
@@ -104,7 +104,7 @@ class Keeper:
             )
             changed.clear()
             restored, failed = await _attempt(part, repair)
-            # A fight is logged until it is recognized, and a failure once.
+            # Log repeated repairs until they count as a conflict, and a failure only once.
             to_log = [name for name in restored if not history.is_contested(name)]
             history.record(restored, failed, self._clock.now_s())
             if to_log:

@@ -19,7 +19,7 @@ from skep.api.errors import SkepError
 
 log = structlog.get_logger(__name__)
 
-# Each port costs a dump of the kernel's flows. With more, one dump deletes those of all ports.
+# Each port costs a dump of the kernel's flows. With more ports, one dump deletes the flows of all.
 _MAX_FLOW_DUMPS = 16
 _ALL_PORTS = 0
 
@@ -53,8 +53,8 @@ async def restore_links(env: NetworksEnv) -> Repairs:
 async def restore_parents(env: NetworksEnv, lost: set[tuple[str, str]]) -> Repairs:
     """Repair the parents that the engine created for macvlan and ipvlan networks.
 
-    The containers' interfaces are deleted with their parent. `lost` holds the container's and the
-    network's id of those that are not back yet, from one call to the next.
+    The containers' interfaces are deleted with their parent. `lost` keeps the container and network
+    ids of the interfaces that are still missing, between calls.
     """
     restored, failed = [], {}
     async with env.store.change_lock:

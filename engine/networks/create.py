@@ -151,7 +151,7 @@ async def _install_remote(env: NetworksEnv, record: NetworkRecord) -> None:
 
 
 def _select_subnets(env: NetworksEnv, pools: list[PoolRecord]) -> list[SubnetRecord]:
-    """Return the pools' subnets, except those of all addresses. Errors: PoolOverlaps."""
+    """Return the pools' subnets, except those that cover all addresses. Errors: PoolOverlaps."""
     subnets = [pool.subnet for pool in pools if not pool.subnet.subnet.endswith("/0")]
     if any(overlaps(subnet.subnet, env.store.list_used_subnets()) for subnet in subnets):
         raise PoolOverlaps

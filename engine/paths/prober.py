@@ -32,7 +32,7 @@ _REFRESH_TICKS = 20
 _RETRY_S = 2.0
 _MACHINES_PER_CHECK = 16
 _MACHINE_CHECK_S = 2.0
-# Established connections outlast a shorter cut.
+# Established connections survive a shorter outage.
 _GIVE_UP_TICKS = 300
 _GIVE_UP_INTERVAL_S = 5.0
 _PROBE_NOW_TIMEOUT_S = 8.0
@@ -53,7 +53,7 @@ async def run_prober(env: OverlayEnv, clock: Clock) -> None:
 
 
 class Prober:
-    """Runs the probes, and applies their results in tasks of their own, which delay no probe."""
+    """Runs the probes, and applies their results in separate tasks, so that no probe is delayed."""
 
     def __init__(
         self,
@@ -173,7 +173,7 @@ class Prober:
                 self._must_apply.set()
 
     async def _check_machines(self) -> None:
-        """Tell silent machines from blocked tunnels, a few at a time."""
+        """Distinguish silent machines from blocked tunnels, a few at a time."""
         while True:
             await self._has_failures.wait_for(lambda: bool(self._withdrawn))
             failed = {path.key: path for path in self._monitor.list_failed()}

@@ -1,4 +1,4 @@
-"""Access a plugin's file system, which can block a thread for ever."""
+"""Access a plugin's file system, which can block a thread forever."""
 
 from __future__ import annotations
 

@@ -26,7 +26,7 @@ _decode_config = build_json_decoder(PluginConfig)
 
 @dataclass(frozen=True, slots=True)
 class ResolvedPlugin:
-    """A plugin in a registry. `digest` is that of the reference, so possibly of an index."""
+    """A plugin in a registry. `digest` is the reference's digest, so it may identify an index."""
 
     reference: Reference
     digest: str

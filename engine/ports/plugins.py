@@ -46,7 +46,7 @@ class Plugin(Protocol):
 
     @property
     def name(self) -> str:
-        """The name to store; that of a managed plugin has a tag."""
+        """The name to store. A managed plugin's name has a tag."""
 
     @property
     def socket_path(self) -> str:

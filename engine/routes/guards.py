@@ -1,4 +1,4 @@
-"""Give routes the checks of a restricted user's request, beyond those of its stores."""
+"""Provide routes with the checks of a restricted user's request that stores do not make."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""The standby, which resolves names and watches the gateway while the daemon is away."""
+"""The standby, which resolves names and watches the gateway while the daemon is down."""

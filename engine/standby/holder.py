@@ -62,7 +62,7 @@ class _Server:
             os.close(stdin)
 
     def check(self, now_s: float) -> None:
-        """Keep the end of the process's error output; after its exits, start it ever later."""
+        """Keep the tail of the process's stderr, and back off its restart after each exit."""
         if self.is_running:
             start = max(os.fstat(self._stderr).st_size - _ERROR_BYTES, 0)
             self.error = os.fsdecode(os.pread(self._stderr, _ERROR_BYTES, start)) or self.error
@@ -74,7 +74,7 @@ class _Server:
                 self._restart_delay_s = min(2 * self._restart_delay_s or 1, _MAX_RESTART_DELAY_S)
 
     def dismiss(self) -> None:
-        """Stop for a daemon that answers, and forget earlier exits."""
+        """Stop the server because a daemon answers, and reset the back-off."""
         self.stop()
         self._restart_delay_s = self._restart_s = 0.0
 
@@ -111,7 +111,7 @@ class _Holder:
                 self._wait(self._away_from_s)
 
     def _watch(self, now_s: float) -> None:
-        """Ask for a sign of life once there is a query. Without a gateway, an idle node sleeps."""
+        """Ping the daemon when a query arrives. Without a gateway, an idle node sleeps."""
         if now_s < self._pong_s + _PING_INTERVAL_S:
             self._wait(self._pong_s + _PING_INTERVAL_S)
             return

@@ -1,4 +1,4 @@
-"""The daemon's connection to the holder, and the holder's start."""
+"""Start the holder (see `holder.py`), and connect the daemon to it."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class Inheritance:
     """The state that the holder has kept from an earlier daemon.
 
     inodes:   of all namespaces that it holds, by path.
-    sockets:  the resolvers' sockets in those that no other namespace has replaced.
+    sockets:  the resolvers' sockets in the namespaces that have not been replaced.
     """
 
     inodes: dict[str, str] = field(default_factory=dict)

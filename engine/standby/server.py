@@ -1,4 +1,4 @@
-"""The server: the process that does the daemon's part in the containers' traffic while it is away.
+"""The standby server, which serves DNS and watches the gateway while the daemon is down.
 
 It answers DNS queries from the daemon's last snapshot, forwards the others, and aborts the
 gateway's connections to silent nodes.

@@ -1,4 +1,4 @@
-"""The entry point of the server, which finds the libraries before it imports them."""
+"""The standby server's entry point, which sets `sys.path` before it imports libraries."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The state with which the server stands in for the daemon, as MessagePack in a file in memory."""
+"""The DNS state that the standby server serves, as MessagePack in an in-memory file."""
 
 from __future__ import annotations
 

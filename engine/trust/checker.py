@@ -38,7 +38,7 @@ _Key = tuple[str, ImageNames, TrustMode, tuple[str, ...]]
 class ImageChecker:
     """Verifies images. Concurrent checks of one image share their requests.
 
-    It holds no image store: each call brings the images of its user or task.
+    It holds no image store: each call passes the images of its user or task.
     """
 
     def __init__(self, settings: LiveSettings, clock: Clock, registry: Registry) -> None:

@@ -18,7 +18,7 @@ class VolumeRecord(Struct, frozen=True, kw_only=True):
 
     Only for the volumes of plugins:
     mounts:        the path of each container's mount; "" until the plugin has answered.
-    is_tentative:  the record only repeats what the plugin says, and ends with its volume. The
+    is_tentative:  the record only mirrors the plugin's list, and is deleted with its volume. The
                    volume was discovered and never mounted, or is being created or removed.
     """
 

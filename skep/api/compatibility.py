@@ -60,7 +60,7 @@ class BehaviorChange(Struct, frozen=True):
 
 
 def get_level_of_release(version: str) -> CompatibilityLevel:
-    """Return the level that a release without levels of its own behaves as."""
+    """Return the level that matches a release from before compatibility levels."""
     return CompatibilityLevel.V0_2 if version in ("0.1.0", "0.2.0") else CompatibilityLevel.V0_3
 
 

@@ -101,7 +101,7 @@ def decode_if_canonical(raw: bytes) -> dict[str, Any] | None:
     try:
         value = msgspec.json.decode(raw)
     except (msgspec.MsgspecError, ValueError):
-        return None  # the scanner words the error
+        return None  # the scanner reports the error
     is_canonical = isinstance(value, dict) and msgspec.json.encode(value) == raw.rstrip(b"\n")
     return value if is_canonical else None
 

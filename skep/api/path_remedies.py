@@ -1,4 +1,4 @@
-"""The words for a broken path between nodes, which `skep status` and `skep doctor` share."""
+"""Messages about a broken path between nodes, shared by `skep status` and `skep doctor`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Choose subnets that hide no real network. A container cannot reach past a subnet of its own."""
+"""Choose subnets that overlap no real network, which containers could then not reach."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ def find_subnet_avoiding(
 ) -> str:
     """Return a free subnet, as `find_free_subnet` does, and outside `avoided` if that is possible.
 
-    If no subnet is left, the widest networks are given up first: a route to all of 10.0.0.0/8 says
-    least about where the machines are.
+    If no subnet is left, the widest networks are overlapped first: most of a route like 10.0.0.0/8
+    is usually unused.
     Errors:  PoolsExhausted, only if `used_subnets` fill the pools.
     """
     for min_length in sorted(set(map(get_prefix_length, avoided))):
@@ -37,7 +37,7 @@ def get_prefix_length(subnet: str) -> int:
 
 
 def is_default_route(destination: str) -> bool:
-    """Return whether a route is so wide that it only stands for a default route."""
+    """Return whether a route is so wide that it acts as a default route."""
     return get_prefix_length(destination) < _MIN_ROUTE_PREFIX_LENGTH
 
 

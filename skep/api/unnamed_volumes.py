@@ -1,6 +1,6 @@
-"""Names for the unnamed volumes of a slot, by which they carry over from task to task.
+"""Name the anonymous volumes of a slot, so that they carry over from task to task.
 
-Managers name those of the spec, so that older nodes keep them too. Nodes name those of the image.
+Managers name the spec's volumes, so that older nodes keep them too. Nodes name the image's.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ def build_image_mounts(
 ) -> list[Mount]:
     """Return a named mount for each volume of an image that no other mount replaces.
 
-    A path that needs an entitlement stays anonymous, so that the node's admission judges it.
+    A path that needs an entitlement stays anonymous, so that the node's admission checks it.
     """
     taken = _SCRATCH_DIRECTORIES | {clean_target(mount.Target) for mount in mounts}
     targets = sorted({*map(clean_target, image_volumes)} - taken)

@@ -1,4 +1,4 @@
-"""Help for commands and groups, and advice on words that name no command."""
+"""Help for commands and groups, and suggestions for unknown commands."""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ _TIMEOUT_S = 5.0
 
 
 def prefer_local_node(args: argparse.Namespace, socket: str = DEFAULT_SOCKET) -> None:
-    """Set `args.host` to this machine's daemon, if its level says so."""
+    """Set `args.host` to this machine's daemon, if its compatibility level requires that."""
     if not DOCKER_CONTEXT.is_withheld_at(_find_local_level(socket)):
         return
     args.host = f"unix://{socket}"

@@ -17,7 +17,8 @@ from skep.client.connection.resolve import uses_current_context
 from skep.client.exit_codes import ExitCode
 from skep.client.output.terminal import print_error
 
-# Entry points for programs: shells, and docker's search for plugins. Each gets the other words.
+# Entry points for programs: shells, and docker's search for plugins. Each gets the remaining
+# arguments.
 _PROGRAM_REQUESTS = {
     "__complete": ("skep.client.completion", "print_candidates"),
     "docker-cli-plugin-metadata": ("skep.client.commands.version", "print_plugin_metadata"),

@@ -45,7 +45,7 @@ def is_transient(error: SkepError) -> bool:
 
 
 def wait(args: argparse.Namespace, poll: Poll, *, on_timeout: str) -> ExitCode:
-    """Call `poll` until it has a result. `on_timeout` says what goes on without the command."""
+    """Call `poll` until it has a result. `on_timeout` names the work that continues."""
     progress = Progress(args)
     try:
         return _poll_until_done(poll, progress, args.timeout, on_timeout)

@@ -1,4 +1,4 @@
-"""Helpers for streams: write safely, read up to a limit, and time out when a transfer stalls."""
+"""Write to a stream safely, read it up to a limit, and time out when a transfer stalls."""
 
 from __future__ import annotations
 

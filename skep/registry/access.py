@@ -1,4 +1,4 @@
-"""Keep scopes from sending a node's registry client to the node's local addresses.
+"""Prevent restricted users from directing the registry client to the node's local addresses.
 
 Other programs listen there too, and trust their clients because they are local.
 """

@@ -198,7 +198,9 @@ class RegistryRequests:
         Some registries send errors without the specification's JSON. Such an error is the
         registry's own if `/v2/` shows that the registry is there.
         """
-        if response.status >= HTTPStatus.INTERNAL_SERVER_ERROR:  # an outage, whoever sent it
+        if (
+            response.status >= HTTPStatus.INTERNAL_SERVER_ERROR
+        ):  # an outage, regardless of the sender
             return
         received = OutboundResponse(response.status, response.headers, body)
         is_own = response.status not in _FOUND and (

@@ -14,7 +14,7 @@ from yarl import URL
 
 from skep.api.errors import InvalidArgument, NotFound, SkepError, Unavailable
 from skep.api.exact_url import exact_url
-from skep.api.outbound.core.senders import OutboundResponse, describe_foreign, is_signed_by_proxy
+from skep.api.outbound.core.senders import OutboundResponse, describe_foreign, is_from_proxy
 from skep.api.outbound.route import get_proxies
 from skep.api.outbound.session import OutboundSession, ProxyUse
 from skep.api.outbound.tls import create_client_context
@@ -83,14 +83,14 @@ class UrlClient:
 def check_status(url: str, response: aiohttp.ClientResponse) -> None:
     """Raise an error for any status but 200. Errors: NotFound, InvalidArgument, Unavailable."""
     status, head = response.status, OutboundResponse(response.status, response.headers)
-    if is_signed_by_proxy(head):
+    if is_from_proxy(head):
         raise Unavailable(f"failed to download {redact_credentials(url)}: {describe_foreign(head)}")
     if status == HTTPStatus.OK:
         return
     reason = HTTPStatus(status).phrase if status in set(HTTPStatus) else ""
     detail = f"invalid response status {status} {reason}".rstrip()
     if response.url.scheme == "http" and get_proxies().applies_to(str(response.url)):
-        detail += ", from the server or from the proxy"  # a download has no format that would tell
+        detail += ", from the server or from the proxy"  # a download has no fixed format
     message = f"failed to download {redact_credentials(url)}: {detail}"
     if status in {HTTPStatus.NOT_FOUND, HTTPStatus.GONE}:
         raise NotFound(message)

@@ -196,7 +196,7 @@ class Connection(ABC, Generic[CallT]):
         self.on_received()
 
     def _is_drained(self) -> bool:
-        """Return whether no input waits. That is much cheaper to ask than to learn by a read."""
+        """Return whether no input waits. Checking this is much cheaper than a read."""
         return self.is_closed or not has_unread_input(self.socket)
 
     def on_violation(self, error: Http2Error) -> None:

@@ -5,6 +5,6 @@
 
 Invariants:
 - A token is stored before it is used, so no crash loses track of a lease.
-- A lease is revoked only after its task has ended, or was told of a successor.
+- A lease is revoked only after its task has ended, or was notified of a new lease.
 - Renewals and revocations need Vault, but no manager.
 """

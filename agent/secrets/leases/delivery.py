@@ -65,7 +65,7 @@ async def replace_before_start(leases: TaskLeases, write_files: WriteFiles) -> N
 async def follow(leases: TaskLeases, task: AssignedTask, switch_files: WriteFiles | None) -> None:
     """Keep a running task supplied with valid credentials, until cancelled.
 
-    switch_files:  returns once the task is told; None if the task does not reload its secrets.
+    switch_files:  returns once the task is notified; None if the task does not reload its secrets.
     """
     variable_ids = list_variable_ids(task.Spec, task.ServiceLabels)
 
@@ -120,13 +120,13 @@ async def _fetch_changes(leases: TaskLeases, lease: Lease) -> bool:
 
 
 async def _take_successor(leases: TaskLeases, lease: Lease) -> None:
-    # Between two attempts, a reload may bring a version with another path.
+    # Between two attempts, a reload may deliver a version with another path.
     if _needs_successor(leases, lease):
         await leases.take(lease.request)
 
 
 async def _request_replacement(leases: TaskLeases, is_fixed: Callable[[Lease], bool]) -> None:
-    """Ask for a new task while a lease is due. A renewal that succeeds after all ends that."""
+    """Ask for a new task while a lease is due. A late successful renewal withdraws the request."""
 
     async def ask_if_changed(lease: Lease) -> None:
         if lease.may_repeat and lease.phase is Phase.ACTIVE:
@@ -169,7 +169,7 @@ async def _ask_while_login_works(leases: TaskLeases, request: LeaseRequest) -> N
 
 
 async def _wait_until_due(leases: TaskLeases, is_selected: Callable[[Lease], bool]) -> list[Lease]:
-    """Wait until some of the selected leases must leave the task; return them."""
+    """Wait until some of the selected leases must be replaced; return them."""
     while not (due := _list_due(leases, is_selected)):
         await leases.wait_for_change(map(_get_due_s, filter(is_selected, leases.in_use)))
     return due

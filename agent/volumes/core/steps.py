@@ -27,7 +27,7 @@ class VolumeStep(Enum):
 
 
 class VolumeMountState(Struct, frozen=True, kw_only=True):
-    """A node's knowledge of a publication.
+    """A node's state of a publication.
 
     ready_task_ids: the tasks for which the plugin has confirmed the mount. Each new task needs its
                     own confirmation, because a plugin's restart can end its mounts.
@@ -53,9 +53,9 @@ def may_start(volume: AssignedVolume, state: VolumeMountState, task_id: str) -> 
 def build_report(
     volume: AssignedVolume, state: VolumeMountState, may_run: Callable[[str], bool]
 ) -> VolumeReport | None:
-    """Return the facts that the managers lack, if any.
+    """Return the state that the managers do not have yet, if any.
 
-    may_run: whether a task's container runs or is about to, whatever the managers believe.
+    may_run: whether a task's container runs or is about to, regardless of the managers' state.
     """
     released_ids = [task_id for task_id in volume.EndedTaskIDs if not may_run(task_id)]
     error = state.error

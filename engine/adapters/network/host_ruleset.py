@@ -23,7 +23,7 @@ _COUNTERS = re.compile(r"packets \d+ bytes \d+|expires \S+")
 
 
 class HostRuleset:
-    """Applies scripts and records them, so that a new table needs no code of its own to be kept.
+    """Applies scripts and records them, so that any table can be restored without special code.
 
     One thread makes all changes: libnftables' context is not thread-safe, and order matters. The
     methods that are not `async` block, and must run in that thread, through `call`.
@@ -113,14 +113,14 @@ class HostRuleset:
         )
 
     def _restore_changed(self) -> bool:
-        """Restore the changed tables, and those that failed before; return whether any was."""
+        """Restore the tables that changed or failed before; return whether any was restored."""
         if self._watch is None:
             return False
         changed, has_overflowed = self._watch.take_changes()
         changed |= self._failures.keys()
         self._failures = {}
         candidates = set(self._journal.tables) if has_overflowed else changed
-        # These may be intact: only their content tells whether they were restored.
+        # These tables may be intact: compare their content to see whether they were restored.
         before = {
             name: self._read_content(name)
             for name in candidates
@@ -154,7 +154,7 @@ class HostRuleset:
                 self._journal.adopt(name, listing)
 
     def _read_content(self, name: TableName) -> list[str]:
-        """Return a table's words without counters; sorted, since sets have no fixed order."""
+        """Return a table's tokens without counters; sorted, since sets have no fixed order."""
         return sorted(_COUNTERS.sub("", self._list_table(name)).replace(",", " ").split())
 
     def _list_table(self, name: TableName) -> str:

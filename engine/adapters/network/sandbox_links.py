@@ -26,7 +26,7 @@ async def connect_loopback(namespace_path: str, port: int) -> socket.socket:
     try:
         return await _connect(namespace_path, socket.AF_INET, ("127.0.0.1", port))
     except ConnectionRefusedError:
-        with suppress(OSError):  # the namespace may have no IPv6, so the first error says more
+        with suppress(OSError):  # the namespace may have no IPv6, so the first error is more useful
             return await _connect(namespace_path, socket.AF_INET6, ("::1", port))
         raise
 

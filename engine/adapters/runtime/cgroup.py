@@ -82,7 +82,7 @@ def list_hierarchies(mount: Path = MOUNT) -> Iterator[Path]:
 
 def memory_cgroup(pid: int) -> str:
     """Return the directory of the cgroup that accounts a process's memory, "" if there is none."""
-    if not linux.HAS_CGROUPS:  # the cgroup is that of the user's whole session
+    if not linux.HAS_CGROUPS:  # the cgroup covers the user's whole session
         return ""
     try:
         lines = Path(f"/proc/{pid}/cgroup").read_text().splitlines()
@@ -124,8 +124,8 @@ def was_killed_in_scope(
 ) -> bool:
     """Return whether one of the slice's OOM kills since a container's start hit the container.
 
-    systemd removes an empty scope with its counter at once. The slice's counter still tells the
-    number of kills, and the kernel's log tells their victims.
+    systemd removes an empty scope with its counter at once. The slice's counter still has the
+    number of kills, and the kernel's log names the victims.
     """
     scope, new_kills = _SCOPE.match(cgroup), count_slice_kills(cgroup) - kills_at_start
     if scope is None or new_kills <= 0:

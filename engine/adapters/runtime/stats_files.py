@@ -93,7 +93,7 @@ def parse_counter_paths(proc_cgroup_text: str, container_id: str) -> dict[str, P
 
     If the process moved to a child of the container's cgroup, the container's cgroup is used.
     """
-    if not linux.HAS_CGROUPS:  # the cgroup is that of the user's whole session
+    if not linux.HAS_CGROUPS:  # the cgroup covers the user's whole session
         return {}
     cgroups: dict[str, str] = {}
     for line in proc_cgroup_text.splitlines():

@@ -1,4 +1,4 @@
-"""The classes of visibility of the fields in BuildKit's responses, as in `response_fields.py`.
+"""The visibility classes of the fields in BuildKit's responses, as in `response_fields.py`.
 
 A build's log shows its arguments, its steps and its errors, so they all need the right `logs`.
 A field without a class is left out, and a test fails for it.

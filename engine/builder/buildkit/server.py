@@ -144,7 +144,7 @@ def _ensure_builds(env: BuildEnv, state: _UserState) -> BuildRegistry:
 
 
 def _restrict_responses(call: Call, request: AccessRequest | None) -> None:
-    """Hide fields from a restricted reader. Other calls return what their own right allows."""
+    """Hide fields from a restricted reader. Other calls return the data that their right allows."""
     if request is None or (rights := request.rights) is UNRESTRICTED:
         return
     if request.operation.action in ("list", "inspect", "watch", "delete"):

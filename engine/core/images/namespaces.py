@@ -1,4 +1,4 @@
-"""Image namespaces, which keep the names of one scope apart from those of all others.
+"""Image namespaces, which isolate each scope's image names from other scopes.
 
 A name in a namespace is stored as an ordinary reference in a registry that cannot exist:
 

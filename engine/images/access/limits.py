@@ -59,7 +59,7 @@ class ImageAccess:
         )
 
     def choose_namespace(self, reference: Reference) -> str:
-        """Return the namespace of a new name: that of its repository's scope, if there is one."""
+        """Return the namespace of a new name: its repository's scope, if there is one."""
         scope = self._find_scope(reference)
         return self.home if scope is None else get_namespace([scope.Name])
 

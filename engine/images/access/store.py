@@ -26,9 +26,9 @@ class _Projection:
 class ScopedImageStore(ImageStore):
     """Shows the shared images, with the namespaces of an `ImageAccess` laid over their names.
 
-    Writes change only those namespaces. Layers, blobs and holds are those of the whole store.
-    `is_used` tells whether a container of others uses an image. Without `shows_shared`, the view
-    has only the images and names that the user may remove.
+    Writes change only those namespaces. Layers, blobs and holds are shared with the whole store.
+    `is_used` returns whether another user's container uses an image. Without `shows_shared`, the
+    view has only the images and names that the user may remove.
     """
 
     def __init__(
@@ -57,7 +57,7 @@ class ScopedImageStore(ImageStore):
         return self._get_projection().catalog
 
     def list_reusable(self, repository: str) -> list[ImageRecord]:
-        """Return the visible images, and those that others pulled from a repository or pushed."""
+        """Return the visible images, and other users' images that were pulled or pushed."""
         store = self._store
         image_ids = set(self.catalog.images)
         for name, image_id in store.by_reference().items():
@@ -92,7 +92,7 @@ class ScopedImageStore(ImageStore):
         index: IndexRecord | None = None,
         owners: Collection[str] | None = None,
     ) -> None:
-        """Write an image and its names into the user's namespaces, whatever `owners` says."""
+        """Write an image and its names into the user's namespaces, ignoring `owners`."""
         home = self._access.home
         # A pull or a push used the user's own credentials, so no particular scope gets its names.
         is_transfer = any("@" in name for name in references)
@@ -131,7 +131,7 @@ class ScopedImageStore(ImageStore):
         )
 
     async def drop(self, image_id: str, chain_ids: Sequence[str]) -> None:
-        """Remove an image from the user's namespaces, and delete it if nobody else has it."""
+        """Remove an image from the user's namespaces, and delete it if it has no other owner."""
         store = self._store
         owners, names = store.owners.get(image_id), store.references(image_id)
         own_namespaces = [*filter(self._access.can_see, owners)]

@@ -47,7 +47,7 @@ def restrict_to_scopes(
     shows_shared: bool = True,
 ) -> ImagesEnv:
     """Return the environment for a user's operation in some scopes."""
-    # The home must not depend on the verb, or a user could not list what the user has pulled.
+    # The home must not depend on the verb, or users could not list the images that they pulled.
     created_in = list_scopes(rights, "create", "image")
     has_home = scope_names is UNRESTRICTED or (
         created_in is not UNRESTRICTED and created_in <= scope_names
@@ -71,7 +71,7 @@ def restrict_to_container(env: ImagesEnv, rights: Rights, stack: str) -> ImagesE
 
 
 def restrict_to_task(env: ImagesEnv, scopes: ScopeIndex, stack: str) -> ImagesEnv:
-    """Return the images of a stack's tasks; outside scopes, those of the whole cluster's users."""
+    """Return the images of a stack's tasks; outside scopes, the images of cluster-wide users."""
     scope = scopes.by_stack.get(stack)
     scope_names = frozenset([scope.Name] if scope else [])
     home = get_home(scope_names or UNRESTRICTED)

@@ -11,7 +11,7 @@ from skep.process.backoff import Backoff
 STREAK_GAP_S: Final = 5.0
 """Repairs of one object that follow one another within this time form a streak."""
 CONTESTED_STREAK: Final = 10
-"""After so many repairs in a streak, another program is taken to undo each of them."""
+"""After so many repairs in a streak, another program is assumed to undo each of them."""
 
 # The pause after a streak of this length; the longest first.
 _PAUSES_S: Final = ((4 * CONTESTED_STREAK, 3.0), (CONTESTED_STREAK, 0.5))

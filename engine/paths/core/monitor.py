@@ -24,7 +24,7 @@ _SIZE_CHECKS_PER_ROUND: Final = 8
 _UNUSED_ROUND_TICKS: Final = 12
 _BUSY_TICKS: Final = 600
 _TOKEN_LIFETIME_TICKS: Final = 50
-# A short failure is no finding. A new peer gets longer: it may have yet to learn of this node.
+# A short failure is not reported. A new peer gets more time: it may not know this node yet.
 _REPORT_AFTER_TICKS, _REPORT_NEW_AFTER_TICKS = 20, 50
 
 
@@ -102,7 +102,7 @@ class PathMonitor:
         return path.withdrawn_at is not None and self.tick - path.withdrawn_at >= delay
 
     def set_paths(self, specs: Mapping[PathKey, PathSpec]) -> None:
-        """Replace the paths. Those that remain keep their state and their turn."""
+        """Replace the paths. Existing paths keep their state and their place in the queue."""
         for key in self._paths.keys() - specs.keys():
             self._forget(self._paths.pop(key))
         for key, spec in specs.items():
@@ -131,7 +131,7 @@ class PathMonitor:
     ) -> list[tuple[int, Probe]]:
         """Let ticks pass, and return the probes to send, each with its token.
 
-        tokens:  those of all answers that have arrived.
+        tokens:  the tokens of all answers that have arrived.
         heard:   paths over which clients have been answered since the last call.
         """
         self.tick += ticks

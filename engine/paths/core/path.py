@@ -33,15 +33,15 @@ _MIN_HOLD_TICKS, _MAX_HOLD_TICKS, _STABLE_TICKS = 10, 160, 300
 _SIZE_CHECK_TICKS: Final = 50
 
 _LOSS_SAMPLES: Final = 32
-# A quarter of the round trips delays many connections by seconds. The gap keeps a finding steady.
+# A quarter of the round trips delays many connections by seconds. The gap prevents flapping.
 _HIGH_LOSS_COUNT, _NORMAL_LOSS_COUNT = 8, 3
 
 
 class LossMeter:
     """The results of the latest probes.
 
-    A probe counts as lost once an equal, later one is answered. So neither a late answer counts,
-    nor a responder that has ended or ignores pings.
+    A probe counts as lost once an equal, later one is answered. So a late answer is not a loss, and
+    neither is a responder that has exited or ignores pings.
     """
 
     def __init__(self) -> None:
@@ -117,7 +117,7 @@ class Path:
         return not self.is_failed and not (self._size_due and self.sizes.is_idle)
 
     def set_spec(self, spec: PathSpec) -> None:
-        """Take new routes. Probes to a responder that has since left count for nothing."""
+        """Take new routes. Probes to a responder that has since left are ignored."""
         old, self.spec = self.spec, spec
         if self.is_about_to_fail and not {*old.routes} <= {*spec.routes}:
             del self._unanswered[:-1]
@@ -167,7 +167,7 @@ class Path:
                 self._size_due = tick + _SIZE_CHECK_TICKS
             return
         self.loss.on_answer(probe, sent)
-        if sent > self._answered_at:  # a round's first answer is that of its best route
+        if sent > self._answered_at:  # a round's first answer comes over its best route
             self._usual, self._answered_at = probe, sent
             sample = min(tick - sent, _MAX_ROUND_TRIP_TICKS)
             self._round_trip = max(sample, self._round_trip * _ROUND_TRIP_DECAY)

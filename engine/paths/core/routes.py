@@ -3,8 +3,8 @@
 A *path* leads to another node, through plain or through encrypted tunnels. A *route* is one way to
 probe it: from the address of a local member to a *responder*, a member on the peer. A tunnel only
 carries frames between members that both nodes know. All nodes on a network know its tasks. A node
-knows the ingress sandboxes and gateways of others once it has a task there, and those of its
-*probe partners* always.
+knows other nodes' ingress sandboxes and gateways once it has a task there. It always knows the
+sandboxes and gateways of its *probe partners*.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from skep.api.addresses import get_ip_version
 from skep.api.types.gateway import gateway_id
 from skep.api.types.overlay import Member, probe_partner_id
 
-# The oldest tasks: a peer whose daemon is away has not learned of newer ones.
+# The oldest tasks: a peer whose daemon is down does not know newer tasks.
 _MAX_SOURCE_TASKS: Final = 2
 
 

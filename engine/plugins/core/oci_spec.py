@@ -1,4 +1,4 @@
-"""Build a plugin's OCI runtime spec: that of a container, plus the plugin's privileges."""
+"""Build a plugin's OCI runtime spec: a container's spec, plus the plugin's privileges."""
 
 from __future__ import annotations
 

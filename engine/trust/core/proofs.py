@@ -18,7 +18,7 @@ class StoredProof(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     proof:  the `Proof` as JSON. It is decoded only if the policy has changed.
     signer, fingerprint, expires_ns:  the signer that it was last verified for, and until when.
-    namespace:  that of the scope whose request found it; "" if it counts for everyone.
+    namespace:  the namespace of the scope whose request found it; "" if it counts for everyone.
     """
 
     digest: str

@@ -64,7 +64,7 @@ class RoleCheck:
             return False
         if rights.is_admin or request.rights is UNRESTRICTED:
             return rights.is_admin
-        # A write is yet to be judged by the limits of the scopes with which it began.
+        # A write will still be checked against the scopes' limits from the start of the request.
         scopes, earlier = rights.scopes, request.rights.scopes
         is_stream = request.operation.transfer is not Transfer.BUFFERED
         if not is_stream and scopes is not earlier and scopes.by_name != earlier.by_name:
@@ -96,7 +96,7 @@ class RoleCheck:
             case Reach.PUBLIC | Reach.SELF:
                 pass
             case Reach.ADMIN if operation.name == "PluginInspect":
-                # `docker inspect NAME` goes on to secrets and configs only after these words.
+                # `docker inspect NAME` continues with secrets and configs only after this message.
                 purpose = f"'{verb} {kind}' (not supported for other users)"
                 raise AdminRequired(rights.user, purpose)
             case Reach.ADMIN:

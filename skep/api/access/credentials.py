@@ -9,7 +9,7 @@ from typing import Final
 TOKEN_PREFIX: Final = "skep_"  # noqa: S105 - not a password
 ONE_TIME_TOKEN_PREFIX: Final = f"{TOKEN_PREFIX}once_"
 AUTHORITY_NAME: Final = "Skep users"
-"""The common name of the users' CA. A certificate with this issuer is always a login's."""
+"""The common name of the users' CA. Only logins get certificates from this issuer."""
 _TOKEN: Final = re.compile(rf"({ONE_TIME_TOKEN_PREFIX}|{TOKEN_PREFIX})[0-9a-f]{{64}}")
 
 
@@ -24,7 +24,7 @@ def compute_credential_id(content: bytes) -> str:
 
 
 def is_authority_name(common_name: str) -> bool:
-    """Return whether a name is that of the users' CA, ignoring case and spacing as X.509 does."""
+    """Return whether this is the users' CA's name, ignoring case and spacing as X.509 does."""
     return common_name.lower().split() == AUTHORITY_NAME.lower().split()
 
 

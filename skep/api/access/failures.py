@@ -1,7 +1,7 @@
 """Limit the rate of failed logins, by the client's address.
 
-An address with recent failures must wait for a turn before each attempt is judged, and only a
-failure uses its turn up. Guessing is thus slow, while a valid credential from the same address is
+An address with recent failures must wait for a turn before each attempt is checked, and only a
+failure consumes the turn. Guessing is thus slow, while a valid credential from the same address is
 delayed rather than locked out.
 """
 
@@ -42,7 +42,7 @@ class FailureLimiter:
         return len(self._buckets)
 
     def reserve_turn(self, address: str, now_s: float) -> float:
-        """Return the seconds until an attempt may be judged. Errors: TooManyFailures."""
+        """Return the seconds until an attempt may be checked. Errors: TooManyFailures."""
         bucket = self._buckets.get(to_client_network(address))
         if bucket is None or bucket.empty_at_s <= now_s:
             return 0

@@ -1,4 +1,4 @@
-"""Work out, once for each type, which of its fields a reader's response must change."""
+"""Compute, once for each type, which of its fields must be redacted for a reader."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from skep.api.access.visibility import ADMIN, FieldClass, ObjectKind, Visibility
 log = structlog.get_logger(__name__)
 
 Clearance = frozenset[Visibility]
-"""The classes of fields that a reader sees whole."""
+"""The classes of fields that a reader sees unredacted."""
 Plan = tuple[tuple[str, Callable[[Any, Any], Any] | None], ...]
 """Fields with their masks; None for a field that is shown, but may contain others that are not."""
 
@@ -34,7 +34,7 @@ def find_field_class(struct_type: type, name: str) -> FieldClass | None:
 
 @cache
 def find_object_kind(struct_type: type) -> ObjectKind | None:
-    """Return the kind of a type whose objects have owners of their own."""
+    """Return the object kind of a type whose instances each have an owner."""
     return OBJECT_KINDS.get(f"{struct_type.__module__}.{struct_type.__name__}")
 
 

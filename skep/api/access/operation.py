@@ -100,9 +100,9 @@ class Reach(Enum):
     SHARED = auto()
     """In any scope, since the response holds nothing that a stack owns."""
     SELF = auto()
-    """Nowhere: any known user may ask."""
+    """No right is needed: any known user may call it."""
     PUBLIC = auto()
-    """Nowhere, and the client need not log in."""
+    """No right is needed, and the client need not log in."""
 
 
 _BEHIND_DAEMON = Server.MANAGER | Server.MANAGER_LOCAL | Server.LEADER | Server.LEADER_IF_REACHABLE

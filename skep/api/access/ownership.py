@@ -27,7 +27,7 @@ def choose_owner(rights: Rights, kind: Resource, name: str, labelled_stack: str)
 
 
 def check_name(rights: Rights, kind: Resource, name: str, stack: str) -> None:
-    """Refuse a name that another scope than the stack's has reserved. Errors: PermissionDenied."""
+    """Refuse a name that another scope has reserved. Errors: PermissionDenied."""
     reserving_stack = rights.scopes.find_reserving_stack(name)
     if reserving_stack and rights.get_scope(reserving_stack) is not rights.get_scope(stack):
         raise PermissionDenied(

@@ -19,7 +19,7 @@ _UNPRINTABLE = re.compile(r"[^ -~]")
 
 
 class PrincipalKind(StrEnum):
-    """The evidence for a principal's name."""
+    """How a principal was authenticated."""
 
     UNIX_USER = "unix-user"  # the kernel reported the peer of a Unix socket
     CERTIFICATE = "certificate"  # the client presented a verified certificate
@@ -29,7 +29,7 @@ class PrincipalKind(StrEnum):
     ANONYMOUS = "anonymous"  # a TCP client without a certificate, at a port that requires none
     UNAUTHENTICATED = "unauthenticated"  # such a client, admitted only so that it can log in
     SYSTEM = "system"  # Skep's own request, such as a daemon's call to its manager
-    UNVERIFIED = "unverified"  # a node of another release reported a name, but no known evidence
+    UNVERIFIED = "unverified"  # a node of another release reported a name, with an unknown kind
 
 
 class Principal(Struct, frozen=True, omit_defaults=True):

@@ -1,4 +1,4 @@
-"""The substitutes for values that a reader may not see. `visibility.py` gives them to fields."""
+"""Redact values that a reader may not see. `visibility.py` assigns these functions to fields."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ def hide_changed_value(value: str, change: FieldChange) -> str:
 
 
 def hide_volume_options(options: Mapping[str, str], driver: str) -> dict[str, str]:
-    """Hide a volume's credentials. Only a plugin knows which of its options hold any."""
+    """Hide a volume's credentials. Only a plugin knows which of its options are secret."""
     if driver in _LOCAL_VOLUME_DRIVERS:
         return hide_credentials(options)
     return dict.fromkeys(options, HIDDEN)

@@ -63,7 +63,7 @@ class Redactor:
         self._renderer = _Renderer(self._get_object_clearance)
         self._by_object: dict[tuple[str, str], Clearance] = {}
         self.clearance = self._compute_default(request.operation.resource)
-        """What the user sees of an object that has no owner of its own."""
+        """The user's clearance for objects without an owner."""
 
     def render(self, value: T) -> T:
         """Return a response, or a part of it. Text outside a type has no class, so it is hidden."""

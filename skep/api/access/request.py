@@ -1,4 +1,4 @@
-"""A request on its way through the access check, and its result."""
+"""The state of a request during the access check, and its result."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ class AccessResult(StrEnum):
 
 @dataclass(slots=True, repr=False)
 class Exchange:
-    """The parts of a request and its response from which the audit log picks. Some are secret.
+    """The parts of a request and its response that the audit log may use. Some are secret.
 
     body:      the decoded body, if it is valid.
     response:  the response's body, or the last chunk of its stream.
@@ -74,7 +74,7 @@ class ObjectState(Struct, frozen=True, kw_only=True):
     name:          "" for an object of which the cluster has only one.
     fields:        its settings, as a value that msgspec can encode. They may be secret.
     references:    the things that it uses, as in `secret:shop_key`. They must not be secret.
-    entitlements:  those that a restricted user needs to write it.
+    entitlements:  the entitlements that a restricted user needs to write it.
     """
 
     kind: str
@@ -108,9 +108,9 @@ class ObjectChange(Struct, frozen=True, kw_only=True):
 
 
 class AuditAnnotations(Struct):
-    """The facts for a request's audit record. Those that a route adds must hold no secret.
+    """Extra data for a request's audit record. Routes must not add secrets to it.
 
-    name, stack:   the object's name and owner, if the path does not tell them.
+    name, stack:   the object's name and owner, if the path does not contain them.
     user:          the user who tries to log in.
     error:         a failure that the route reports inside a successful response.
     old_state:     the object before a daemon changed it; a manager's store adds `changes` itself.

@@ -1,8 +1,8 @@
-"""The class of visibility of each field of a response, by module and type.
+"""The visibility class of each field of a response, by module and type.
 
 Every field that can hold text needs a class, and is hidden without one; a test fails for it.
 Numbers, booleans and enums are public. A field of a nested type has that type's classes, and a
-subclass inherits its base's. Whatever a running program or a build has produced is `LOGS` or
+subclass inherits its base's. Any output of a running program or a build is `LOGS` or
 `REVEAL`. Types are named and not imported, so that each process loads only its own.
 """
 
@@ -47,7 +47,7 @@ OBJECT_KINDS: Final = {
     "skep.api.types.tasks.Task": ObjectKind("service", "ServiceInspect", "ServiceID"),
     "skep.api.types.volumes.Volume": ObjectKind("volume", "VolumeInspect", "Name"),
 }
-"""The types whose objects have owners of their own. All others belong to the request's target."""
+"""The types whose instances each have an owner. All others belong to the request's target."""
 
 PUBLIC_DOCUMENTS: Final = frozenset({"NetworkDifferences", "TraefikConfiguration"})
 """The operations whose responses have no type, and are public as a whole."""

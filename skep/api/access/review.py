@@ -86,7 +86,7 @@ def choose_rights(
     user: str,
     groups: list[str],
 ) -> Rights | Unrestricted:
-    """Return the sender's rights, or those of the user and groups that an administrator names.
+    """Return the sender's rights, or the rights of the user and groups that an administrator names.
 
     Errors:  AdminRequired.
     """
@@ -108,7 +108,7 @@ def describe_user(
     rights: Rights | Unrestricted,
     now_s: float,
 ) -> WhoAmI:
-    """Describe the sender of a request, who has these rights. Errors: Unauthenticated."""
+    """Describe the sender of a request, given the sender's rights. Errors: Unauthenticated."""
     identity = identify(principal, source, now_s)
     if principal.kind is PrincipalKind.SERVICE:
         grants = [Grant(User=identity.user, Role=principal.role, Scope=principal.scope)]
@@ -127,7 +127,7 @@ def describe_user(
 
 
 def list_rights(rights: Rights) -> dict[str, dict[str, list[str]]]:
-    """Return the verbs on each kind, by scope, without those that allow no request there."""
+    """Return the verbs on each kind, by scope, except verbs that allow no request there."""
     scopes = {ALL: rights.cluster, **rights.by_scope}
     return {
         scope: {
@@ -148,7 +148,7 @@ def list_rights(rights: Rights) -> dict[str, dict[str, list[str]]]:
 
 @cache
 def _get_reaches(verb: str, kind: str) -> frozenset[Reach]:
-    """Return the reaches of the requests that need a right."""
+    """Return the `Reach` of the requests that need a right."""
     reaches = {row.reach for row in OPERATIONS if (row.action, row.resource) == (verb, kind)}
     if kind in _KINDS_CHECKED_IN_ROUTES.get(verb, "").split():
         reaches.add(Reach.FILTERED)

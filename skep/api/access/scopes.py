@@ -31,7 +31,7 @@ class ScopeIndex:
 
         The stack `web` reserves `web`, `web_db` and `web-db-1`, but not `web2`. The longest stack
         wins, so `web_admin_db` belongs to `web_admin` if a scope has that. Case does not matter,
-        since it does not tell the names of objects apart.
+        since object names are case-insensitive.
         """
         name = name.lower()
         ends = [

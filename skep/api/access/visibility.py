@@ -1,4 +1,4 @@
-"""The classes of visibility that the fields of responses have."""
+"""The visibility classes of response fields."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from skep.api.access.operation import Resource
 
 
 class Visibility(Enum):
-    """What a reader needs to see a field whole, besides the right to read its object."""
+    """The right that a reader needs to see a field unredacted, besides reading its object."""
 
     PUBLIC = "public"
     REVEAL = "reveal"
@@ -35,13 +35,13 @@ PUBLIC: Final = FieldClass(Visibility.PUBLIC)
 REVEAL: Final = FieldClass(Visibility.REVEAL)
 LOGS: Final = FieldClass(Visibility.LOGS)
 ADMIN: Final = FieldClass(Visibility.ADMIN)
-"""Also the class of each field that has none."""
+"""This is also the default for unclassified fields."""
 
 VARIABLES: Final = FieldClass(Visibility.REVEAL, lambda value, _: redaction.hide_variables(value))
 CREDENTIALS: Final = FieldClass(Visibility.REVEAL, lambda v, _: redaction.hide_credentials(v))
 """Labels or options: only the values that look like credentials are hidden."""
 MESSAGE: Final = FieldClass(Visibility.REVEAL, lambda value, _: redaction.hide_in_messages(value))
-"""Skep's own words, which may quote an address or an option."""
+"""Skep's own messages, which may quote an address or an option."""
 VOLUME_OPTIONS: Final = FieldClass(
     Visibility.REVEAL, lambda value, volume: redaction.hide_volume_options(value, volume.Driver)
 )

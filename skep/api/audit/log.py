@@ -30,7 +30,7 @@ from skep.api.audit.core.details import (
     find_queried_path,
     find_requested_name,
 )
-from skep.api.audit.core.outcome import Outcome, find_created_reference, judge
+from skep.api.audit.core.outcome import Outcome, classify_outcome, find_created_reference
 from skep.api.audit.core.record import build_loss_record, build_record
 from skep.api.audit.core.selection import (
     changes_settings,
@@ -101,7 +101,7 @@ class AuditLog:
         known = known or self._create_annotations(request)
         if isinstance(error, self._env.unknown_errors):
             result = AccessResult.UNKNOWN
-        outcome = judge(request.operation, known.exchange, result, error)
+        outcome = classify_outcome(request.operation, known.exchange, result, error)
         if known.error and outcome.result is AccessResult.SUCCEEDED:
             outcome = Outcome(AccessResult.FAILED, outcome.status, known.error)
         if not known.is_delegated and is_end_recorded(known.opening, outcome.result):
@@ -135,7 +135,7 @@ class AuditLog:
         known = AuditAnnotations(request_id=_create_id(), owned=request.owned, exchange=exchange)
         if known.owned is None and request.target:
             known.owned = self._find_object(request.operation, request.target)
-        if not request.user:  # the policy has not judged local root
+        if not request.user:  # the policy does not apply to local root
             with suppress(Unauthenticated):
                 known.user = identify(request.principal, self._env.source, time.time()).user
         return known

@@ -1,1 +1,1 @@
-"""The one way out: proxies, CAs, time-outs and the sender of a response, for every client."""
+"""Outbound HTTP for every client: proxies, CAs, time-outs, and detection of proxies' responses."""

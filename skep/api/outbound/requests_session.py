@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 def create_session(tls: ssl.SSLContext) -> requests.Session:
-    """Return a session whose requests take the common way out."""
+    """Return a session that uses Skep's proxy and CA settings."""
     import requests  # noqa: PLC0415 - a large library
 
     class OutboundAdapter(requests.adapters.HTTPAdapter):

@@ -54,7 +54,7 @@ def build_curl_environment(url: str) -> dict[str, str]:
     variables = {"https_proxy": proxies.https}
     with suppress(InvalidArgument, ValueError):  # curl also speaks SOCKS, and reports a bad URL
         if url.startswith(("http://", "https://")) and not proxies.applies_to(url):
-            direct.append(urlsplit(url).hostname or "")  # curl knows no ports in the list
+            direct.append(urlsplit(url).hostname or "")  # curl does not support ports in the list
         elif url.startswith("http://") and find_proxy(url):
             variables["http_proxy"] = proxies.http  # curl ignores HTTP_PROXY in capitals
     variables["no_proxy"] = variables["NO_PROXY"] = "*" if "*" in direct else ",".join(direct)

@@ -117,7 +117,7 @@ class OutboundSession:
             raise failure.args[0] from None
 
     async def describe(self, response: aiohttp.ClientResponse, body: bytes) -> OutboundResponse:
-        """Return what `is_foreign` needs to know about a response."""
+        """Convert a response to the input of `is_foreign`."""
         is_relayed = response.url.scheme == "http" and bool(await self._select_proxy(response.url))
         return OutboundResponse(response.status, response.headers, body, is_relayed)
 

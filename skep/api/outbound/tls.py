@@ -38,7 +38,7 @@ def create_client_context(
 
 def load_client_certificate(context: ssl.SSLContext, cert_file: str, key_file: str = "") -> None:
     """Load a client certificate. Errors: OSError, also for an encrypted key."""
-    # Without a password, OpenSSL would ask on the terminal for that of an encrypted key.
+    # Without a password, OpenSSL would ask on the terminal for an encrypted key's password.
     context.load_cert_chain(cert_file, key_file or None, password=b"")
 
 

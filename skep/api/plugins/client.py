@@ -196,7 +196,7 @@ def _create_ssl_context(config: PluginTLSConfig) -> ssl.SSLContext:
 
 
 async def _fetch_capabilities(endpoint: _Endpoint) -> frozenset[str]:
-    """Return a plugin's capabilities in lower case; those of a legacy plugin by the handshake."""
+    """Return a plugin's capabilities in lower case; a legacy plugin's come from its handshake."""
     if endpoint.capabilities is not None:
         return frozenset(endpoint.capabilities)
     method = "Plugin.Activate"

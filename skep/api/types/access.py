@@ -37,9 +37,9 @@ class AccessScope(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Stacks:      the stack with the scope's name if empty. A stack is in at most one scope.
     Nodes:       placement constraints, which all must hold.
     Managers:    whether its tasks, containers and builds may run on managers.
-    Hosts:       host names of the HTTP gateway; `*.DOMAIN` stands for the names below a domain.
+    Hosts:       host names of the HTTP gateway; `*.DOMAIN` matches the names below a domain.
     Ports:       published ports and ranges, as in `8000-8099`.
-    VaultPaths:  paths in Vault; `PATH/*` stands for those below a path.
+    VaultPaths:  paths in Vault; `PATH/*` matches the paths below PATH.
     HostPaths:   exact sources of bind mounts; `PATH:ro` allows only reading.
     Images:      repositories that it may tag, build and remove, besides those of its stacks' names.
     Networks, Secrets, Configs, Volumes: the names of objects without an owner that it may use.
@@ -67,7 +67,7 @@ class AccessScope(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class RoleRule(Struct, frozen=True, kw_only=True):
-    """Allows each of the verbs on each of the kinds; `*` stands for all."""
+    """Allows each of the verbs on each of the kinds; `*` matches all."""
 
     Verbs: list[str]
     Kinds: list[str]

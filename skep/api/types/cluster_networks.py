@@ -98,7 +98,7 @@ class NetworkSpec(Annotations, frozen=True, kw_only=True, omit_defaults=True):
 class ClusterNetwork(ClusterObject, frozen=True, kw_only=True, omit_defaults=True):
     """A swarm network: its spec, and the state that the allocator has assigned.
 
-    Owner is the stack that owns it. Only nodes are told.
+    Owner is the stack that owns it. It is sent only to nodes.
     """
 
     Spec: NetworkSpec = field(default_factory=NetworkSpec)

@@ -67,7 +67,7 @@ class UpdateAction(StrEnum):
 
 
 class PlannedUpdate(Struct, frozen=True, kw_only=True):
-    """The effect of a rotation on one service. Strategy is that of a rollout that would start."""
+    """The effect of a rotation on one service. Strategy is set if a rollout would start."""
 
     Service: str
     Action: UpdateAction

@@ -1,4 +1,4 @@
-"""Hazards: the harm that a plan foresees in a deploy, a rollback or a drain."""
+"""Hazards: the risks that a plan detects in a deploy, a rollback or a drain."""
 
 from __future__ import annotations
 

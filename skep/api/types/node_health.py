@@ -1,4 +1,4 @@
-"""What a node knows about its own health: its broken paths to other nodes, and its problems.
+"""A node's report on its health: its broken paths to other nodes, and its problems.
 
 A node sends a report to the leader whenever it changes. A healthy node's report is empty, so the
 cost for the leader grows with the faults, not with the cluster.

@@ -1,4 +1,4 @@
-"""The response to GET /cluster/overview: what is wrong, and what is changing."""
+"""The response to GET /cluster/overview: the cluster's problems and ongoing changes."""
 
 from __future__ import annotations
 

@@ -10,7 +10,7 @@ from skep.api.types.hazards import Hazard
 
 
 class VolumePlacement(StrEnum):
-    """What keeps a service's tasks with a volume's data."""
+    """The mechanism that keeps a service's tasks with a volume's data."""
 
     HOME = "home"
     """The tasks run on the volume's home node."""

@@ -87,9 +87,9 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     PlanID: deploy only if the changes are still those of this plan.
     Defaults: switch the stack to these defaults. Without it, a new stack gets the newest.
     RestoreSecrets: whether a secret may return to a value that a rotation has replaced. Without
-    it, the stack's defaults decide. If false, even a failed deploy keeps the values that it brings.
+    it, the stack's defaults decide. If false, even a failed deploy keeps its new values.
     DeniedServices: those whose image's registry has refused the client for lack of a login.
-    Project: what later clients need in order to read the files alike; null keeps the stored one.
+    Project: the settings with which later clients read the files; null keeps the stored one.
     """
 
     Spec: StackSpec
@@ -109,7 +109,7 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class StackSettings(Struct, frozen=True, kw_only=True):
-    """What a client must know before it reads a stack's files, also if the stack IsNew."""
+    """The settings that a client needs to read a stack's files, even if the stack IsNew."""
 
     Defaults: StackDefaults = StackDefaults.V0_3
     IsNew: bool = False

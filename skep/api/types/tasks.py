@@ -191,7 +191,7 @@ NODE_RESTARTED = "the container ended while its node's daemon was down"
 class ReloadStatus(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
     """The last switch of a running task to new secrets or configs; an extension of Skep.
 
-    Without Err, the task has been told. IsHealthy is set once it has stayed healthy afterwards.
+    Without Err, the task has been notified. IsHealthy is set once it has stayed healthy afterwards.
     """
 
     Number: int = 0

@@ -29,7 +29,7 @@ _FILTERS: dict[str, tuple[str, tuple[str, ...] | None]] = {
     "result": (f"only this result: {', '.join(RESULTS)}", RESULTS),
     "node": ("search only this node", None),
 }
-# The verb and the kind say all about these operations, so the table omits their names.
+# The verb and the kind identify these operations, so the table omits their names.
 _EXECS = ("ContainerExec", "ExecStart")
 _PLAIN_SUFFIXES = ("Create", "Update", "Delete", "Logs", "List", "Control")
 

@@ -1,4 +1,4 @@
-"""The flags of a deploy that meets another deploy, or is too urgent for a canary."""
+"""Deploy flags that replace or wait for a running deploy, or skip the canary."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from skep.client.exit_codes import ExitCode
 from skep.client.output.progress import Progress
 from skep.client.waiting import wait
 
-# Managers of release 0.3.0 use these words too.
+# Managers of release 0.3.0 use this message too.
 _IN_PROGRESS = re.compile(r"revision \d+ of stack \S+ is still [^:]+")
 _MIN_TIMEOUT_S = 0.001
 

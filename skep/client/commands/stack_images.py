@@ -1,4 +1,4 @@
-"""Pin the images of a stack to digests, to the same specs as `docker stack deploy` does."""
+"""Pin the images of a stack to digests, as `docker stack deploy` does."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from skep.client.connection.api_client import ApiClient, api_path
 from skep.client.output.terminal import print_warning
 
 _PARALLEL_LOOKUPS = 8
-# Docker's API has no status for a refused login: these are the words of its messages.
+# Docker's API has no status for a refused login: match these parts of its messages.
 _DENIAL = re.compile(r"no basic auth credentials|unauthorized|denied: |access denied|40[13] [UF]")
 
 

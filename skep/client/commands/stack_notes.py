@@ -74,7 +74,7 @@ def format_notes(revision: StackHistoryEntry) -> Iterator[str]:
 def format_note_cells(
     revision: StackHistoryEntry, history: Sequence[StackHistoryEntry]
 ) -> tuple[str, str, str]:
-    """Return a revision's short commit, the images that tell it from others, and its subject."""
+    """Return a revision's short commit, its distinguishing images, and its subject."""
     match = _HASH.fullmatch(revision.Commit)
     commit = match.expand(r"\1\2") if match else revision.Commit
     subject = revision.Message.partition("\n")[0].rstrip()[:_MAX_SUBJECT_LENGTH]
@@ -96,7 +96,7 @@ def _format_images(revision: StackHistoryEntry, history: Sequence[StackHistoryEn
 
 
 def _shorten(image: str, known: set[str]) -> str:
-    """Leave out the registry, and the digest unless the tag has stood for several."""
+    """Leave out the registry, and the digest unless the tag has had several digests."""
     tag, _, digest = image.partition("@")
     has_moved = any(other != image and other.partition("@")[0] == tag for other in known)
     suffix = f"@{digest.partition(':')[2][:12]}" if digest and has_moved else ""

@@ -1,4 +1,4 @@
-"""The flags for credentials in a deploy or a rollback: which go back, and which are printed."""
+"""Flags that control whether a deploy or a rollback restores secrets, and prints values."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def fetch_rollback_plan(api: ApiClient, stack: str, request: object) -> StackRol
 
 
 def check_keeps_secrets(api: ApiClient, stack: str, request: object) -> None:
-    """Fail if the leader would ignore --keep-secrets, as that of release 0.3.0 does."""
+    """Fail if the leader would ignore --keep-secrets, as release 0.3.0 does."""
     if not isinstance(request, StackDeployRequest):
         fetch_rollback_plan(api, stack, request)
         return

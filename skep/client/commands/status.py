@@ -1,4 +1,4 @@
-"""`skep status`: what is wrong in the cluster, and what is changing."""
+"""`skep status`: show the cluster's problems and ongoing changes."""
 
 from __future__ import annotations
 

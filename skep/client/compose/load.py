@@ -55,7 +55,7 @@ _COMMAND_LINE: Final = Location("")
 class LoadedStack:
     """A stack's spec, and the warnings about its files: `FILE:LINE: KEY: text`.
 
-    project: what the stack must remember of this reading; None with the defaults 0.3.0.
+    project: the project settings that the stack must store; None with the defaults 0.3.0.
     commands: those that supply secrets, by name. They have not run, so these secrets are empty.
     """
 

@@ -14,12 +14,12 @@ from skep.client.compose.core.project_files import (
     LocalTree,
 )
 
-# They keep an empty folder in a repository, or a desktop has left them.
+# Placeholders that keep an empty folder in a repository, and metadata of file managers.
 _IGNORED_NAMES: Final = frozenset({".gitkeep", ".gitignore", ".keep", ".DS_Store"})
 
 
 class _Obstacle(Exception):
-    """A source cannot travel; the message says why."""
+    """A source cannot be sent to the nodes; the message gives the reason."""
 
 
 def read_tree(source: str) -> LocalTree | None:

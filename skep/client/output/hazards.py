@@ -1,4 +1,4 @@
-"""Print the hazards that a plan foresees in a deploy, a rollback or a drain."""
+"""Print the hazards that a plan detects in a deploy, a rollback or a drain."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from skep.client.output.terminal import colored, print_error
 
 
 def merge_hazards(first: Iterable[Hazard], second: Iterable[Hazard]) -> list[Hazard]:
-    """Return the hazards of both, the gravest kind first, and kinds of later releases last."""
+    """Return the hazards of both lists, most severe kind first, and unknown kinds last."""
     ranks = {kind.value: rank for rank, kind in enumerate(HazardKind)}
     return sorted([*first, *second], key=lambda hazard: ranks.get(hazard.Kind, len(ranks)))
 

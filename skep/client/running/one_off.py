@@ -137,7 +137,7 @@ class _Session:
             time.sleep(0.1)
 
     def _watch_exit(self) -> None:
-        """Wait for the container's exit on a second connection, which takes the output's way.
+        """Wait for the container's exit on a second connection, along the same route as the output.
 
         A cut stream can look like a complete one, but a cut response cannot.
         """

@@ -45,7 +45,7 @@ def poll(request: Callable[[], T]) -> Iterator[T]:
 
 
 class PlacementWatch:
-    """Notices a task that no node takes."""
+    """Detects a task that no node accepts."""
 
     def __init__(self) -> None:
         self._since_s: dict[tuple[str, bool], float] = {}
@@ -62,7 +62,7 @@ class PlacementWatch:
 
 
 def report_end(task: RunTask) -> int:
-    """Return the exit code for a task that has ended; without one of its own, say why."""
+    """Return the exit code for a task that has ended; if it has none, print the reason."""
     if task.ExitCode is not None:
         return task.ExitCode
     print_error(f"skep run: {task.Name}: {task.Err or 'it was stopped'}")

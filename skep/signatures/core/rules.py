@@ -29,7 +29,7 @@ class UntrustedImage(Forbidden):
 
 
 class RuleMatch(Struct, frozen=True):
-    """The rule for a repository, by the pattern that matches it. The default stands for no rule."""
+    """The rule for a repository, by the pattern that matches it. The default means no rule."""
 
     pattern: str = ""
     mode: TrustMode = TrustMode.ALLOW_LOCAL

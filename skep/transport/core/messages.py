@@ -17,7 +17,7 @@ PREFIX_BYTES: Final = _PREFIX.size
 
 
 class MessageTooLarge(InvalidArgument):
-    """A message exceeds the limit. The text has grpcio's words."""
+    """A message exceeds the limit. The text matches grpcio's."""
 
     grpc = "RESOURCE_EXHAUSTED"
 

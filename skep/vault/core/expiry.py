@@ -1,4 +1,4 @@
-"""Find out when credentials stop working. Apart from leases, each engine says so in its own way."""
+"""Find out when credentials stop working. Except for leases, each engine has its own field."""
 
 from __future__ import annotations
 
@@ -119,7 +119,7 @@ def _read_certificate(found: re.Match[bytes]) -> Any:
 
 
 def _parse_seconds(value: object) -> float | None:
-    """Return a number, or a duration such as `1h`. One that is far too large means never."""
+    """Return a number, or a duration such as `1h`. A huge value means never."""
     if isinstance(value, str):
         duration_ns = parse_duration(f"{value[:20]}s" if value.isdecimal() else value[:100])
         value = None if duration_ns is None else duration_ns / 1e9

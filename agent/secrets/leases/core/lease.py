@@ -30,13 +30,13 @@ from skep.vault.core.values import UnusableValue, check_version, read_fields, re
 
 BACKOFF: Final = Backoff(initial_s=0.5, max_s=15.0)
 
-# The part of a term after which it is due. The spread keeps replicas from acting together.
+# The fraction of a term after which it is renewed. The spread keeps replicas from acting together.
 _DUE_MIN: Final = 0.6
 _DUE_SPREAD: Final = 0.1
 # One failure is often just an idle connection that Vault has closed.
 _TOLERATED_FAILURES: Final = 1
 # How long renewals may be refused before the task gets a successor: a standby may lag, or a policy
-# may be rewritten. The share of the remaining time keeps most of it for the replacement.
+# may be rewritten. Most of the remaining time is kept for the replacement.
 _MAX_REFUSED_S: Final = 15.0
 _REFUSED_SHARE: Final = 1 / 3
 # The time to fetch a static role's next password, before the old one is reported as expired.
@@ -84,7 +84,7 @@ class Lease(Struct, frozen=True, kw_only=True):
     token:     "" once it is revoked.
     lease_id:  "" for values without a lease, such as certificates; these need no token either.
     values:    the secrets' data, by id.
-    value_term:  beside a lease, an end that renewals do not move, such as a JWT's.
+    value_term:  an expiry that renewals do not extend, such as a JWT's.
     """
 
     number: int
@@ -169,7 +169,7 @@ def _start_value_term(
     epoch_s: float,
     random: float,
 ) -> Term:
-    """Return the term that credentials have apart from a lease. Errors: UnusableValue."""
+    """Return the credentials' own term, which is independent of a lease. Errors: UnusableValue."""
     if (rotation_s := find_rotation_s(response, epoch_s)) is not None:
         # The next password does not exist before the rotation.
         return Term(rotation_s, now_s + rotation_s + _ROTATION_SLACK_S, now_s + rotation_s)

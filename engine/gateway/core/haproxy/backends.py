@@ -40,8 +40,8 @@ _SERVER_OPTIONS: Final = f"{_COMMON_OPTIONS} on-error fail-check"
 _REPEATABLE_SERVER_OPTIONS: Final = f"{_COMMON_OPTIONS} on-error mark-down"
 REPEATABLE_SETTINGS: Final = (
     "retry-on conn-failure empty-response",
-    # A request may be what crashed its task, so it reaches at most one other. HAProxy counts failed
-    # connections against the same limit.
+    # A request may have crashed its task, so it is retried on at most one other task. HAProxy
+    # counts failed connections against the same limit.
     "retries 1",
     # Long enough for a second SYN, and for the probes to withdraw all tasks of a lost node, so that
     # the retry does not go to another of them.

@@ -43,7 +43,7 @@ _COUNT_REQUEST: Final = (
 )
 _MAX_REPEATABLE_BODY_BYTES: Final = 16384
 MAX_WAITING_REQUESTS: Final = 1000
-"""The limit for each service, so that one that cannot start leaves connections for the others."""
+"""The limit for each service, so that a service that cannot start leaves connections for others."""
 
 
 def render_route_port_rules() -> str:

@@ -1,6 +1,6 @@
 """Decide when to abort a connection to a task whose node no longer answers.
 
-A task may be slow, or out of reach. The kernel tells the two apart: however slow a task
+A task may be slow, or out of reach. The kernel distinguishes the two: however slow a task
 is, its node acknowledges data and keep-alive probes.
 """
 

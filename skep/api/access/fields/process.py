@@ -50,7 +50,7 @@ _SAFE_SYSCTLS: Final = frozenset(
 
 
 def list_capability_requirements(added: Iterable[str], field: str) -> list[Requirement]:
-    """Return the requirements of added capabilities. Those that every container has need none."""
+    """Return the requirements of added capabilities. Default capabilities need none."""
     return [
         Requirement(f"{field} {name}", Entitlement.PRIVILEGED)
         for name in added
@@ -78,7 +78,7 @@ def _to_number(limit: int) -> float:
 def list_sysctl_requirements(
     names: Iterable[str], field: str, *, has_own_network: bool
 ) -> list[Requirement]:
-    """Return the requirements of sysctls. Safe ones need none in a network namespace of its own."""
+    """Return the requirements of sysctls. Safe ones need none in a private network namespace."""
     return [
         Requirement(f"{field} {name}", Entitlement.SECURITY_OPTIONS)
         for name in names

@@ -1,4 +1,4 @@
-"""Judge the fields of a spec by an allow-list."""
+"""Check the fields of a spec against an allow-list."""
 
 from __future__ import annotations
 

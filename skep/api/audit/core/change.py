@@ -24,7 +24,7 @@ def name_references(kind: str, names: Iterable[object]) -> set[str]:
 
 
 def name_entitlements(requirements: Iterable[Requirement]) -> frozenset[str]:
-    """Return the entitlements of requirements; `admin` stands for fields that have none."""
+    """Return the entitlements of requirements; `admin` for fields that have none."""
     return frozenset(
         "socket" if needed.socket is not None else str(needed.entitlement or "admin")
         for needed in requirements
@@ -32,7 +32,7 @@ def name_entitlements(requirements: Iterable[Requirement]) -> frozenset[str]:
 
 
 def compare_states(old: ObjectState | None, new: ObjectState | None) -> ObjectChange | None:
-    """Return the change between two states, or None. None as a state stands for no object."""
+    """Return the change between two states, or None. A state of None means no object."""
     state = new or old
     if state is None:
         return None

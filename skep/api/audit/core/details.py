@@ -1,4 +1,4 @@
-"""Pick the details of a request for its record; `change.py` adds those of its effect.
+"""Select the details of a request for its audit record; `change.py` adds its effect.
 
 Only the parameters and fields that are named here can reach the log, so none of them may hold a
 secret. The request's headers are never read.
@@ -34,7 +34,7 @@ _SUMMARIZED: Final = frozenset(
         *("SecretRotate", "SecretRollback", "ConfigRotate", "ConfigRollback"),
     }
 )
-"""The operations whose response tells their effect."""
+"""The operations whose response reports their effect."""
 _LAST_SEGMENT_KEYS: Final = {"RolloutControl": "command", "RevisionRollback": "to"}
 _NAME_PARAMETERS: Final = {
     "ContainerCreate": ("name",),
@@ -76,7 +76,7 @@ _QUERY_TARGETS: Final[Mapping[str, Mapping[str, str]]] = {
 
 
 class _Effect(Struct):
-    """The fields of a response that tell its effect."""
+    """The fields of a response that report its effect."""
 
     Revision: int = 0
     Version: int = 0

@@ -1,4 +1,4 @@
-"""Judge how a request ended, by its error or by its response."""
+"""Determine a request's outcome from its error or its response."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class _Response(Struct):
     Name: str = ""
 
 
-def judge(
+def classify_outcome(
     operation: Operation, exchange: Exchange, result: AccessResult, error: Exception | None
 ) -> Outcome:
     """Return a request's outcome. `result` only reflects whether the route raised an error."""
@@ -46,7 +46,7 @@ def judge(
     elif error is not None:
         message = type(error).__name__  # its text may quote anything
     elif result is AccessResult.SUCCEEDED:
-        result, message = _judge_response(exchange)
+        result, message = _classify_response(exchange)
     if result is not AccessResult.REFUSED and _may_quote_secrets(operation, exchange, status):
         message = ""
     return Outcome(result, status, message)
@@ -58,7 +58,7 @@ def find_created_reference(exchange: Exchange) -> str:
     return response.Id or response.ID or response.Name
 
 
-def _judge_response(exchange: Exchange) -> tuple[AccessResult, str]:
+def _classify_response(exchange: Exchange) -> tuple[AccessResult, str]:
     if exchange.status >= HTTPStatus.BAD_REQUEST or exchange.response.startswith(_PROGRESS_ERROR):
         response = _decode(exchange.response)
         message = response.message or response.error

@@ -47,7 +47,7 @@ class AuditQuery(Struct, frozen=True, kw_only=True):
 
 
 def merge_pages(pages: Iterable[AuditPage], limit: int) -> AuditPage:
-    """Return the newest records of all pages, but none older than one that a page has left out."""
+    """Return the newest records of all pages, down to the point where any page was cut off."""
     records: list[AuditRecord] = []
     warnings: list[str] = []
     horizon = ""
@@ -63,7 +63,7 @@ def merge_pages(pages: Iterable[AuditPage], limit: int) -> AuditPage:
 
 
 def _is_alias(record: AuditRecord, text: str) -> bool:
-    """Return whether a text begins the object's id, or names the service of a task."""
+    """Return whether a text is a prefix of the object's id, or names the service of a task."""
     if record.Kind in {"container", "task"} and record.Object.startswith(f"{text}."):
         return True
     return len(text) >= _MIN_ID_PREFIX_LENGTH and record.ObjectID.startswith(text)

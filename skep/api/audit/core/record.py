@@ -1,4 +1,4 @@
-"""Build the record of a request. Every text in it has a bound."""
+"""Build the record of a request. Every text in it has a length limit."""
 
 from __future__ import annotations
 
@@ -84,7 +84,7 @@ def build_record(
 
 
 def build_loss_record(record_id: str, count: int, node: str, time_ns: int) -> AuditRecord:
-    """Return the record that stands for `count` records that could not be written."""
+    """Return the record that reports `count` records that could not be written."""
     return AuditRecord(
         ID=record_id,
         Time=format_time(time_ns),

@@ -1,4 +1,4 @@
-"""Choose the requests that the audit log records, and the moments at which it does."""
+"""Choose the requests that the audit log records, and when it records them."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from skep.api.access.unrestricted import UNRESTRICTED
 _PLAIN_READS: Final = frozenset({"list", "inspect", "watch", "use"})
 _GRPC: Final = Server.BUILDKIT | Server.BUILD_CLIENT
 _ALWAYS: Final = frozenset({"ControlSolve", "ControlPrune", "ControlUpdateBuildHistory"})
-"""The gRPC calls that stand for a build, a prune, and a change of the history."""
+"""The gRPC calls that represent a build, a prune, and a change of the history."""
 _AUXILIARY: Final = frozenset(
     {
         *("ContainerExec", "ExecResize", "ContainerResize", "ContainerArchiveInfo", "Session"),

@@ -1,6 +1,6 @@
-"""Tell a server's own response from that of a proxy, load balancer or firewall on the way.
+"""Detect whether a response comes from the server, or from a proxy, load balancer or firewall.
 
-Only a server's own response is its verdict. Callers treat a foreign response as an outage.
+Only the server's own response is authoritative. Callers treat a foreign response as an outage.
 
 Source:  RFC 9209 (Proxy-Status); RFC 6585, section 6 (status 511).
 """
@@ -44,8 +44,8 @@ class OutboundResponse:
         return start.startswith(b"<") and bool(_HTML_PAGE.search(start))
 
 
-def is_signed_by_proxy(response: OutboundResponse) -> bool:
-    """Return whether a proxy says, by status or header, that it wrote the response."""
+def is_from_proxy(response: OutboundResponse) -> bool:
+    """Return whether the status or a header shows that a proxy wrote the response."""
     return (
         response.status in _PROXY_STATUSES
         or "X-Squid-Error" in response.headers
@@ -59,7 +59,7 @@ def is_foreign(response: OutboundResponse, *, has_own_format: bool | None = None
     has_own_format: whether the body is a message of the server's protocol. None if there is no
     protocol, as for a webhook: then a response is the server's unless there is a sign against it.
     """
-    if is_signed_by_proxy(response):
+    if is_from_proxy(response):
         return True
     if has_own_format is not None:
         return not has_own_format

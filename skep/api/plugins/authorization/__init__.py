@@ -1,1 +1,1 @@
-"""Docker's authorization plugins, which judge each request to a daemon, and its response."""
+"""Docker's authorization plugins, which allow or deny each request and its response."""

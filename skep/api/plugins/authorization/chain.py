@@ -56,7 +56,7 @@ _decode_decision = build_json_decoder(AuthorizationResponse)
 
 
 class DeniedByPlugin(PermissionDenied):
-    """A plugin has denied a request or its response. The message has Docker's words."""
+    """A plugin has denied a request or its response. The message matches Docker's."""
 
     def __init__(self, plugin: str, reason: str) -> None:
         SkepError.__init__(self, f"authorization denied by plugin {plugin}: {reason}")

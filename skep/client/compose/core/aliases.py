@@ -11,7 +11,7 @@ from skep.client.compose.core.values import Section
 def collect_aliases(
     services: Mapping[str, Section], networks: Mapping[str, Collection[str]], namespace: Namespace
 ) -> dict[str, dict[str, list[str]]]:
-    """Return the further names of each service, by network. `networks` are those that each joins.
+    """Return each service's aliases by network. `networks` has each service's networks.
 
     A link's alias resolves for the whole network, so it must mean one service there.
     """
@@ -45,7 +45,8 @@ def _add_generated_names(
     definitions = namespace.model.get("networks", {})
     for name, keys in networks.items():
         for key in keys:
-            # On an external network, an access policy could refuse a name that nobody wrote.
+            # On an external network, an access policy could refuse a name that the user never
+            # wrote.
             if not definitions.get(key, {}).get("external"):
                 names.add(f"{namespace.name}-{name}-1", name, key)
 

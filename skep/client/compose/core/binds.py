@@ -1,4 +1,4 @@
-"""Give the bind mounts of a project a meaning on nodes that lack the client's files.
+"""Convert a project's bind mounts so that they work on nodes that lack the client's files.
 
     an absolute path                    a path on the node, created if the form is short
     a missing or empty folder           created on the node, in the stack's own directory
@@ -48,7 +48,7 @@ class BindPlacer:
     """Places the bind mounts of one model.
 
     directory:  the project's folder on the client.
-    stored:     what the stack remembers of earlier deploys.
+    stored:     the project settings that earlier deploys have stored.
     trees:      the sources of `iterate_local_binds`.
     vacant:     the sources in the home folder that are missing or empty.
     contents:   receives the data of each new definition's `file`.
@@ -159,7 +159,7 @@ class BindPlacer:
     def _find_obstacle(self, path: str, tree: LocalTree) -> str:
         if tree.obstacle:
             return tree.obstacle
-        # Its readers must see what another mount writes, in it or around it.
+        # Its readers must see the writes of another mount that overlaps it.
         if path in self._written or (
             tree.is_folder
             and any(_contains(other, path) or _contains(path, other) for other in self._written)
@@ -201,7 +201,7 @@ class BindPlacer:
     def _send(
         self, service: Section, original: Section, mount: Section, path: str, tree: LocalTree
     ) -> list[Section]:
-        """Add a source's files to a service, and return the mounts that stand for its folders."""
+        """Add a source's files to a service, and return the mounts that replace its folders."""
         target = mount["target"]
         inner = [other for other in _list_targets(original) if _contains(target, other)]
         if not tree.is_folder and target in _list_file_targets(original):

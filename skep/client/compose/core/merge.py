@@ -1,4 +1,4 @@
-"""Merge the model of a later file into that of the earlier ones, by the rules of either dialect."""
+"""Merge the model of a later file into the earlier files' model, by the rules of either dialect."""
 
 from __future__ import annotations
 

@@ -115,7 +115,7 @@ def read_mount(value: Value) -> Section:
 
 
 def _find_origin(value: Value, source: str) -> str:
-    """Return what a source is relative to: `project`, `home`, or the root of the `node`."""
+    """Return the base of a source's path: `project`, `home`, or the root of the `node`."""
     written = dict(value.iterate_entries()).get("source", value) if value.is_mapping else value
     variable = _LEADING_VARIABLE.match(str(written.node.content))
     if source.startswith("~") or (variable and variable[1] == "HOME"):

@@ -38,7 +38,7 @@ class Namespace:
         return self._make_valid("services", key, self.qualify(key))
 
     def add_label(self, labels: Mapping[str, str]) -> dict[str, str]:
-        """Return the labels with that of the stack."""
+        """Return the labels with the stack's label added."""
         return {**labels, NAMESPACE_LABEL: self.name}
 
     def find(self, kind: str, key: str, location: Location) -> tuple[str, Section]:

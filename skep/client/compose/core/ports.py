@@ -102,7 +102,7 @@ _read_entries: Final = list_of(
 
 
 def identify_port(port: Section) -> tuple[int, int, str]:
-    """Return the fields that tell a port from the service's others, apart from its address."""
+    """Return the fields that identify a port within its service, except its address."""
     return port["published"], port["target"], port.get("protocol") or "tcp"
 
 

@@ -25,7 +25,7 @@ _MIN_PART_LENGTH: Final = 4
 
 @dataclass(slots=True)
 class PrivateValues:
-    """The variables that one reading has found in files.
+    """The variables that were found in files while a project was loaded.
 
     names:   of the variables of `.env` and of each `env_file`.
     values:  those of `.env`, which interpolation can put into any text.

@@ -1,4 +1,4 @@
-"""Decide which files of a project can travel to the nodes, and which of them are secrets.
+"""Decide which files of a project can be sent to the nodes, and which of them are secrets.
 
 A config is a read-only copy for each task, so nothing that a container changes may become one.
 """
@@ -60,7 +60,7 @@ class LocalTree:
 
     files:    by their paths in the folder; a single file has the path "".
     folders:  the paths of the folders in it.
-    obstacle: why it cannot travel, however it is mounted.
+    obstacle: why it cannot be sent to the nodes, however it is mounted.
     """
 
     is_folder: bool
@@ -80,7 +80,7 @@ def is_secret(path: str, file: LocalFile) -> bool:
 
 
 def is_only_read(path: str, target: str, tree: LocalTree) -> bool:
-    """Return whether a source that is mounted without `ro` or `rw` plainly holds settings."""
+    """Return whether a source that is mounted without `ro` or `rw` clearly holds settings."""
     if not tree.is_folder:
         file = tree.files[""]
         is_settings = bool(file.data) and (file.is_text or is_secret(path, file))

@@ -1,4 +1,4 @@
-"""Collect the warnings and errors of one reading, and limit its work.
+"""Collect the warnings and errors from loading compose files, and limit the work.
 
 Any value may be a secret, so messages name files, keys and objects, and never quote a value.
 """
@@ -32,7 +32,7 @@ class Dialect(StrEnum):
 
 
 class ComposeRequired(Exception):
-    """A file has syntax that only Compose accepts, so the reading must restart in its dialect."""
+    """A file has syntax that only Compose accepts, so loading must restart in its dialect."""
 
 
 class Location(NamedTuple):
@@ -54,9 +54,9 @@ class InvalidValue(Exception):
 
 
 class Report:
-    """The dialect, messages and remaining budget of one reading.
+    """The dialect, messages and remaining budget while a project is loaded.
 
-    acts_as_compose:  the stack has the defaults 0.4.0, which bring Compose's behaviour.
+    acts_as_compose:  the stack has the defaults 0.4.0, which enable Compose's behaviour.
     is_pinned:        the stack has stored its dialect, so a key of Compose does not change it.
     """
 
@@ -98,7 +98,7 @@ class Report:
     def add_hazard(
         self, kind: HazardKind, subject: str, location: Location, text: str, remedy: str
     ) -> None:
-        """Add a hazard, which a plan lists with those of the managers."""
+        """Add a hazard, which a plan lists with the managers' hazards."""
         self.spend(location, _VALUES_PER_WARNING)
         message = location._replace(key="").describe(text)
         self.hazards.append(Hazard(Kind=kind, Object=subject, Message=message, Remedy=remedy))
@@ -119,7 +119,7 @@ class Report:
         self.warn(location, with_dialect_hint(text))
 
     def reject(self, location: Location, text: str) -> None:
-        """Add an error; the reading continues, to find more. Errors: ComposeError for too many."""
+        """Add an error; loading continues, to find more. Errors: ComposeError for too many."""
         self._errors.setdefault(_identify(location, text), location.describe(text))
         if len(self._errors) == _MAX_ERRORS:
             self.check()
@@ -140,7 +140,7 @@ class Report:
             raise ComposeError("\n".join([*self._errors.values(), *warnings]))
 
     def spend(self, location: Location, values: int) -> None:
-        """Count values against the limit of the reading. Errors: ComposeError."""
+        """Count values against the limit. Errors: ComposeError."""
         self._remaining_values -= values
         if self._remaining_values < 0:
             raise too_many_values(location)

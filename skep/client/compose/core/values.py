@@ -124,7 +124,7 @@ class Section(dict[str, Any]):
         self.locations[key] = location
 
     def locate(self, key: str) -> Location:
-        """Return the location of a key, or else that of the section."""
+        """Return the location of a key, or else the section's."""
         return self.locations.get(key, self.location)
 
     def copy(self) -> Self:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.core.disk_space import Consumer, DiskSpace, SpaceLevel, find_largest, judge_space
+from agent.core.disk_space import Consumer, DiskSpace, SpaceLevel, classify_space, find_largest
 
 MIB, GIB = 1 << 20, 1 << 30
 FINE, LOW, FULL = SpaceLevel
@@ -28,11 +28,11 @@ FINE, LOW, FULL = SpaceLevel
     ],
 )
 def test_level(total: int, free: int, previous: SpaceLevel, expected: SpaceLevel) -> None:
-    assert judge_space(DiskSpace(total, free), previous) == (expected, False)
+    assert classify_space(DiskSpace(total, free), previous) == (expected, False)
 
 
 def test_disk_without_inodes_is_full() -> None:
-    assert judge_space(DiskSpace(100 * GIB, 50 * GIB, 1_000_000, 0), FINE) == (FULL, True)
+    assert classify_space(DiskSpace(100 * GIB, 50 * GIB, 1_000_000, 0), FINE) == (FULL, True)
 
 
 @pytest.mark.parametrize(
