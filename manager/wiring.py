@@ -6,6 +6,7 @@ import asyncio
 import random
 import time
 from collections.abc import Callable
+from dataclasses import dataclass
 from functools import partial
 
 from fastapi import FastAPI
@@ -46,7 +47,7 @@ from manager.startup.autolock import AutolockWatcher
 from manager.startup.bootstrap import BootstrapResult, bootstrap
 from manager.startup.options import InitConfig, ManagerOptions
 from manager.state.core.entry import EntryLimits
-from manager.state.directory import StateDirectory
+from manager.state.directory import OpenedRaftLog, StateDirectory
 from manager.state.replicated_store import ReplicatedStore
 from manager.swarm.backup_file import AesGcmBackupCodec
 from manager.trust.image_verifier import RegistryImageVerifier
@@ -135,28 +136,45 @@ async def _open_manager(
     bootstrapped = await bootstrap(state, options, init_config, issuer, clock)
     try:
         credentials = await state.credentials()
-        return _wire(state, options, bootstrapped, credentials, issuer, clock, access, auto_unlock)
+        core = _create_core(state, options, bootstrapped, credentials, clock, auto_unlock)
+        return _wire(core, state, bootstrapped, issuer, access, auto_unlock)
     except BaseException:
         await bootstrapped.log.storage.close()
         raise
 
 
-def _wire(
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Core:
+    """The components that all others build on: the store, Raft, and the channels to peers."""
+
+    options: ManagerOptions
+    node_id: str
+    clock: Clock
+    store: ReplicatedStore
+    load: LoadMonitor
+    metrics: PrometheusMetrics
+    client: ManagerClient
+    tls: TlsState
+    open_channel: Callable[[str], Channel]
+    storage: InstrumentedStorage
+    consensus: RaftNode
+    status: RaftStatusView
+
+
+def _create_core(
     state: StateDirectory,
     options: ManagerOptions,
     bootstrapped: BootstrapResult,
     credentials: Credentials,
-    issuer: Issuer,
     clock: Clock,
-    access: ManagerAccess,
     auto_unlock: AutoUnlock | None,
-) -> ManagerComponents:
+) -> _Core:
     def open_channel(address: str) -> Channel:
         is_self = address == options.advertise
         return tls.open_channel(local_address(options.listen) if is_self else address)
 
     node_id, raft_log = bootstrapped.identity.node_id, bootstrapped.log
-    store = access.source.store = ReplicatedStore(
+    store = ReplicatedStore(
         time.time_ns,
         EntryLimits(max_fill_s=0.01, max_change_s=0.02),
         wakeups=BurstCoalescer(_WATCH_DELAY_S),
@@ -166,6 +184,34 @@ def _wire(
     client = ManagerClient(open_channel)
     tls = TlsState(bootstrapped.identity, credentials, state, store, client.reset)
     storage = InstrumentedStorage(raft_log.storage, metrics.observe_write)
+    consensus: RaftNode = _create_raft_node(raft_log, storage, store, options, open_channel, clock)
+    status = RaftStatusView(
+        node_id, consensus, client, lambda: auto_unlock.error if auto_unlock else "", load.meter
+    )
+    return _Core(
+        options=options,
+        node_id=node_id,
+        clock=clock,
+        store=store,
+        load=load,
+        metrics=metrics,
+        client=client,
+        tls=tls,
+        open_channel=open_channel,
+        storage=storage,
+        consensus=consensus,
+        status=status,
+    )
+
+
+def _create_raft_node(
+    raft_log: OpenedRaftLog,
+    storage: InstrumentedStorage,
+    store: ReplicatedStore,
+    options: ManagerOptions,
+    open_channel: Callable[[str], Channel],
+    clock: Clock,
+) -> RaftNode:
     create_transport = partial(
         GrpcRaftTransport, raft_log.stored.raft_id, options.advertise, open_channel
     )
@@ -183,42 +229,106 @@ def _wire(
         clock=clock,
         random_below=random.SystemRandom().randrange,
     )
-    status = RaftStatusView(
-        node_id, consensus, client, lambda: auto_unlock.error if auto_unlock else "", load.meter
-    )
+    return consensus
+
+
+def _wire(
+    core: _Core,
+    state: StateDirectory,
+    bootstrapped: BootstrapResult,
+    issuer: Issuer,
+    access: ManagerAccess,
+    auto_unlock: AutoUnlock | None,
+) -> ManagerComponents:
+    options, consensus, open_channel = core.options, core.consensus, core.open_channel
+    access.source.store = core.store
     autolock = AutolockWatcher(
         state.keys,
-        store,
+        core.store,
         consensus,
-        clock,
+        core.clock,
         auto_unlock,
-        partial(announce_unlock_key, status, node_id, open_channel),
+        partial(announce_unlock_key, core.status, core.node_id, open_channel),
     )
     image_verifier = RegistryImageVerifier(
         options.registry_config or options.socket.with_name(config_file.FILE_NAME),
         options.socket.with_name("sigstore"),
-        clock,
+        core.clock,
     )
     tunnels = Tunnels(
         options.advertise, partial(order_dial, lambda: consensus.leader_address, open_channel)
     )
-    leader = CurrentLeaderServices(
-        _create_leader_env(node_id, store, status, issuer, image_verifier, clock, load, tunnels)
+    leader = CurrentLeaderServices(_create_leader_env(core, issuer, image_verifier, tunnels))
+    env = _create_app_env(core, leader, issuer, autolock, image_verifier)
+    app = _create_app(core, env, tunnels, access)
+    return ManagerComponents(
+        options=options,
+        state=state,
+        bootstrap=bootstrapped,
+        clock=core.clock,
+        load=core.load,
+        storage=core.storage,
+        consensus=consensus,
+        proposer=InstrumentedProposer(consensus, core.metrics.observe_proposal),
+        store=core.store,
+        status=core.status,
+        tls=core.tls,
+        autolock=autolock,
+        auto_unlock=auto_unlock,
+        client=core.client,
+        image_verifier=image_verifier,
+        membership_client=MembershipClient(open_channel),
+        open_channel=open_channel,
+        app=app,
+        enforcer=access.enforcer,
+        grpc_services=create_grpc_services(
+            env, core.store, consensus, core.status, leader, core.tls, app, tunnels, core.clock
+        ),
+        start_term=leader.start_term,
     )
-    cluster_env = AppEnv(
-        node_id=node_id,
-        store=store,
-        rights=UNRESTRICTED,
-        members=status,
+
+
+def _create_leader_env(
+    core: _Core, issuer: Issuer, image_verifier: RegistryImageVerifier, tunnels: Tunnels
+) -> LeaderEnv:
+    return LeaderEnv(
+        node_id=core.node_id,
+        store=core.store,
+        clock=core.clock,
+        load=core.load,
+        members=core.status,
+        statuses=core.status,
         issuer=issuer,
-        external_issuer=CfsslIssuer(lambda: tls.credentials),
+        metrics_provider=HttpMetricsProvider(),
+        connect_acme=connect_acme,
+        unreachable_managers=core.status.unreachable_managers,
+        is_host_up=is_host_up,
+        keep_verifier_ready=image_verifier.keep_ready,
+        open_stream=tunnels.open,
+    )
+
+
+def _create_app_env(
+    core: _Core,
+    leader: CurrentLeaderServices,
+    issuer: Issuer,
+    autolock: AutolockWatcher,
+    image_verifier: RegistryImageVerifier,
+) -> AppEnv:
+    return AppEnv(
+        node_id=core.node_id,
+        store=core.store,
+        rights=UNRESTRICTED,
+        members=core.status,
+        issuer=issuer,
+        external_issuer=CfsslIssuer(lambda: core.tls.credentials),
         logs=LeaderLogs(
             leader.create_getter(lambda term: term.log_broker),
-            lambda: consensus.leader_address,
-            open_channel,
+            lambda: core.consensus.leader_address,
+            core.open_channel,
         ),
         autolock=autolock,
-        id_tokens=create_verifier(clock),
+        id_tokens=create_verifier(core.clock),
         open_image_verifier=image_verifier.open,
         health=leader.create_getter(lambda term: term.sessions.health),
         rollout_collector=leader.create_getter(lambda term: term.collector),
@@ -228,91 +338,31 @@ def _wire(
         renew_one_off=leader.create_getter(lambda term: term.one_offs.renew),
         scaling_evaluations=leader.create_getter(lambda term: term.autoscaling.evaluations),
     )
+
+
+def _create_app(core: _Core, env: AppEnv, tunnels: Tunnels, access: ManagerAccess) -> FastAPI:
     manager_env = ManagerEnv(
-        leadership=consensus,
-        members=status,
-        statuses=status,
-        store=store,
+        leadership=core.consensus,
+        members=core.status,
+        statuses=core.status,
+        store=core.store,
         backups=AesGcmBackupCodec(),
-        metrics=metrics,
-        clock=clock,
-        read_disk_gauges=partial(read_disk_gauges, options.state_dir),
+        metrics=core.metrics,
+        clock=core.clock,
+        read_disk_gauges=partial(read_disk_gauges, core.options.state_dir),
     )
-    app = _create_app(cluster_env, manager_env, client, tunnels, access, load)
-    return ManagerComponents(
-        options=options,
-        state=state,
-        bootstrap=bootstrapped,
-        clock=clock,
-        load=load,
-        storage=storage,
-        consensus=consensus,
-        proposer=InstrumentedProposer(consensus, metrics.observe_proposal),
-        store=store,
-        status=status,
-        tls=tls,
-        autolock=autolock,
-        auto_unlock=auto_unlock,
-        client=client,
-        image_verifier=image_verifier,
-        membership_client=MembershipClient(open_channel),
-        open_channel=open_channel,
-        app=app,
-        enforcer=access.enforcer,
-        grpc_services=create_grpc_services(
-            cluster_env, store, consensus, status, leader, tls, app, tunnels, clock
-        ),
-        start_term=leader.start_term,
-    )
-
-
-def _create_leader_env(
-    node_id: str,
-    store: ReplicatedStore,
-    status: RaftStatusView,
-    issuer: Issuer,
-    image_verifier: RegistryImageVerifier,
-    clock: Clock,
-    load: LoadMonitor,
-    tunnels: Tunnels,
-) -> LeaderEnv:
-    return LeaderEnv(
-        node_id=node_id,
-        store=store,
-        clock=clock,
-        load=load,
-        members=status,
-        statuses=status,
-        issuer=issuer,
-        metrics_provider=HttpMetricsProvider(),
-        connect_acme=connect_acme,
-        unreachable_managers=status.unreachable_managers,
-        is_host_up=is_host_up,
-        keep_verifier_ready=image_verifier.keep_ready,
-        open_stream=tunnels.open,
-    )
-
-
-def _create_app(
-    cluster_env: AppEnv,
-    manager_env: ManagerEnv,
-    client: ManagerClient,
-    tunnels: Tunnels,
-    access: ManagerAccess,
-    load: LoadMonitor,
-) -> FastAPI:
     forwarders = [
-        Middleware(TunnelForwarder, tunnels, cluster_env.store.view, access.control),
+        Middleware(TunnelForwarder, tunnels, core.store.view, access.control),
         Middleware(CutOffExplainer, manager_env),
-        *list_leader_middleware(manager_env.leadership, client, manager_env.store, load),
+        *list_leader_middleware(core.consensus, core.client, core.store, core.load),
     ]
-    app = create_manager_app(cluster_env, access.control, forwarders)
+    app = create_manager_app(env, access.control, forwarders)
     app.state.enforcer = access.enforcer
     app.state.audit = access.recorder
-    app.state.manager_client = client
+    app.state.manager_client = core.client
     app.state.open_stream = tunnels.open
     app.state.manager_env = manager_env
     app.state.events_env = EventsEnv(
-        manager_env.store, manager_env.leadership.read_barrier, tunnels.open, manager_env.clock
+        core.store, core.consensus.read_barrier, tunnels.open, core.clock
     )
     return app
