@@ -55,9 +55,9 @@ router = APIRouter()
 ROUTERS = (
     services.router,
     tasks.router,
+    secrets_and_configs.router,
     nodes.router,
     networks.router,
-    secrets_and_configs.router,
     version_routes.router,
     swarm.router,
     cluster_routes.router,

@@ -22,7 +22,13 @@ from agent.ports.manager_api import Header, LocalManagerClient, ManagerRequest, 
 from agent.routes.image_pinning import DigestResolver, needs_pinning, pin_image, with_warnings
 from skep.api.access.route_index import get_prefix
 from skep.api.access.table import OPERATIONS, find_operation
-from skep.api.http.bodies import BufferedResponse, StreamResponse, read_body, while_connected
+from skep.api.http.bodies import (
+    BufferedResponse,
+    StreamResponse,
+    get_header,
+    read_body,
+    while_connected,
+)
 from skep.api.http.hijack import Duplex, UpgradeResponse
 from skep.api.http.principals import build_principal_headers, get_principal
 from skep.api.http.splice import splice
@@ -138,10 +144,9 @@ async def _build_request(
         _build_target(request),
         _build_headers(request),
     )
-    is_rollback = request.query_params.get("rollback") == "previous"
     if (
         not needs_pinning(request.method, request.scope["path"], get_api_version(request))
-        or is_rollback
+        or request.query_params.get("rollback") == "previous"
     ):
         return ManagerRequest(method, target, headers, await _read_or_stream_body(request)), []
     if env.has_policy() and not get_principal(request.scope).is_local_root:
@@ -166,9 +171,9 @@ def _build_headers(request: Request) -> Sequence[Header]:
 
 
 async def _read_or_stream_body(request: Request) -> bytes | AsyncIterator[bytes]:
-    length = request.headers.get("content-length")
-    if length is None:
-        return request.stream() if "transfer-encoding" in request.headers else b""
+    length = get_header(request.scope, b"content-length")
+    if not length:
+        return request.stream() if get_header(request.scope, b"transfer-encoding") else b""
     return await request.body() if int(length) <= _SMALL_BODY_BYTES else request.stream()
 
 

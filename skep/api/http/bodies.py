@@ -29,6 +29,8 @@ JSON_LIMIT_BYTES = 4 << 20
 _WITH_PORTS_LIMIT_BYTES = 16 << 20
 # Larger bodies are decoded in a thread, so that they do not block the event loop.
 INLINE_LIMIT_BYTES = 128 << 10
+# Most work ends before this delay, and so needs no task that watches for a disconnect.
+_WATCH_DELAY_S = 0.05
 
 T = TypeVar("T")
 
@@ -294,13 +296,29 @@ async def while_connected(request: Request, work: Awaitable[T]) -> T:
     Errors:  ClientDisconnect, which `ApiMiddleware` handles; any error of `work`.
     """
     connection = get_connection(request.scope)
-    task = asyncio.ensure_future(work)
     if connection is None:
-        return await task
-    await _run_until_disconnect(task, connection.disconnected)
-    if task.cancelled():
-        raise ClientDisconnect
-    return task.result()
+        return await work
+    watchers: list[asyncio.Task[None]] = []
+
+    async def expire_at_disconnect() -> None:
+        await connection.disconnected.wait()
+        deadline.reschedule(0)
+
+    def start_watcher() -> None:
+        watchers.append(asyncio.create_task(expire_at_disconnect()))
+
+    timer = asyncio.get_running_loop().call_later(_WATCH_DELAY_S, start_watcher)
+    try:
+        async with asyncio.timeout(None) as deadline:
+            return await work
+    except TimeoutError:
+        if deadline.expired():
+            raise ClientDisconnect from None
+        raise
+    finally:
+        timer.cancel()
+        for watcher in watchers:
+            watcher.cancel()
 
 
 async def _run_until_disconnect(work: Awaitable[Any], disconnected: asyncio.Event) -> None:
