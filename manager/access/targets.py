@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -19,39 +19,34 @@ from manager.tunnel.core.references import require_exec_task, require_task
 from skep.api.access.request import AccessRequest, OwnedObject
 from skep.api.access.unrestricted import UNRESTRICTED
 
-_OPERATIONS_ON_NAMES: Final = frozenset(
-    {"SecretVersions", "SecretUsage", "ConfigVersions", "ConfigUsage"}
-)
-"""These also accept a name whose current version has been removed."""
-
 
 def find_owner(view: View, request: AccessRequest) -> OwnedObject:  # noqa: C901 - a case a kind
     """Return the object that a request's path names. Errors: NotFound, AmbiguousRef."""
     ref = request.target
-    match request.operation.path.partition("/{")[0]:
-        case "/services":
+    match request.operation.target_kind:
+        case "service":
             service = resolve_service(view.services, ref)
             owned = OwnedObject(get_owner(service), service.id, service.spec.Name)
-        case "/tasks":
+        case "task":
             owned = _describe_task(view, resolve_task(view.tasks, ref))
-        case "/containers":
+        case "container":
             owned = _describe_task(view, require_task(view, ref))
-        case "/exec":
+        case "exec":
             owned = replace(_describe_task(view, require_exec_task(view, ref)), id="")
-        case "/stacks":
+        case "stack":
             owned = OwnedObject(ref, name=ref)
-        case "/secrets":
+        case "secret":
             owned = _find_version(view, SECRETS, request)
-        case "/configs":
+        case "config":
             owned = _find_version(view, CONFIGS, request)
-        case "/networks":
+        case "network":
             network = resolve(NETWORKS, view.networks, ref)
             owner = get_owner(network) or _find_sharing_stack(request, NETWORKS, network.spec.Name)
             owned = OwnedObject(owner, network.id, network.spec.Name)
-        case "/nodes":
+        case "node":
             node = resolve(NODES, view.nodes, ref)
             owned = OwnedObject("", node.id, node.display_name)
-        case "/cluster/claims":
+        case "claim":
             claim = resolve_claims(view, ref)[0]
             owned = OwnedObject(get_owner(claim), name=claim.name)
         case _:
@@ -66,7 +61,7 @@ def _describe_task(view: View, task: Task) -> OwnedObject:
 def _find_version(view: View, table: Table[Any], request: AccessRequest) -> OwnedObject:
     """Return a secret or config. Its operations act on all versions of its name."""
     rows, ref, operation = view.rows(table), request.target, request.operation
-    versions = list_versions(rows, ref) if operation.name in _OPERATIONS_ON_NAMES else []
+    versions = list_versions(rows, ref) if operation.accepts_removed else []
     version = versions[-1] if versions else resolve(table, rows, ref)
     name = get_original_name(version)
     owner = get_owner(version)

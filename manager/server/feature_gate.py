@@ -49,11 +49,10 @@ class FeatureGate:
         self._app = app
         self._store = store
         self._leadership = leadership
-        self._max_feature_schema = CLUSTER_SCHEMA
 
     def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
         """Serve one request. Errors: FeatureUnavailable, InvalidArgument, Unavailable."""
-        if scope["method"] in READ_METHODS or self._store.view().schema >= self._max_feature_schema:
+        if scope["method"] in READ_METHODS or self._store.view().schema >= CLUSTER_SCHEMA:
             return self._app(scope, receive, send)
         return self._serve_checked(scope, receive, send)
 
@@ -76,6 +75,7 @@ class FeatureGate:
 
 def _parse_write_request(request: Request, body: bytes, view: View) -> WriteRequest:
     path: str = request.scope["path"]
+    body = body if request.method == "POST" else b""  # no other method sends a gated spec
     if path == "/swarm/update" and body:
         return WriteRequest(
             path, _SWARM_DECODER(body), next((cluster.spec for cluster in view.clusters), None)
@@ -91,7 +91,7 @@ def _parse_write_request(request: Request, body: bytes, view: View) -> WriteRequ
     # The spec in a rollback request is ignored.
     is_rollback = request.query_params.getlist("rollback") == ["previous"]
     if match is None or not body or (is_rollback and match[1] == "services" and match[2]):
-        return WriteRequest(path)
+        return WriteRequest(path, method=request.method)
     collection, ref = match.groups()
     candidates = getattr(view, collection).lookup(ref) if ref else []
     return WriteRequest(

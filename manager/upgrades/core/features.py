@@ -3,8 +3,8 @@
 An older leader ignores labels that it does not know, so the manager that receives a request must
 reject it. The schema version of the cluster's state is raised once all managers support it.
 
-A label is gated by the release in its row. To gate anything else, add an entry to `FEATURES`; a
-test fails if a new write route has none. Increment `CLUSTER_SCHEMA` once per release.
+A label is gated by the release in its row, and a write route by `since` in the table of operations.
+To gate anything else, add an entry to `FEATURES`. Increment `CLUSTER_SCHEMA` once per release.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from msgspec import Struct
 
 from manager.orchestrator.core import cron_schedule, dependencies
 from manager.rollouts.core import policy
+from skep.api.access.table import COMPATIBILITY_ROUTES, IDENTITY_ROUTES, OPERATIONS, find_operation
 from skep.api.errors import Conflict
 from skep.api.formats import MIN_RELEASE_BY_SCHEMA
 from skep.api.labels.check import SCOPE_BY_SPEC_TYPE, Spec, normalize_labels
@@ -30,6 +31,8 @@ from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec
 from skep.api.types.swarm import SwarmSpec
 from skep.vault.core.sources import uses_newer_settings
+
+_SCHEMA_BY_RELEASE: Final = {release: schema for schema, release in MIN_RELEASE_BY_SCHEMA.items()}
 
 
 class WriteRequest(Struct, frozen=True):
@@ -46,12 +49,12 @@ class WriteRequest(Struct, frozen=True):
     lacks_data: bool = False
     keeps_secrets: bool = False
     stack_fields: frozenset[str] = frozenset()
+    method: str = "POST"
 
 
 class Feature(Struct, frozen=True, kw_only=True):
     """A gated feature, the schema version that it needs, and how to detect it in a request.
 
-    routes:   patterns of paths, with `*` for a variable part.
     label:    the label, or label prefix, that enables the feature on objects of `scopes`.
     driver:   the secret driver that also enables the feature; `*` for any.
     is_used:  if set, decides whether a service spec uses the feature, instead of the label.
@@ -61,7 +64,6 @@ class Feature(Struct, frozen=True, kw_only=True):
 
     name: str
     schema: int
-    routes: tuple[str, ...] = ()
     label: str = ""
     scopes: tuple[LabelScope, ...] = ()
     driver: str = ""
@@ -69,24 +71,19 @@ class Feature(Struct, frozen=True, kw_only=True):
     is_used_by_secret: Callable[[SecretSpec], bool] | None = None
     stack_fields: tuple[str, ...] = ()
 
-    def has_route(self, path: str) -> bool:
-        """Return whether a path belongs to the feature."""
-        return any(fnmatchcase(path, pattern) for pattern in self.routes)
-
     def has_label(self, key: str) -> bool:
         """Return whether a label belongs to the feature."""
         return bool(self.label) and f"{key}.".startswith(f"{self.label.rstrip('.')}.")
 
 
-IDENTITY: Final = Feature(
-    name="identity tokens",
-    schema=3,
-    routes=("/cluster/identity/*",),
-)
+ROUTE_FEATURES: Final = {
+    row.since: Feature(name=row.since.feature, schema=_SCHEMA_BY_RELEASE[row.since.release])
+    for row in OPERATIONS
+    if row.since is not None
+}
+IDENTITY: Final = ROUTE_FEATURES[IDENTITY_ROUTES]
 NODE_LOCAL_DRIVERS: Final = Feature(name="swarm networks other than overlays", schema=3)
-COMPATIBILITY_LEVELS: Final = Feature(
-    name="compatibility levels", schema=4, routes=("/cluster/compatibility",)
-)
+COMPATIBILITY_LEVELS: Final = ROUTE_FEATURES[COMPATIBILITY_ROUTES]
 STACK_DEFAULTS: Final = Feature(name="the stack defaults of 0.4.0", schema=4)
 HOTFIXES: Final = Feature(name="hotfixes", schema=4, stack_fields=("Replace", "SkipCanary"))
 REVISION_NOTES: Final = Feature(
@@ -100,13 +97,6 @@ _KEPT_SECRETS: Final = Feature(name="rollbacks of services that keep secrets", s
 _NEWER_SPELLINGS: Final = Feature(name="newer spellings of switches and durations", schema=4)
 
 FEATURES: Final = (
-    Feature(name="rollouts", schema=2, routes=("/services/*/rollout/*",)),
-    Feature(name="rollbacks to a revision", schema=2, routes=("/services/*/revisions/*",)),
-    Feature(
-        name="new versions of secrets and configs",
-        schema=2,
-        routes=("/secrets/*/rotate", "/configs/*/rotate"),
-    ),
     Feature(
         name="newer spellings of schedules",
         schema=3,
@@ -125,23 +115,12 @@ FEATURES: Final = (
         label=ROLLOUTS.prefix,
         is_used=policy.uses_new_syntax,
     ),
-    Feature(
-        name="rollbacks and dry runs of secrets and configs",
-        schema=3,
-        routes=("/secrets/*/rollback", "/configs/*/rollback", "/secrets/*/plan", "/configs/*/plan"),
-    ),
     _ROTATION_BY_SOURCE,
-    Feature(name="stack plans and deploys", schema=3, routes=("/stacks/*",)),
     Feature(
         name="generated secrets",
         schema=3,
         driver="generate",
     ),
-    Feature(name="access policies", schema=3, routes=("/cluster/access", "/cluster/access/*")),
-    Feature(name="trust policies", schema=3, routes=("/cluster/trust",)),
-    Feature(name="stateful services", schema=3, routes=("/cluster/claims/*",)),
-    Feature(name="drains with a deadline", schema=3, routes=("/nodes/*/drain",)),
-    Feature(name="cluster volumes", schema=3, routes=("/volumes/*",)),
     NODE_LOCAL_DRIVERS,
     Feature(
         name="secrets from Vault",
@@ -160,14 +139,12 @@ FEATURES: Final = (
         schema=3,
         is_used=lambda spec: spec.TaskTemplate.PluginSpec is not None,
     ),
-    IDENTITY,
     Feature(
         name="rollouts of global services",
         schema=3,
         label=ROLLOUT_STRATEGY.name,
         is_used=policy.is_global_rollout,
     ),
-    COMPATIBILITY_LEVELS,
     STACK_DEFAULTS,
     IMMEDIATE_ROLLBACKS,
     Feature(
@@ -178,15 +155,8 @@ FEATURES: Final = (
     ),
     _KEPT_SECRETS,
     _NEWER_SPELLINGS,
-    Feature(name="plans of rollbacks", schema=4, routes=("/stacks/*/rollback/plan",)),
     REVISION_NOTES,
     HOTFIXES,
-    Feature(
-        name="one-off tasks and runs of jobs",
-        schema=4,
-        routes=("/services/*/one-off", "/services/*/job-run", "/tasks/*/*"),
-    ),
-    Feature(name="adopted volumes", schema=4, routes=("/cluster/claims/adopt",)),
     Feature(name="uses of volumes", schema=4, label=VOLUME_USE.name, is_used=has_volume_label),
 )
 
@@ -208,7 +178,7 @@ def _list_label_features() -> Iterator[Feature]:
 
 def get_schema(label: Label[Any]) -> int:
     """Return the schema from which all managers read a label."""
-    return next(s for s, release in MIN_RELEASE_BY_SCHEMA.items() if release == label.since)
+    return _SCHEMA_BY_RELEASE[label.since]
 
 
 LABEL_FEATURES: Final = tuple(_list_label_features())
@@ -229,6 +199,9 @@ def find_missing_feature(
     request: WriteRequest, schema: int, features: Iterable[Feature] = (*FEATURES, *LABEL_FEATURES)
 ) -> Feature | None:
     """Return a feature that the request uses but this schema does not support, if any."""
+    match = find_operation(request.method, request.path)
+    if match is not None and (since := match[0].since) and ROUTE_FEATURES[since].schema > schema:
+        return ROUTE_FEATURES[since]
     return next(
         (
             feature
@@ -240,8 +213,8 @@ def find_missing_feature(
 
 
 def _uses_feature(request: WriteRequest, feature: Feature) -> bool:
-    if feature.has_route(request.path) or (feature is _ROTATION_BY_SOURCE and request.lacks_data):
-        return True
+    if feature is _ROTATION_BY_SOURCE:
+        return request.lacks_data
     if feature is _KEPT_SECRETS:
         return request.keeps_secrets
     if not request.stack_fields.isdisjoint(feature.stack_fields):

@@ -108,11 +108,20 @@ class Reach(Enum):
 _BEHIND_DAEMON = Server.MANAGER | Server.MANAGER_LOCAL | Server.LEADER | Server.LEADER_IF_REACHABLE
 
 
+class Since(Struct, frozen=True):
+    """The release that all managers need for a write, and the feature's name in the refusal."""
+
+    release: str
+    feature: str
+
+
 class Operation(Struct, frozen=True):
     """A row of the table of operations.
 
     name:   the operation's id in Docker's API reference, or in Skep's OpenAPI document.
     route:  the method and the path. The path's first parameter names the request's target.
+    since:  required for each write to the cluster that the first release lacks.
+    accepts_removed:  the target may be a secret's or config's name without a current version.
     """
 
     name: str
@@ -122,6 +131,8 @@ class Operation(Struct, frozen=True):
     server: Server
     transfer: Transfer = Transfer.BUFFERED
     reach: Reach = Reach.ADMIN
+    since: Since | None = None
+    accepts_removed: bool = False
 
     @property
     def method(self) -> str:
@@ -132,6 +143,11 @@ class Operation(Struct, frozen=True):
     def path(self) -> str:
         """The path, without an API version."""
         return self.route.partition(" ")[2]
+
+    @property
+    def target_kind(self) -> str:
+        """The kind of object that the target names: `service` in `/services/{id}/logs`."""
+        return self.path.partition("/{")[0].rpartition("/")[2].removesuffix("s")
 
     @property
     def is_forwarded(self) -> bool:

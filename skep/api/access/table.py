@@ -1,7 +1,8 @@
 """The table of all operations of the daemon and the managers.
 
-The daemon forwards requests by this table, managers route them to the leader by it, and policies
-decide by it. A test fails for a route without a row, and for a row without a route.
+The daemon forwards requests by this table, managers route them to the leader by it, policies decide
+by it, and it says which writes need newer managers. A test fails for a route without a row, and for
+a row without a route.
 """
 
 # ruff: noqa: E501 - each row is one line
@@ -11,7 +12,7 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import Final
 
-from skep.api.access.operation import Operation, Reach, Server, Transfer
+from skep.api.access.operation import Operation, Reach, Server, Since, Transfer
 from skep.api.access.route_index import RouteIndex
 
 DAEMON: Final = Server.DAEMON
@@ -35,6 +36,22 @@ SHARED: Final = Reach.SHARED
 SELF: Final = Reach.SELF
 PUBLIC: Final = Reach.PUBLIC
 
+_ROLLOUTS: Final = Since("0.2.0", "rollouts")
+_REVISIONS: Final = Since("0.2.0", "rollbacks to a revision")
+_VERSIONS: Final = Since("0.2.0", "new versions of secrets and configs")
+_VERSION_ROLLBACKS: Final = Since("0.3.0", "rollbacks and dry runs of secrets and configs")
+_STACKS: Final = Since("0.3.0", "stack plans and deploys")
+_ACCESS_POLICIES: Final = Since("0.3.0", "access policies")
+_TRUST_POLICIES: Final = Since("0.3.0", "trust policies")
+_CLAIMS: Final = Since("0.3.0", "stateful services")
+_DRAINS: Final = Since("0.3.0", "drains with a deadline")
+_CLUSTER_VOLUMES: Final = Since("0.3.0", "cluster volumes")
+IDENTITY_ROUTES: Final = Since("0.3.0", "identity tokens")
+COMPATIBILITY_ROUTES: Final = Since("0.4.0", "compatibility levels")
+_ROLLBACK_PLANS: Final = Since("0.4.0", "plans of rollbacks")
+_RUNS: Final = Since("0.4.0", "one-off tasks and runs of jobs")
+_ADOPTED_VOLUMES: Final = Since("0.4.0", "adopted volumes")
+
 # fmt: off
 SKEP_OPERATIONS: Final = (
     Operation("HealthLive", "GET /health/live", "inspect", "system", HEALTH_PORT, reach=PUBLIC),
@@ -45,7 +62,7 @@ SKEP_OPERATIONS: Final = (
     Operation("ClusterOverview", "GET /cluster/overview", "inspect", "cluster", LEADER_IF_REACHABLE, reach=FILTERED),
     Operation("ClusterStatus", "GET /cluster/status", "inspect", "cluster", MANAGER_LOCAL, reach=SHARED),
     Operation("CompatibilityInspect", "GET /cluster/compatibility", "inspect", "cluster", MANAGER_LOCAL, reach=SELF),
-    Operation("CompatibilityUpdate", "POST /cluster/compatibility", "update", "cluster", LEADER),
+    Operation("CompatibilityUpdate", "POST /cluster/compatibility", "update", "cluster", LEADER, since=COMPATIBILITY_ROUTES),
     Operation("NodeCompatibilityInspect", "GET /skep/compatibility", "inspect", "system", DAEMON, reach=SELF),
     Operation("NodeCompatibilityUpdate", "POST /skep/compatibility", "update", "cluster", DAEMON),
     Operation("ClusterEvents", "GET /cluster/events", "watch", "cluster", MANAGER_LOCAL, STREAM),
@@ -55,7 +72,7 @@ SKEP_OPERATIONS: Final = (
     Operation("ClusterRestore", "POST /cluster/restore", "create", "cluster", DAEMON),
 
     Operation("SigningKeyList", "GET /cluster/identity/keys", "inspect", "cluster", LEADER),
-    Operation("SigningKeyRotate", "POST /cluster/identity/rotate", "update", "cluster", LEADER),
+    Operation("SigningKeyRotate", "POST /cluster/identity/rotate", "update", "cluster", LEADER, since=IDENTITY_ROUTES),
     Operation("JsonWebKeySet", "GET /.well-known/jwks.json", "inspect", "system", HEALTH_PORT | METRICS_PORT, reach=PUBLIC),
     Operation("OpenIdConfiguration", "GET /.well-known/openid-configuration", "inspect", "system", HEALTH_PORT | METRICS_PORT, reach=PUBLIC),
 
@@ -77,7 +94,7 @@ SKEP_OPERATIONS: Final = (
     Operation("NodeHealthInspect", "GET /skep/health", "inspect", "node", DAEMON, reach=CLUSTER),
     Operation("NetworkDifferences", "GET /skep/networks/differences", "inspect", "network", DAEMON, reach=CLUSTER),
 
-    Operation("NodeDrain", "POST /nodes/{id}/drain", "update", "node", LEADER),
+    Operation("NodeDrain", "POST /nodes/{id}/drain", "update", "node", LEADER, since=_DRAINS),
     Operation("NodeDrainInspect", "GET /nodes/{id}/drain", "inspect", "node", MANAGER, reach=CLUSTER),
     Operation("NodeDrainPlan", "GET /nodes/{id}/drain/plan", "inspect", "node", MANAGER, reach=CLUSTER),
     Operation("ContainerPortForward", "POST /containers/{id:path}/port-forward", "exec", "container", ANY_NODE, HIJACK, reach=TARGET),
@@ -86,51 +103,51 @@ SKEP_OPERATIONS: Final = (
     Operation("ServiceVolumeList", "GET /services/{id}/volumes", "inspect", "service", MANAGER, reach=TARGET),
     Operation("RevisionList", "GET /services/{id}/revisions", "inspect", "service", MANAGER, reach=TARGET),
     Operation("ServiceDiff", "GET /services/{id}/diff", "inspect", "service", MANAGER, reach=TARGET),
-    Operation("RevisionRollback", "POST /services/{id}/revisions/{number}", "update", "service", LEADER, reach=TARGET),
+    Operation("RevisionRollback", "POST /services/{id}/revisions/{number}", "update", "service", LEADER, reach=TARGET, since=_REVISIONS),
 
     Operation("AccessPolicyInspect", "GET /cluster/access", "inspect", "access", MANAGER, reach=CLUSTER),
-    Operation("AccessPolicyApply", "POST /cluster/access", "update", "access", LEADER),
-    Operation("AccessPolicyDelete", "DELETE /cluster/access", "update", "access", LEADER),
+    Operation("AccessPolicyApply", "POST /cluster/access", "update", "access", LEADER, since=_ACCESS_POLICIES),
+    Operation("AccessPolicyDelete", "DELETE /cluster/access", "update", "access", LEADER, since=_ACCESS_POLICIES),
     Operation("ScopeList", "GET /cluster/access/scopes", "list", "stack", MANAGER, reach=FILTERED),
     Operation("GrantList", "GET /cluster/access/grants", "list", "access", MANAGER, reach=FILTERED),
-    Operation("GrantCreate", "POST /cluster/access/grants/create", "create", "access", LEADER, reach=FILTERED),
-    Operation("GrantDelete", "POST /cluster/access/grants/remove", "delete", "access", LEADER, reach=FILTERED),
+    Operation("GrantCreate", "POST /cluster/access/grants/create", "create", "access", LEADER, reach=FILTERED, since=_ACCESS_POLICIES),
+    Operation("GrantDelete", "POST /cluster/access/grants/remove", "delete", "access", LEADER, reach=FILTERED, since=_ACCESS_POLICIES),
     Operation("WhoAmI", "GET /access/whoami", "inspect", "access", DAEMON | MANAGER_LOCAL, reach=SELF),
     Operation("CanI", "GET /access/can-i", "inspect", "access", DAEMON | MANAGER_LOCAL, reach=SELF),
 
-    Operation("Login", "POST /cluster/access/login", "create", "access", LEADER, reach=PUBLIC),
+    Operation("Login", "POST /cluster/access/login", "create", "access", LEADER, reach=PUBLIC, since=_ACCESS_POLICIES),
     Operation("LoginProviderList", "GET /cluster/access/login/providers", "list", "access", MANAGER, reach=PUBLIC),
-    Operation("IdTokenLogin", "POST /cluster/access/login/oidc", "create", "access", LEADER, reach=PUBLIC),
-    Operation("SessionLogin", "POST /cluster/access/login/session", "create", "access", LEADER, reach=PUBLIC),
-    Operation("IdTokenSessionLogin", "POST /cluster/access/login/oidc/session", "create", "access", LEADER, reach=PUBLIC),
-    Operation("Logout", "POST /cluster/access/logout", "delete", "access", LEADER, reach=SELF),
+    Operation("IdTokenLogin", "POST /cluster/access/login/oidc", "create", "access", LEADER, reach=PUBLIC, since=_ACCESS_POLICIES),
+    Operation("SessionLogin", "POST /cluster/access/login/session", "create", "access", LEADER, reach=PUBLIC, since=_ACCESS_POLICIES),
+    Operation("IdTokenSessionLogin", "POST /cluster/access/login/oidc/session", "create", "access", LEADER, reach=PUBLIC, since=_ACCESS_POLICIES),
+    Operation("Logout", "POST /cluster/access/logout", "delete", "access", LEADER, reach=SELF, since=_ACCESS_POLICIES),
     Operation("UserList", "GET /cluster/access/users", "list", "access", MANAGER),
-    Operation("UserCreate", "POST /cluster/access/users", "create", "access", LEADER),
-    Operation("UserUpdate", "POST /cluster/access/users/{name:path}/update", "update", "access", LEADER),
-    Operation("UserRevoke", "POST /cluster/access/users/{name:path}/revoke", "delete", "access", LEADER),
-    Operation("UserDelete", "DELETE /cluster/access/users/{name:path}", "delete", "access", LEADER),
-    Operation("TokenCreate", "POST /cluster/access/tokens", "create", "access", LEADER, reach=SELF),
+    Operation("UserCreate", "POST /cluster/access/users", "create", "access", LEADER, since=_ACCESS_POLICIES),
+    Operation("UserUpdate", "POST /cluster/access/users/{name:path}/update", "update", "access", LEADER, since=_ACCESS_POLICIES),
+    Operation("UserRevoke", "POST /cluster/access/users/{name:path}/revoke", "delete", "access", LEADER, since=_ACCESS_POLICIES),
+    Operation("UserDelete", "DELETE /cluster/access/users/{name:path}", "delete", "access", LEADER, since=_ACCESS_POLICIES),
+    Operation("TokenCreate", "POST /cluster/access/tokens", "create", "access", LEADER, reach=SELF, since=_ACCESS_POLICIES),
     Operation("CredentialList", "GET /cluster/access/credentials", "list", "access", MANAGER, reach=SELF),
-    Operation("CredentialDelete", "DELETE /cluster/access/credentials/{id}", "delete", "access", LEADER, reach=SELF),
+    Operation("CredentialDelete", "DELETE /cluster/access/credentials/{id}", "delete", "access", LEADER, reach=SELF, since=_ACCESS_POLICIES),
 
     Operation("AuditSearch", "GET /cluster/audit", "list", "audit", MANAGER_LOCAL, reach=FILTERED),
     Operation("LocalAuditSearch", "GET /skep/audit", "list", "audit", EVERY_NODE | MANAGER_LOCAL, reach=CLUSTER),
 
     Operation("TrustPolicyInspect", "GET /cluster/trust", "inspect", "cluster", MANAGER, reach=SHARED),
-    Operation("TrustPolicyApply", "POST /cluster/trust", "update", "cluster", LEADER),
-    Operation("TrustPolicyDelete", "DELETE /cluster/trust", "update", "cluster", LEADER),
+    Operation("TrustPolicyApply", "POST /cluster/trust", "update", "cluster", LEADER, since=_TRUST_POLICIES),
+    Operation("TrustPolicyDelete", "DELETE /cluster/trust", "update", "cluster", LEADER, since=_TRUST_POLICIES),
     Operation("TrustVerdict", "GET /cluster/trust/verdict", "inspect", "registry", LEADER, reach=SHARED),
 
     Operation("ClaimList", "GET /cluster/claims", "list", "claim", MANAGER, reach=FILTERED),
-    Operation("ClaimAdopt", "POST /cluster/claims/adopt", "update", "claim", LEADER, reach=FILTERED),
-    Operation("ClaimMove", "POST /cluster/claims/{name}/move", "update", "claim", LEADER, reach=TARGET),
-    Operation("ClaimRelease", "DELETE /cluster/claims/{name}", "delete", "claim", LEADER, reach=TARGET),
+    Operation("ClaimAdopt", "POST /cluster/claims/adopt", "update", "claim", LEADER, reach=FILTERED, since=_ADOPTED_VOLUMES),
+    Operation("ClaimMove", "POST /cluster/claims/{name}/move", "update", "claim", LEADER, reach=TARGET, since=_CLAIMS),
+    Operation("ClaimRelease", "DELETE /cluster/claims/{name}", "delete", "claim", LEADER, reach=TARGET, since=_CLAIMS),
 
-    Operation("OneOffCreate", "POST /services/{id}/one-off", "exec", "container", LEADER, reach=TARGET),
-    Operation("OneOffStart", "POST /tasks/{id}/start", "exec", "container", LEADER, reach=TARGET),
-    Operation("OneOffRenew", "POST /tasks/{id}/renew", "exec", "container", LEADER, reach=TARGET),
-    Operation("OneOffRemove", "POST /tasks/{id}/remove", "exec", "container", LEADER, reach=TARGET),
-    Operation("JobRunStart", "POST /services/{id}/job-run", "control", "service", LEADER, reach=TARGET),
+    Operation("OneOffCreate", "POST /services/{id}/one-off", "exec", "container", LEADER, reach=TARGET, since=_RUNS),
+    Operation("OneOffStart", "POST /tasks/{id}/start", "exec", "container", LEADER, reach=TARGET, since=_RUNS),
+    Operation("OneOffRenew", "POST /tasks/{id}/renew", "exec", "container", LEADER, reach=TARGET, since=_RUNS),
+    Operation("OneOffRemove", "POST /tasks/{id}/remove", "exec", "container", LEADER, reach=TARGET, since=_RUNS),
+    Operation("JobRunStart", "POST /services/{id}/job-run", "control", "service", LEADER, reach=TARGET, since=_RUNS),
     Operation("JobRunInspect", "GET /services/{id}/job-run", "inspect", "service", MANAGER, reach=TARGET),
 
     Operation("AutoscalerList", "GET /cluster/autoscalers", "list", "service", LEADER, reach=FILTERED),
@@ -140,7 +157,7 @@ SKEP_OPERATIONS: Final = (
     Operation("RolloutInspect", "GET /services/{id}/rollout", "inspect", "rollout", LEADER_IF_REACHABLE, reach=TARGET),
     Operation("RolloutHistory", "GET /services/{id}/rollouts", "inspect", "rollout", LEADER_IF_REACHABLE, reach=TARGET),
     Operation("RolloutSeries", "GET /services/{id}/rollout/series", "inspect", "rollout", LEADER, reach=TARGET),
-    Operation("RolloutControl", "POST /services/{id}/rollout/{verb}", "control", "rollout", LEADER, reach=TARGET),
+    Operation("RolloutControl", "POST /services/{id}/rollout/{verb}", "control", "rollout", LEADER, reach=TARGET, since=_ROLLOUTS),
 
     Operation("StackList", "GET /stacks", "list", "stack", MANAGER, reach=FILTERED),
     Operation("StackInspect", "GET /stacks/{name}", "inspect", "stack", MANAGER, reach=TARGET),
@@ -149,24 +166,24 @@ SKEP_OPERATIONS: Final = (
     Operation("StackSettings", "GET /stacks/{name}/settings", "inspect", "stack", LEADER, reach=TARGET),
     Operation("StackDiff", "GET /stacks/{name}/diff", "inspect", "stack", MANAGER, reach=TARGET),
     # A plan shows whether a secret has the data that the client sent, so it needs a deploy's right.
-    Operation("StackPlan", "POST /stacks/{name}/plan", "update", "stack", LEADER, reach=TARGET),
-    Operation("StackDeploy", "POST /stacks/{name}/deploy", "update", "stack", LEADER, reach=TARGET),
-    Operation("StackRollbackPlan", "POST /stacks/{name}/rollback/plan", "update", "stack", LEADER, reach=TARGET),
-    Operation("StackRollback", "POST /stacks/{name}/rollback", "update", "stack", LEADER, reach=TARGET),
+    Operation("StackPlan", "POST /stacks/{name}/plan", "update", "stack", LEADER, reach=TARGET, since=_STACKS),
+    Operation("StackDeploy", "POST /stacks/{name}/deploy", "update", "stack", LEADER, reach=TARGET, since=_STACKS),
+    Operation("StackRollbackPlan", "POST /stacks/{name}/rollback/plan", "update", "stack", LEADER, reach=TARGET, since=_ROLLBACK_PLANS),
+    Operation("StackRollback", "POST /stacks/{name}/rollback", "update", "stack", LEADER, reach=TARGET, since=_STACKS),
 
-    Operation("SecretRotate", "POST /secrets/{id}/rotate", "update", "secret", LEADER, reach=TARGET),
-    Operation("SecretPlan", "POST /secrets/{id}/plan", "update", "secret", LEADER, reach=TARGET),
-    Operation("SecretRollback", "POST /secrets/{id}/rollback", "update", "secret", LEADER, reach=TARGET),
+    Operation("SecretRotate", "POST /secrets/{id}/rotate", "update", "secret", LEADER, reach=TARGET, since=_VERSIONS),
+    Operation("SecretPlan", "POST /secrets/{id}/plan", "update", "secret", LEADER, reach=TARGET, since=_VERSION_ROLLBACKS),
+    Operation("SecretRollback", "POST /secrets/{id}/rollback", "update", "secret", LEADER, reach=TARGET, since=_VERSION_ROLLBACKS),
     Operation("SecretRotation", "GET /secrets/{id}/rotation", "inspect", "secret", MANAGER, reach=TARGET),
-    Operation("SecretVersions", "GET /secrets/{id}/versions", "inspect", "secret", MANAGER, reach=TARGET),
-    Operation("SecretUsage", "GET /secrets/{id}/usage", "inspect", "secret", MANAGER, reach=TARGET),
+    Operation("SecretVersions", "GET /secrets/{id}/versions", "inspect", "secret", MANAGER, reach=TARGET, accepts_removed=True),
+    Operation("SecretUsage", "GET /secrets/{id}/usage", "inspect", "secret", MANAGER, reach=TARGET, accepts_removed=True),
     Operation("SecretUsageList", "GET /cluster/secrets/usage", "list", "secret", MANAGER, reach=FILTERED),
-    Operation("ConfigRotate", "POST /configs/{id}/rotate", "update", "config", LEADER, reach=TARGET),
-    Operation("ConfigPlan", "POST /configs/{id}/plan", "update", "config", LEADER, reach=TARGET),
-    Operation("ConfigRollback", "POST /configs/{id}/rollback", "update", "config", LEADER, reach=TARGET),
+    Operation("ConfigRotate", "POST /configs/{id}/rotate", "update", "config", LEADER, reach=TARGET, since=_VERSIONS),
+    Operation("ConfigPlan", "POST /configs/{id}/plan", "update", "config", LEADER, reach=TARGET, since=_VERSION_ROLLBACKS),
+    Operation("ConfigRollback", "POST /configs/{id}/rollback", "update", "config", LEADER, reach=TARGET, since=_VERSION_ROLLBACKS),
     Operation("ConfigRotation", "GET /configs/{id}/rotation", "inspect", "config", MANAGER, reach=TARGET),
-    Operation("ConfigVersions", "GET /configs/{id}/versions", "inspect", "config", MANAGER, reach=TARGET),
-    Operation("ConfigUsage", "GET /configs/{id}/usage", "inspect", "config", MANAGER, reach=TARGET),
+    Operation("ConfigVersions", "GET /configs/{id}/versions", "inspect", "config", MANAGER, reach=TARGET, accepts_removed=True),
+    Operation("ConfigUsage", "GET /configs/{id}/usage", "inspect", "config", MANAGER, reach=TARGET, accepts_removed=True),
     Operation("ConfigUsageList", "GET /cluster/configs/usage", "list", "config", MANAGER, reach=FILTERED),
 )
 """Skep's additions to the API, which its OpenAPI document describes."""
@@ -234,10 +251,10 @@ DOCKER_OPERATIONS: Final = (
     Operation("Grpc", "POST /grpc", "inspect", "build", DAEMON, HIJACK, reach=SHARED),
 
     Operation("VolumeList", "GET /volumes", "list", "volume", DAEMON | MANAGER_LOCAL, reach=FILTERED),
-    Operation("VolumeCreate", "POST /volumes/create", "create", "volume", DAEMON | LEADER, reach=FILTERED),
+    Operation("VolumeCreate", "POST /volumes/create", "create", "volume", DAEMON | LEADER, reach=FILTERED, since=_CLUSTER_VOLUMES),
     Operation("VolumeInspect", "GET /volumes/{name:path}", "inspect", "volume", DAEMON | MANAGER_LOCAL, reach=FILTERED),
-    Operation("VolumeUpdate", "PUT /volumes/{name:path}", "update", "volume", DAEMON | LEADER),
-    Operation("VolumeDelete", "DELETE /volumes/{name:path}", "delete", "volume", DAEMON | LEADER, reach=FILTERED),
+    Operation("VolumeUpdate", "PUT /volumes/{name:path}", "update", "volume", DAEMON | LEADER, since=_CLUSTER_VOLUMES),
+    Operation("VolumeDelete", "DELETE /volumes/{name:path}", "delete", "volume", DAEMON | LEADER, reach=FILTERED, since=_CLUSTER_VOLUMES),
     Operation("VolumePrune", "POST /volumes/prune", "delete", "volume", DAEMON, reach=FILTERED),
 
     Operation("NetworkList", "GET /networks", "list", "network", DAEMON | MANAGER, reach=FILTERED),

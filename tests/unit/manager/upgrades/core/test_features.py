@@ -9,14 +9,16 @@ import pytest
 from msgspec.structs import replace
 
 import manager
-from manager.app import ROUTERS
 from manager.upgrades.core.features import (
     FEATURES,
+    ROUTE_FEATURES,
     Feature,
     WriteRequest,
     find_missing_feature,
     get_schema,
 )
+from skep.api.access.operation import Server
+from skep.api.access.table import OPERATIONS
 from skep.api.formats import CLUSTER_SCHEMA
 from skep.api.labels.check import SCOPE_BY_SPEC_TYPE
 from skep.api.labels.registry import LABELS
@@ -79,21 +81,29 @@ def test_manual_has_a_row_for_each_feature() -> None:
     page = (Path(manager.__file__).parents[1] / "docs/formats.md").read_text()
     rows = re.findall(r"^\| ([^|]+) \| [^|]+ \| (\d+) \| [\d.]+ \|$", page, re.MULTILINE)
 
-    assert rows == [(feature.name, str(feature.schema)) for feature in FEATURES]
+    features = (*FEATURES, *ROUTE_FEATURES.values())
+    assert sorted(rows) == sorted((feature.name, str(feature.schema)) for feature in features)
 
 
-def test_every_write_route_after_the_first_release_has_a_row():
-    paths = {
-        re.sub(r"\{.*?\}", "x", route.path)
-        for router in ROUTERS
-        for route in router.routes
-        if {*route.methods} - {"GET", "HEAD"}
-    }
-    added = {path for path in paths if not FIRST_ROUTES.fullmatch(path)}
+def test_every_write_route_after_the_first_release_says_since_when():
+    managers = Server.LEADER | Server.MANAGER | Server.MANAGER_LOCAL
+    writes = [row for row in OPERATIONS if row.server & managers and row.method != "GET"]
+    added = [row for row in writes if not FIRST_ROUTES.fullmatch(fill_parameters(row.path))]
 
-    assert {
-        path for path in added if not any(feature.has_route(path) for feature in FEATURES)
-    } == set()
+    assert [row.name for row in added if row.since is None] == []
+
+
+@pytest.mark.parametrize("row", [row for row in OPERATIONS if row.since], ids=lambda row: row.name)
+def test_route_needs_the_managers_of_its_release(row):
+    write = WriteRequest(fill_parameters(row.path), method=row.method)
+    schema = ROUTE_FEATURES[row.since].schema
+
+    assert find_missing_feature(write, schema - 1).name == row.since.feature
+    assert find_missing_feature(write, schema) is None
+
+
+def fill_parameters(path: str) -> str:
+    return re.sub(r"\{.*?\}", "x", path)
 
 
 @pytest.mark.parametrize("label", [row for row in LABELS.values() if not row.is_internal], ids=str)
