@@ -106,7 +106,8 @@ _IS_AFFECTED: Mapping[BehaviorChange, Callable[[ServiceSpec], bool]] = {
 def check_behavior_changes(info: LevelInfo) -> Iterator[UpgradeFinding]:
     """Name each change since the level's release, and the services that it affects today.
 
-    A script may create other services at any time, so no change is left out for lack of one.
+    A script may create other services at any time, so a change is listed even if it affects none
+    now.
     """
     newer = [
         change

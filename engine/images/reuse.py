@@ -1,4 +1,4 @@
-"""Reuse stored blobs and layers for a scope only if it may have their content.
+"""Reuse stored blobs and layers for a scope only if it has access to their content.
 
 Manifests and archives merely claim digests. If a claim sufficed, a digest would give a scope the
 layers of another, or let it store a different blob for a layer that others use.

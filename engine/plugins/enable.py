@@ -57,7 +57,7 @@ async def disable_locked(env: PluginsEnv, record: PluginRecord) -> None:
 
 
 def check_unused(env: PluginsEnv, record: PluginRecord, *, force: bool) -> None:
-    """Refuse to take away a plugin that is in use. Errors: Conflict."""
+    """Refuse to disable or remove a plugin that is in use. Errors: Conflict."""
     if record.is_enabled and record.aliases & set(env.settings.current.authorization_plugins):
         raise Conflict(
             f"plugin {record.name} is in use: without it, the daemon would refuse every request. "

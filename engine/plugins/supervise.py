@@ -22,7 +22,7 @@ _POLL_INTERVAL_S: Final = 0.02
 
 
 async def restore(env: PluginsEnv) -> None:
-    """Adopt or start the enabled plugins, and stop the others. No plugin can fail this."""
+    """Adopt or start the enabled plugins, and stop the others. A plugin's error is not raised."""
     await env.store.load()
     await asyncio.gather(*(_restore_plugin(env, record) for record in env.store.all()))
 

@@ -22,7 +22,7 @@ class PluginNotFound(NotFound):
 
 
 class PluginUnavailable(Unavailable):
-    """A plugin is away, hangs or has answered nonsense. The call may have had its effect."""
+    """A plugin is down, hangs or has sent an invalid response. The call may have had effect."""
 
     def __init__(self, name: str, method: str, reason: str) -> None:
         super().__init__(f"plugin {name}: {method}: {reason}")

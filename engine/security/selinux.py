@@ -56,7 +56,7 @@ class SELinux:
     def __init__(self, defaults: PolicyContexts, context_file: Path = _CONTEXT_FILE) -> None:
         self._defaults = defaults
         self._context_file = context_file
-        # Counting on keeps concurrent creates apart, whose records are not in the store yet.
+        # The counter gives distinct levels to concurrent creates, which are not stored yet.
         self._last_level = secrets.randbelow(LEVEL_COUNT)
 
     async def assign_labels(self, env: ContainersEnv, record: ContainerRecord) -> ContainerRecord:

@@ -127,7 +127,7 @@ class ProofFinder:
 
 
 def _add_rejection(failure: str, rejections: Sequence[SkepError]) -> SkepError:
-    """Put the reason against the stored proof, such as its expiry, before a registry's error."""
+    """Prefix a registry's error with the reason that the stored proof was rejected."""
     prefix = f"{rejections[0].message}; cannot look for others: " if rejections else ""
     return Forbidden(prefix + failure)
 

@@ -2,7 +2,7 @@
 
 Each entry has an owner, a network or an endpoint. It is *due* once that owner is gone: removed,
 rolled back, or lost in a crash. A background task for each plugin sends the due calls, newest
-first, and retries while the plugin is away. A plugin gets no new work until it has received them,
+first, and retries while the plugin is down. A plugin gets no new work until it has received them,
 since a late release could free an address that another container has been given meanwhile.
 """
 
@@ -172,7 +172,7 @@ class UndoLog:
         return None
 
     async def _deliver(self, call: PluginCall) -> None:
-        """Send a call; raise only if the plugin is away, so that a bad call blocks no others."""
+        """Send a call; raise only if the plugin is down, so that a bad call blocks no others."""
         for _ in range(_ATTEMPTS):
             try:
                 with suppress(PluginMethodMissing):

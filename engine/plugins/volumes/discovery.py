@@ -63,7 +63,7 @@ async def list_mountpoints(
 ) -> tuple[dict[str, str], list[str]]:
     """Return the plugins' volumes with their paths, and warnings.
 
-    For a plugin that is away, these are the volumes that this node has created or used.
+    For a plugin that is down, these are the volumes that this node has created or used.
     """
     paths: dict[str, str] = {}
     failures: dict[str, str] = {}

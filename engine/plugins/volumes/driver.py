@@ -86,7 +86,7 @@ class PluginVolumeDriver:
         return replace(volume, Mountpoint=path, Status=found.Status or UNSET)
 
     async def remove(self, record: VolumeRecord, *, force: bool) -> None:
-        """Remove a volume. `force` drops only the record if the plugin is away."""
+        """Remove a volume. `force` drops only the record if the plugin is down."""
         try:
             await self._remove_from_plugin(record)
         except SkepError as error:

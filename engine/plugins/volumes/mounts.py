@@ -3,7 +3,7 @@
     no entry ──► mounts[id] = "" ──Mount──► mounts[id] = path ──Unmount──► no entry
 
 An entry of the record's `mounts` is stale if its container does not have the volume mounted: the
-daemon was killed, the machine rebooted, or the plugin was away. A background task unmounts it.
+daemon was killed, the machine rebooted, or the plugin was down. A background task unmounts it.
 The callers of these functions hold the volume's lock.
 """
 

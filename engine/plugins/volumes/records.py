@@ -1,7 +1,7 @@
-"""Keep the records of plugins' volumes, and the plugins that they need.
+"""Maintain the records of plugins' volumes, and keep the plugins that they need enabled.
 
-A record reserves its name while the plugin is away. Only a tentative record is ever dropped
-unasked: a plugin that has lost a volume may be restored from a backup.
+A record reserves its name while the plugin is down. Only a tentative record is ever dropped
+automatically: a plugin that has lost a volume may be restored from a backup.
 """
 
 from __future__ import annotations

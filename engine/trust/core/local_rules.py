@@ -29,7 +29,7 @@ _MODES: Final = tuple(TrustMode)
 class ImageNames(Struct, frozen=True):
     """The name by which a client asked for an image (None for its id), and its local names.
 
-    namespaces:  those whose names are in `local`, and whose proofs count for the client.
+    namespaces:  the namespaces whose names are in `local`, and whose proofs count for the client.
     """
 
     requested: Reference | None
@@ -52,7 +52,7 @@ class ImageNames(Struct, frozen=True):
 
 
 def select_rule(policy: TrustPolicy, names: ImageNames, mirrors: Sequence[str]) -> RuleMatch:
-    """Return the rule for an image. An id is as good as the image's best name."""
+    """Return the rule for an image. An id gets the most lenient rule of the image's names."""
     fallback = _find_most_lenient([find_rule(policy, name, mirrors) for name in names.origins])
     fallback = fallback or get_rule(policy, CATCH_ALL)
 

@@ -19,7 +19,9 @@ class Entitlement(StrEnum):
     DEVICES = "devices"
     NO_LIMITS = "no-limits"
     HOST_NETWORKING = "host-networking"
-    DAEMON_REQUESTS = "daemon-requests"  # a daemon or manager connects where the user says
+    DAEMON_REQUESTS = (
+        "daemon-requests"  # a daemon or manager connects to an address that the user chooses
+    )
     ALL_IMAGES = "all-images"
 
 
@@ -41,7 +43,8 @@ class AccessScope(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Ports:       published ports and ranges, as in `8000-8099`.
     VaultPaths:  paths in Vault; `PATH/*` matches the paths below PATH.
     HostPaths:   exact sources of bind mounts; `PATH:ro` allows only reading.
-    Images:      repositories that it may tag, build and remove, besides those of its stacks' names.
+    Images:      repositories that it may tag, build and remove, besides those named after its
+                 stacks.
     Networks, Secrets, Configs, Volumes: the names of objects without an owner that it may use.
     """
 

@@ -25,7 +25,7 @@ WARNING_HEADER: Final = "Skep-Warning"
 
 
 class VolumeUse(StrEnum):
-    """How a volume differs from the usual one, which has a home and one writer for each slot."""
+    """How a volume differs from the default: one home node, and one writer for each slot."""
 
     CACHE = "cache"
     """Every node may have its own."""

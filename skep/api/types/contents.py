@@ -85,7 +85,7 @@ class RotationPlan(Struct, frozen=True, kw_only=True):
 
 
 class RotationState(StrEnum):
-    """How far a version has come in one service."""
+    """The state of a version's delivery to one service."""
 
     UPDATING = "updating"
     DONE = "done"

@@ -30,7 +30,7 @@ class DrainMove(Struct, frozen=True, kw_only=True):
 
     Step:      from 1; tasks with the same number stop together.
     To:        the node of its replacement, if there is one.
-    Action:    a `DrainAction`; text, so that a client can read those of later releases.
+    Action:    a `DrainAction`; text, so that a client can read the actions of later releases.
     IsForced:  only the deadline stops it.
     """
 

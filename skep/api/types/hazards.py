@@ -11,7 +11,7 @@ class HazardKind(StrEnum):
     """The kinds of hazards, in the order in which a plan lists them."""
 
     DATA = "data"
-    """A task would start without its data, or beside a second copy."""
+    """A task would start without its data, or alongside a second copy."""
     CREDENTIAL = "credential"
     DOWNTIME = "downtime"
     REGISTRY = "registry"
@@ -19,15 +19,15 @@ class HazardKind(StrEnum):
     NODE = "node"
     """A task needs something that its node may lack, such as the source of a bind mount."""
     FILE = "file"
-    """The files are read by other rules than their author may expect."""
+    """The files are read by rules that their author may not expect."""
 
 
 class Hazard(Struct, frozen=True, kw_only=True):
-    """A harm that an operation may do, although it is not refused.
+    """A risk of an operation that is nevertheless allowed.
 
     Kind: a `HazardKind`; text, so that a client can read the kinds of later releases.
     Object: the kind and name of the object, as in `service shop_db`.
-    Remedy: the command to run, or the line to write, that avoids the harm.
+    Remedy: the command to run, or the line to write, that avoids the risk.
     """
 
     Kind: str

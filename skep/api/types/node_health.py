@@ -17,7 +17,7 @@ from skep.process.printable import sanitize_line
 
 MAX_REPORT_BYTES: Final = 256 * 1024
 MIN_LINK_MTU: Final = 1000
-"""Overlay networks adapt to no narrower link, which limits the harm of a wrong measurement."""
+"""Overlay networks never adapt to a smaller MTU, which limits the harm of a wrong measurement."""
 MAX_BROKEN_PATHS: Final = 64
 _MAX_NETWORKS: Final = 32
 _MAX_PROBLEMS: Final = 16
@@ -61,8 +61,8 @@ class BrokenPath(Struct, frozen=True, kw_only=True):
 class NodeProblem(Struct, frozen=True, kw_only=True):
     """A fault of the node itself.
 
-    reason:  a fixed word for programs, such as "disk-full".
-    message: what is wrong, and its remedy. It has no number that changes all the time.
+    reason:  a stable, machine-readable code, such as "disk-full".
+    message: the problem and its remedy. It contains no constantly changing number.
     """
 
     reason: str
@@ -71,9 +71,9 @@ class NodeProblem(Struct, frozen=True, kw_only=True):
 
 
 class HealthReport(Struct, frozen=True, kw_only=True):
-    """All of a node's present faults. `has_more_paths`: too many are broken to list them all.
+    """All of a node's current faults. `has_more_paths`: too many are broken to list them all.
 
-    link_mtu_bytes is no fault: the node's narrowest link, if that is below 1500 bytes; else 0.
+    link_mtu_bytes is not a fault: the node's narrowest link, if that is below 1500 bytes; else 0.
     """
 
     broken_paths: tuple[BrokenPath, ...] = ()

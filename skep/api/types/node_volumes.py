@@ -27,7 +27,7 @@ class VolumeStorage(StrEnum):
     MEMORY = "memory"
     """Nowhere, once the last container has stopped."""
     PLUGIN = "plugin"
-    """Only the plugin knows: many that serve remote storage declare the scope `local`."""
+    """Unknown: many plugins that serve remote storage declare the scope `local`."""
 
 
 class ReportedVolume(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -62,7 +62,7 @@ class InventoryReply(Struct, frozen=True, kw_only=True):
 
 
 def build_report(volumes: Sequence[ReportedVolume], limit: int) -> InventoryReport:
-    """Return the report of the first `limit` volumes, which is the same in any order of these."""
+    """Return the report of the first `limit` volumes, independent of their order."""
     reported = sorted(volumes[:limit], key=lambda volume: volume.Name)
     return InventoryReport(Volumes=reported, IsComplete=len(volumes) <= limit)
 

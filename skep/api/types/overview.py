@@ -29,7 +29,7 @@ class FindingLevel(StrEnum):
 class Finding(Struct, frozen=True, kw_only=True):
     """A problem or a change.
 
-    Reason:   a stable word for programs, such as `crash-loop`.
+    Reason:   a stable, machine-readable code, such as `crash-loop`.
     Kind:     `cluster`, `node`, `network`, `service`, `stack`, `secret`, `config` or `gateway`.
     Name:     the object's name; "" for the cluster and the gateway.
     Command:  the command to run next.

@@ -34,7 +34,7 @@ MAX_PROJECT_BYTES = 64 << 10
 
 
 class StackProject(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The choices that the first reading of a stack's files has made. Managers only store them.
+    """The settings chosen when a stack's files were first loaded. Managers only store them.
 
     Dialect: `compose` or `stack`: the program whose rules apply to the files.
     Directory: the folder on the nodes in which the relative sources of bind mounts start.
@@ -47,7 +47,7 @@ class StackProject(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class StackDefaults(StrEnum):
-    """The release whose defaults a stack has. A stack keeps those that it was created with."""
+    """The release whose defaults a stack has. A stack keeps its initial defaults."""
 
     V0_3 = "0.3.0"
     """Swarm's behaviour. A stack that `docker stack deploy` has created has it too."""
@@ -88,7 +88,7 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Defaults: switch the stack to these defaults. Without it, a new stack gets the newest.
     RestoreSecrets: whether a secret may return to a value that a rotation has replaced. Without
     it, the stack's defaults decide. If false, even a failed deploy keeps its new values.
-    DeniedServices: those whose image's registry has refused the client for lack of a login.
+    DeniedServices: the services whose registry has refused the client for lack of a login.
     Project: the settings with which later clients read the files; null keeps the stored one.
     """
 
@@ -119,7 +119,7 @@ class StackSettings(Struct, frozen=True, kw_only=True):
 class StackRollbackRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The body of a rollback. Revision 0 means the previous revision that was deployed.
 
-    RestoreSecrets: whether secrets go back too. Without it, the stack's defaults decide.
+    RestoreSecrets: whether secrets are rolled back too. Without it, the stack's defaults decide.
     Immediate: replace all tasks at once, and wait for no delay or stream of the old ones.
     """
 
@@ -326,7 +326,7 @@ class StackServiceStatus(Struct, frozen=True, kw_only=True):
 class StackStatus(Struct, frozen=True, kw_only=True):
     """A stack. Revision is null if only `docker stack deploy` has deployed it.
 
-    FailedTasks: those of the revision; a list of stacks leaves them out.
+    FailedTasks:  the revision's failed tasks; a list of stacks leaves them out.
     """
 
     Name: str

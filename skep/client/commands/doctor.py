@@ -100,7 +100,7 @@ def _diagnose(api: ApiClient) -> list[str]:
 def _probe(
     subject: str, diagnose: Callable[P, list[str]], *args: P.args, **kwargs: P.kwargs
 ) -> list[str]:
-    """Return the problems that a probe finds. Its own failure is one, and hides no others."""
+    """Return the problems that a probe finds. If the probe fails, return that as a problem."""
     try:
         return diagnose(*args, **kwargs)
     except (SkepError, OSError) as error:
@@ -157,7 +157,7 @@ def _diagnose_networks(api: ApiClient) -> list[str]:
 
 
 def _add_health(api: ApiClient, problems: Sequence[str]) -> list[str]:
-    """Return the problems with the errors that the daemon finds itself, each only once."""
+    """Add the errors that the daemon reports to the problems, without duplicates."""
     findings = _fetch_permitted_problems(api)
     known = [explain_disk_problem(problem, findings) for problem in problems]
     findings = [finding for finding in findings if not is_known(finding, known)]

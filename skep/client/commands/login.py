@@ -112,7 +112,7 @@ def _log_in(args: argparse.Namespace) -> int:
 
 
 def _only_adds_workers(args: argparse.Namespace, previous: LoginRecord) -> bool:
-    """Return whether the present certificate serves, so that the user needs no new proof."""
+    """Return whether the current certificate works, so that no new login is needed."""
     has_proof = args.token_stdin or args.flow or args.id_token_file or args.provider
     is_login = has_proof or args.address or args.host or args.ttl or args.tlscacert
     return bool(args.worker) and not is_login and previous.Expires > time.time()
@@ -172,7 +172,7 @@ def _check_connection(api: ApiClient) -> None:
 def _request_certificate(
     api: ApiClient, args: argparse.Namespace, request: CertificateRequest, previous: LoginRecord
 ) -> tuple[LoginResponse, str]:
-    """Prove the user's identity; return the certificate, and the provider if one was used."""
+    """Authenticate the user; return the certificate, and the provider if one was used."""
     providers = _find_providers(api, args, previous)
     if providers is None:
         body = TokenLoginRequest(CSR=request.CSR, TTL=request.TTL, Token=_read_token(args))

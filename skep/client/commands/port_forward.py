@@ -95,7 +95,7 @@ def _find_container(api: ApiClient, target: str) -> _Container:
 
 
 def _choose_task(api: ApiClient, service: str) -> Task:
-    """Return the oldest running task of a service, which in a rollout is of the old version."""
+    """Return the oldest running task of a service, which during a rollout has the old version."""
     filters = {"service": [service], "desired-state": ["running"]}
     tasks = api.get("/tasks", list[Task], query={"filters": filters})
     running = [task for task in tasks if task.Status.State is TaskState.RUNNING]

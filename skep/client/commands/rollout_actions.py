@@ -39,7 +39,7 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _parse_state_id(text: str) -> str:
-    if not text:  # the server would take it for no condition
+    if not text:  # the server would treat it as no condition
         raise argparse.ArgumentTypeError(
             "it is empty: rollouts have one once all managers run 0.4.0"
         )

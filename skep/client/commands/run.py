@@ -40,7 +40,7 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
         "--entrypoint", metavar="PROGRAM", help="replace the entrypoint; an empty one removes it"
     )
     parser.add_argument("-T", "--no-tty", action="store_true", help="never use a terminal")
-    # Habits from `docker run`, which all hold here without a flag.
+    # Flags of `docker run` whose behaviour is already the default here.
     parser.add_argument("-i", "-t", "--rm", action="store_true", help=argparse.SUPPRESS)
 
 

@@ -88,7 +88,7 @@ def _show_status(args: argparse.Namespace) -> int:
     api, number = connect(args), args.revision or 0
     path, query = api_path("stacks", args.stack), {"revision": number} if number else {}
     if args.watch or args.until_paused or args.timeout is not None:
-        if number:  # the wait would take a missing revision for a removed stack
+        if number:  # the wait would mistake a missing revision for a removed stack
             api.get(path, StackStatus, query=query)
         return watch_deploy(api, args, args.stack, number)
     status = api.get(path, StackStatus, query=query)

@@ -114,7 +114,7 @@ def _add_progress_arguments(parser: argparse.ArgumentParser) -> None:
 def _build_request(
     api: ApiClient, args: argparse.Namespace
 ) -> tuple[StackDeployRequest, LoadedStack]:
-    """Return the request for the files, and their reading, with the hazards that it has found."""
+    """Return the request for the files, and the loaded stack with its hazards."""
     from skep.client.commands.stack_images import get_image, pin_images  # noqa: PLC0415 - slow to import
     from skep.client.compose.secret_commands import run_secret_commands  # noqa: PLC0415 - the same
 

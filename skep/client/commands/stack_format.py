@@ -1,4 +1,4 @@
-"""Format the plans, the progress and the results of stacks for people."""
+"""Format the plans, the progress and the results of stacks as text."""
 
 from __future__ import annotations
 
@@ -118,7 +118,7 @@ def format_result(
 
 
 def format_service_state(service: StackServiceStatus) -> str:
-    """Return the state of a service in a deploy, with its reason; "" if it takes no part."""
+    """Return the state of a service in a deploy, with its reason; "" if it is not affected."""
     state = (service.State or "").replace("_", " ")
     needs_state = service.State in (ServiceState.FAILED, ServiceState.HALTED)
     return f"{state}: {service.Message}" if needs_state else service.Message or state

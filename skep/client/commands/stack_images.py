@@ -92,7 +92,7 @@ def pin_images(
 
 
 def _list_unchanged(api: ApiClient, stack: StackSpec) -> set[str]:
-    """Return the services whose image is written as at their last deploy."""
+    """Return the services whose image name is unchanged since their last deploy."""
     filters = {"label": [f"{NAMESPACE_LABEL}={stack.Name}"]}
     stored = api.get("/services", list[Service], query={"filters": filters})
     images = {service.Spec.Name: service.Spec.Labels.get(IMAGE_LABEL) for service in stored}

@@ -1,4 +1,4 @@
-"""`skep stack logs`: the logs of a stack's services, in order of time."""
+"""`skep stack logs`: the logs of a stack's services, in chronological order."""
 
 from __future__ import annotations
 

@@ -34,7 +34,7 @@ _COLORS: Mapping[Level, Color] = {
 _MAX_HAZARDS = 5
 _LEVEL_WIDTH = max(map(len, Level))
 _SLOW_ANSWER_S = 1.0
-_HANGING_MANAGER_S = 3.0  # more, after the daemon has found its manager silent
+_HANGING_MANAGER_S = 3.0  # extra time, after the daemon has found its manager unresponsive
 _NO_OVERVIEW = Overview(
     IsStale=True, Nodes=0, Services=0, Counts=dict.fromkeys(Level, 0), Problems=[], Changes=[]
 )
@@ -60,7 +60,7 @@ def _show_status(args: argparse.Namespace) -> int:
 
 
 def _fetch_overview(api: ApiClient) -> Overview:
-    """Return the managers' overview. Without a leader, add the node's own view, or return that."""
+    """Return the managers' overview. Without a leader, use the node's own diagnosis too."""
     request = _start_in_thread(partial(api.get, "/cluster/overview", Overview))
     get_own: Callable[[], list[Finding]] = partial(_fetch_own_problems, api)
     if not wait([request], _SLOW_ANSWER_S).done:
@@ -90,7 +90,7 @@ def _fetch_own_problems(api: ApiClient) -> list[Finding]:
     try:
         return fetch_node_problems(api, probes_paths=False)
     except SkepError:
-        return []  # the user may lack the right; the managers' answer stands by itself
+        return []  # the user may lack the right; the managers' response is enough
 
 
 def _start_in_thread(fetch: Callable[[], T]) -> Future[T]:

@@ -32,7 +32,7 @@ _HISTORY_HEADINGS = (
 _HIGH_SHARE = 0.9
 _GRAPH_WIDTH = 16
 _BARS, _ASCII_BARS = "▁▂▃▄▅▆▇█", "_.-=+*#@"
-# The least values that fill a graph, so that an idle task's noise stays flat.
+# The minimum scale of each graph, so that an idle task's noise stays flat.
 _MIN_CPU_SCALE, _MIN_BYTES_SCALE = 50_000_000, 1024
 
 

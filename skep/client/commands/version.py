@@ -1,4 +1,4 @@
-"""`skep version`, the `--version` flag, and the description that docker asks of a plugin."""
+"""`skep version`, the `--version` flag, and the metadata that docker requests from a plugin."""
 
 from __future__ import annotations
 

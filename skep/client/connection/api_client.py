@@ -53,7 +53,7 @@ class RequestOptions(TypedDict, total=False):
     """Bytes are sent as they are, an iterator of bytes in chunks, and anything else as JSON."""
     headers: Mapping[str, str]
     timeout_s: float | None
-    """The longest silence of the server; None for no limit."""
+    """The longest time without data from the server; None for no limit."""
 
 
 class ApiClient:

@@ -25,7 +25,7 @@ _TIMEOUT_S: Final = 20.0
 
 
 def fetch_level(api: ApiClient) -> CompatibilityLevel:
-    """Return the cluster's level, or the node's if it is no manager. Errors: SkepError."""
+    """Return the cluster's level, or the node's if it is not a manager. Errors: SkepError."""
     with suppress(ErrorResponse):
         return api.get(CLUSTER_PATH, Compatibility).Level
     return fetch_node_level(api)

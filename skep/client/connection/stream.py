@@ -1,4 +1,4 @@
-"""A connection to a daemon over any transport, whose errors are ready for the user."""
+"""A connection to a daemon over any transport, with user-facing error messages."""
 
 from __future__ import annotations
 

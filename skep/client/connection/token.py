@@ -18,7 +18,7 @@ def read_token_variable() -> str:
 
 
 def check_token(token: str, source: str) -> None:
-    """Refuse text that is no token of Skep, since it may be another secret."""
+    """Refuse text that is not a Skep token, since it may be another secret."""
     from skep.api.access.credentials import TOKEN_PREFIX
 
     if not (

@@ -1,4 +1,4 @@
-"""End the work of blocked threads by closing their connections."""
+"""Abort blocked threads by closing their connections."""
 
 from __future__ import annotations
 

@@ -89,7 +89,7 @@ def _listen(stack: ExitStack, port: int, *, may_move: bool) -> socket.socket:
 
 
 def _handle_signals() -> None:
-    """Clean up at a signal as at Ctrl-C, and keep serving as a shell's background job."""
+    """Handle termination signals like Ctrl-C, and keep serving as a shell's background job."""
     for name, handler in (
         ("SIGTERM", signal.default_int_handler),
         ("SIGHUP", signal.default_int_handler),

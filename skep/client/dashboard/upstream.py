@@ -81,7 +81,8 @@ class UpstreamPool:
             try:
                 with signal.on_abort(stream.close):
                     if may_repeat and call.operation.method != "GET":
-                        # A write is never repeated, so first learn if the daemon has restarted.
+                        # A write is never repeated, so first check whether the daemon has
+                        # restarted.
                         self._ping(stream)
                         may_repeat = False
                     return stream, self._exchange(stream, call, body)

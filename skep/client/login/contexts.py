@@ -21,7 +21,7 @@ _WORKER_KEY = "SkepWorker"
 
 
 class LoginRecord(Struct, frozen=True):
-    """The mark of a context that `skep login` wrote. `Provider` is "" for a login by token."""
+    """The metadata of a context that `skep login` wrote. `Provider` is "" for a login by token."""
 
     Host: str = ""
     User: str = ""
@@ -30,7 +30,7 @@ class LoginRecord(Struct, frozen=True):
 
 
 class WorkerRecord(Struct, frozen=True):
-    """The mark of a context for another node, with the certificate of the context `Login`."""
+    """The metadata of a context for another node, with the certificate of the context `Login`."""
 
     Host: str
     Login: str
@@ -59,11 +59,11 @@ class LoginContext:
         return (self._meta_dir / "meta.json").exists()
 
     def read_login(self) -> LoginRecord | None:
-        """Return the last login; None if the context is missing, or not the one that it wrote."""
+        """Return the last login; None if the context is missing, or was changed since."""
         return _read_mark(self._meta_dir, _LOGIN_KEY, LoginRecord)
 
     def read_worker(self) -> WorkerRecord | None:
-        """Return the context's mark, if it is one that `write_worker` wrote."""
+        """Return the context's metadata, if `write_worker` wrote it."""
         return _read_mark(self._meta_dir, _WORKER_KEY, WorkerRecord)
 
     def list_workers(self) -> dict[str, str]:
@@ -78,7 +78,7 @@ class LoginContext:
         return workers
 
     def write_worker(self, login: LoginContext, host: str) -> None:
-        """Create or replace the context, for `host`, with the present files of a login."""
+        """Create or replace the context, for `host`, with the current files of a login."""
         ca_file = login.tls_dir / "ca.pem"
         with self._translate_errors():
             key, certificate = ((login.tls_dir / n).read_text() for n in ("key.pem", "cert.pem"))

@@ -29,7 +29,7 @@ class IdTokenOptions(Struct, frozen=True, kw_only=True):
     """The user's choices, which are "" if the environment decides.
 
     flow:           `browser` or `device`.
-    last_provider:  that of the login to be renewed, which is preferred among several.
+    last_provider:  the provider of the login to be renewed, which is preferred among several.
     """
 
     provider: str = ""
@@ -43,7 +43,7 @@ class _GitHubToken(Struct):
 
 
 def is_ci_job() -> bool:
-    """Return whether the environment is that of a CI job, or holds an ID token."""
+    """Return whether this is a CI job, or the environment holds an ID token."""
     return any(map(os.environ.get, (_TOKEN_VARIABLE, *_JOB_VARIABLES)))
 
 

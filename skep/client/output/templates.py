@@ -65,7 +65,7 @@ _FUNCTIONS = {
 
 
 def check_template(text: str) -> None:
-    """Reject a format that is no valid template. Errors: ArgumentTypeError."""
+    """Reject a format that is not a valid template. Errors: ArgumentTypeError."""
     if "{{" not in text:
         raise argparse.ArgumentTypeError(
             f"unknown format {text!r}: write table, json, or a template such as '{{{{json .}}}}'"

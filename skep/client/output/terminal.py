@@ -1,4 +1,4 @@
-"""Write text for people: control characters are escaped, and colours appear only on a terminal."""
+"""Write text for users: control characters are escaped, and colours appear only on a terminal."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Refuse requests that pages of other sites make."""
+"""Refuse cross-site requests."""
 
 from __future__ import annotations
 

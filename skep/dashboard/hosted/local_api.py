@@ -93,7 +93,7 @@ class LocalConnection:
 
 
 class LocalApi:
-    """The API, as the sender of one request sees it. Errors: CallRefused, BadGateway."""
+    """The API, with the identity of one request's sender. Errors: CallRefused, BadGateway."""
 
     def __init__(self, app: ASGIApp, scope: Scope, token: str = "") -> None:
         connection = get_connection(scope)

@@ -42,7 +42,7 @@ _UNKNOWN_TOKEN_STATUSES: Final = (HTTPStatus.UNAUTHORIZED, HTTPStatus.TOO_MANY_R
 
 
 class BrowserSession:
-    """The session of one request's sender. Errors of all methods: those of `LocalApi`."""
+    """The session of one request's sender. All methods raise the errors of `LocalApi`."""
 
     def __init__(self, api: LocalApi, headers: RequestHeaders, sign_on: SingleSignOn) -> None:
         # Behind a proxy, only the Host header has the address that the browser uses.

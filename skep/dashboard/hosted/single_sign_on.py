@@ -34,7 +34,7 @@ _METADATA_LIFETIME_S: Final = 300.0
 
 
 class SingleSignOn:
-    """Makes the requests to providers. Anybody can cause them, so their number is limited."""
+    """Sends requests to providers, in limited number, since anonymous clients cause them."""
 
     def __init__(self) -> None:
         # A provider that hangs must not occupy the threads that the rest of the process uses.
@@ -45,7 +45,7 @@ class SingleSignOn:
         self._discoveries: dict[str, tuple[ProviderClient, ProviderMetadata, float]] = {}
 
     async def list_names(self, api: LocalApi) -> tuple[str, ...]:
-        """Return the names of the providers for people; without a leader, the last known names."""
+        """Return the names of the interactive providers; without a leader, the last known names."""
         with suppress(SkepError, TimeoutError):
             async with asyncio.timeout(_LIST_TIMEOUT_S):
                 await self._refresh(api)

@@ -44,7 +44,7 @@ _POLLED_SHARE_OF_DELAY: Final = 0.25
 
 
 def is_stored(response: VaultResponse) -> bool:
-    """Return whether users have stored the fields, so that their names mean nothing."""
+    """Return whether users have stored the fields, so that their names carry no meaning."""
     if response.mount_type:
         return response.mount_type in _STORES
     # An older Vault does not name the engine. KV 1 has a duration without a lease.
@@ -69,10 +69,10 @@ def find_rotation_s(response: VaultResponse, epoch_s: float) -> float | None:
 def find_lifetime_s(
     response: VaultResponse, values: Iterable[bytes], epoch_s: float
 ) -> float | None:
-    """Return the seconds until the first expiry that no renewal of a lease moves, if there is any.
+    """Return the seconds until the first expiry that a lease renewal does not extend, if any.
 
     The result is not positive if the credentials have expired.
-    values:  the data of the secrets that were made of the response.
+    values:  the data of the secrets that were rendered from the response.
     """
     data = {} if is_stored(response) else response.data or {}
     texts = [*values, *(value.encode() for value in data.values() if isinstance(value, str))]
@@ -82,7 +82,9 @@ def find_lifetime_s(
         times_s += filter(None, (_parse_time(data.get(name)) for name in _TIME_FIELDS))
         durations_s += filter(None, (_parse_seconds(data.get(name)) for name in _DURATION_FIELDS))
     lifetimes_s = [time_s - epoch_s for time_s in times_s]
-    if durations_s or response.lease_id:  # unlike a time, these hold if the clocks disagree
+    if (
+        durations_s or response.lease_id
+    ):  # unlike timestamps, durations are right even if the clocks disagree
         lifetimes_s = [lifetime_s for lifetime_s in lifetimes_s if lifetime_s > 0]
     return min([*durations_s, *lifetimes_s], default=None)
 
@@ -129,7 +131,7 @@ def _parse_seconds(value: object) -> float | None:
 
 
 def _parse_time(value: object) -> float | None:
-    """Return seconds since the epoch, given these or RFC 3339. Go's zero time means never."""
+    """Parse epoch seconds or RFC 3339 to epoch seconds. Go's zero time means never."""
     if isinstance(value, str) and not value.isdecimal():
         with suppress(ValueError, OverflowError):
             time = datetime.fromisoformat(value)

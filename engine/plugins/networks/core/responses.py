@@ -1,4 +1,4 @@
-"""The responses of network and IPAM plugins. Each function raises ValueError for nonsense."""
+"""The responses of network and IPAM plugins. Each function raises ValueError if invalid."""
 
 from __future__ import annotations
 
