@@ -46,6 +46,7 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("stack logs", "skep.client.commands.stack_logs:LOGS", "show the logs of a stack's services in order of time"),
         Entry("stack history", "skep.client.commands.stack:HISTORY", "show a stack's revisions, and who deployed them"),
         Entry("stack config", "skep.client.commands.stack_files:CONFIG", "check compose files, and print their specs"),
+        Entry("stack schema", "skep.client.commands.stack_files:SCHEMA", "print a JSON Schema of Skep's labels, for editors"),
 
         Entry("rollout", "", "control canaries and blue-green rollouts"),
         Entry("rollout ls", "skep.client.commands.rollout:LS", "list the rollouts in progress"),
@@ -177,7 +178,7 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("completion", "skep.client.commands.completion:COMPLETION", "print a completion script for bash, zsh or fish"),
         Entry("dial-stdio", "skep.client.commands.dial_stdio:DIAL_STDIO", "connect standard input and output to the daemon, for ssh"),
         Entry("version", "skep.client.commands.version:VERSION", "show the version"),
-        Entry("help", "skep.client.help:HELP", "show the help of a command"),
+        Entry("help", "skep.client.help:HELP", "show the help of a command, or of the labels"),
     ),
 }
 # fmt: on

@@ -1,7 +1,8 @@
 """Complete a command line: `skep __complete WORDS... CURRENT_WORD`.
 
 The output has the form that Cobra defines, so docker's own completion works for `docker rollout`:
-a line `WORD<tab>DESCRIPTION` for each candidate, then `:0` to offer files, or `:4` not to.
+a line `WORD<tab>DESCRIPTION` for each candidate, then `:0` to offer files, or `:4` not to;
+`:6` also asks for no space after the word.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from skep.client.command_table import Entry, list_children, load_command
 from skep.client.connection.api_client import connect
 from skep.client.connection.flags import SWITCHES, VALUE_FLAGS, add_connection_flags
 from skep.client.docker_config import get_config_dir, list_context_names
-from skep.client.help import describe_argument
+from skep.client.help import LABELS_TOPIC, describe_argument
 from skep.client.output.terminal import print_lines
 
 Candidates = Mapping[str, str] | None
@@ -54,19 +55,20 @@ def print_candidates(words: Sequence[str]) -> None:
         candidates = _list_candidates(before, current)
     except SkepError:
         candidates = {}
+    typed = current.rpartition("=")[2]  # as after a flag, only a label's value is printed
     lines = [
         f"{word}\t{text}".rstrip()
         for word, text in (candidates or {}).items()
-        if word.startswith(current)
+        if word.startswith(typed)
     ]
-    print_lines([*lines, ":0" if candidates is None else ":4"])
+    is_open = any(line.partition("\t")[0].endswith(("=", ".")) for line in lines)
+    print_lines([*lines, ":0" if candidates is None else ":6" if is_open else ":4"])
 
 
 def _list_candidates(before: Sequence[str], current: str) -> Candidates:
     entry, flags, remaining = find_command(before)
     if entry.name == "help":
-        entry, flags, remaining = find_command(remaining)
-        return {} if entry.target or remaining else _list_commands(entry)
+        return _complete_help(remaining, current)
     if entry.target:
         command = load_command(entry)
         if command.parses_own_arguments:
@@ -78,7 +80,17 @@ def _list_candidates(before: Sequence[str], current: str) -> Candidates:
     return _CONNECTION_FLAGS if current.startswith("-") else _list_commands(entry)
 
 
-def _list_commands(group: Entry) -> Candidates:
+def _complete_help(words: Sequence[str], current: str) -> Candidates:
+    if LABELS_TOPIC in words[:1]:
+        from skep.client.label_help import complete_name  # noqa: PLC0415 - slow to import
+
+        return complete_name(current)
+    entry, _, remaining = find_command(words)
+    topics = {} if words else {LABELS_TOPIC: "explain the skep.* labels"}
+    return {} if entry.target or remaining else _list_commands(entry) | topics
+
+
+def _list_commands(group: Entry) -> dict[str, str]:
     return {word: child.summary for word, child in list_children(group).items()}
 
 
@@ -88,7 +100,7 @@ def _complete_argument(parser: CommandParser, words: Sequence[str], current: str
     if words and words[-1] in value_flags:
         if words[-1] not in flags:
             return None  # the hidden connection flags name files
-        return _complete_value(flags[words[-1]], words[:-1])
+        return _complete_value(flags[words[-1]], words[:-1], current)
     if current.startswith("-"):
         return {name: describe_argument(flags[name]) for name in flags if name.startswith("--")}
     position = sum(
@@ -97,13 +109,17 @@ def _complete_argument(parser: CommandParser, words: Sequence[str], current: str
     )
     positionals = [action for action in parser.arguments if not action.option_strings]
     if position < len(positionals):
-        return _complete_value(positionals[position], words)
+        return _complete_value(positionals[position], words, current)
     if positionals and positionals[-1].nargs in ("*", "+"):
-        return _complete_value(positionals[-1], words)
+        return _complete_value(positionals[-1], words, current)
     return {}
 
 
-def _complete_value(action: argparse.Action, words: Sequence[str]) -> Candidates:
+def _complete_value(action: argparse.Action, words: Sequence[str], current: str) -> Candidates:
+    if action.dest == "swarm_labels":
+        from skep.client.label_help import complete_swarm_label  # noqa: PLC0415 - slow to import
+
+        return complete_swarm_label(current)
     if action.choices:
         return dict.fromkeys(map(str, action.choices), "")
     return _list_values(str(action.metavar or action.dest.upper()), words)

@@ -1,20 +1,28 @@
-"""Help for commands and groups, and suggestions for unknown commands."""
+"""Help for commands, groups and labels, and suggestions for unknown commands."""
 
 from __future__ import annotations
-
+from collections.abc import Iterable
+from collections.abc import Sequence
+from skep.client.command import Command
+from skep.client.command import UsageError
+from skep.client.command_line import CommandParser
+from skep.client.command_line import find_command
+from skep.client.command_table import ENTRIES
+from skep.client.command_table import Entry
+from skep.client.command_table import ROOT
+from skep.client.command_table import SECTIONS
+from skep.client.command_table import list_children
+from skep.client.command_table import load_command
+from skep.client.connection.flags import VALUE_FLAGS
+from skep.client.connection.flags import describe_connection_flags
+from skep.client.exit_codes import ExitCode
 import argparse
 import difflib
 import shutil
 import sys
 import textwrap
-from collections.abc import Iterable, Sequence
 
-from skep.client.command import Command, UsageError
-from skep.client.command_line import CommandParser, find_command
-from skep.client.command_table import ENTRIES, ROOT, SECTIONS, Entry, list_children, load_command
-from skep.client.connection.flags import VALUE_FLAGS, describe_connection_flags
-from skep.client.exit_codes import ExitCode
-
+LABELS_TOPIC = "labels"
 _MAX_WIDTH = 100
 _MAX_TERM_WIDTH = 28
 # Docker's commands, by the group of skep in which users may look for them.
@@ -53,6 +61,8 @@ def format_group_help(group: Entry) -> str:
         children = list_children(group).items()
         parts.append(_format_list("Commands", [(name, child.summary) for name, child in children]))
     parts.append(f"Run `{prog} COMMAND --help` for a command's options and examples.")
+    if group is ROOT:
+        parts[-1] += "\nRun `skep help labels` for the labels that turn on Skep's features."
     return "\n\n".join(parts) + "\n"
 
 
@@ -71,6 +81,24 @@ def format_command_help(parser: CommandParser) -> str:
     return "\n\n".join(parts) + "\n"
 
 
+def format_label_help(word: str) -> str:
+    """Return the help of the label with this name, and a list of those that start with it."""
+    from skep.client import label_help  # noqa: PLC0415 - it loads the table of labels
+
+    label, labels = label_help.select_labels(word)
+    parts = []
+    if label:
+        facts = label_help.describe_label(label) | {"Guide": f"docs/{label.topic.page}"}
+        rows = [("Purpose", label.help), *facts.items()]
+        parts.append(_format_list(label.name, rows))
+    for topic, group in label_help.group_by_topic(labels).items():
+        rows = [(member.name, member.help) for member in group]
+        parts.append(_format_list(label_help.format_title(topic), rows))
+    if labels:
+        parts.append("Run `skep help labels NAME` for a label's values, default and place.")
+    return "\n\n".join(parts) + "\n"
+
+
 def describe_argument(action: argparse.Action) -> str:
     """Return the help text of a flag or argument, with placeholders such as %(default)s filled."""
     return (action.help or "") % vars(action)
@@ -83,6 +111,8 @@ def explain_unknown_word(group: Entry, word: str) -> str:
     if word.startswith("-"):
         return f"unknown flag {word}: a command's own flags come after the command"
     name = f"{group.name} {word}".lstrip()
+    if name in ("label", LABELS_TOPIC):
+        return f"unknown command `{word}`. Did you mean `skep help labels` or `skep cluster label`?"
     if word in _DOCKER_COMMANDS.get(group.name, "").split():
         return f"`{name}` is a command of docker, which works with Skep: run `docker {name}`"
     children = list_children(group)
@@ -138,10 +168,18 @@ def _get_width() -> int:
 
 
 def _add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("words", nargs="*", metavar="COMMAND", help="a command or a group")
+    parser.add_argument(
+        "words",
+        nargs="*",
+        metavar="COMMAND",
+        help="a command or a group; or `labels`, and a label's name or its beginning",
+    )
 
 
 def _print_help(args: argparse.Namespace) -> int:
+    if args.words[:1] == [LABELS_TOPIC]:
+        sys.stdout.write("\n".join([*map(format_label_help, args.words[1:] or [""])]))
+        return ExitCode.OK
     entry, _, remaining = find_command(args.words)
     if not entry.target:
         if remaining:
@@ -156,8 +194,15 @@ def _print_help(args: argparse.Namespace) -> int:
 
 
 HELP = Command(
-    description="Show the help of a command, or list the commands of a group.",
-    examples=("skep help", "skep help rollout promote"),
+    description="Show the help of a command, or list the commands of a group. `skep help labels` "
+    "explains the `skep.*` labels; it needs no cluster.",
+    examples=(
+        "skep help",
+        "skep help rollout promote",
+        "skep help labels",
+        "skep help labels rollout",
+        "skep help labels skep.rollout.steps",
+    ),
     add_arguments=_add_arguments,
     run=_print_help,
 )

@@ -36,6 +36,9 @@ LABELS: Final[Mapping[str, Label[Any]]] = {
 }
 """The rows, in the order of their definitions."""
 
+GROUPS: Final = frozenset(name.split(".")[1] for name in LABELS)
+"""The words that can follow `skep.`."""
+
 _WITH_CHOSEN_NAME: Final = [row for row in LABELS.values() if row.prefix != row.name]
 
 

@@ -193,6 +193,10 @@ class Label(Struct, Generic[T], frozen=True, kw_only=True, eq=False, dict=True):
         respelled = self.type.respell(unquote(text).lower())
         return respelled if respelled and self._is_readable(respelled) else text
 
+    def accepts(self, text: str) -> bool:
+        """Return whether a user may write this value, in any spelling."""
+        return not self.is_set({self.name: text}) or self._is_readable(self.normalize(text))
+
     def error(self, reason: str) -> InvalidSpec:
         """Return an error that names the label."""
         return InvalidSpec(f"label {self.name}: {reason}")

@@ -51,17 +51,22 @@ def _format_row(member: dict[str, Any]) -> Sequence[str]:
 
 
 def _add_label_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("labels", nargs="+", metavar="KEY=VALUE", help="a label to add or replace")
+    parser.add_argument(
+        "swarm_labels", nargs="+", metavar="KEY=VALUE", help="a label to add or replace"
+    )
 
 
 def _set_labels(args: argparse.Namespace) -> int:
-    for label in args.labels:
+    for label in args.swarm_labels:
         if not label.partition("=")[0] or "=" not in label:
             raise InvalidArgument(f"{label} is not KEY=VALUE")
     api = connect(args)
     swarm = api.get("/swarm", dict[str, Any])
     spec = swarm["Spec"]
-    labels = {**(spec.get("Labels") or {}), **dict(label.split("=", 1) for label in args.labels)}
+    labels = {
+        **(spec.get("Labels") or {}),
+        **dict(label.split("=", 1) for label in args.swarm_labels),
+    }
     query = {"version": swarm["Version"]["Index"]}
     api.call("POST", "/swarm/update", query=query, body={**spec, "Labels": labels})
     return ExitCode.OK

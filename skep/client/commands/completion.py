@@ -19,6 +19,7 @@ _skep() {
     COMPREPLY=()
     [[ ${#candidates[@]} -gt 0 ]] || return
     [[ ${candidates[${#candidates[@]} - 1]} == :0 ]] && compopt -o default 2>/dev/null
+    [[ ${candidates[${#candidates[@]} - 1]} == :6 ]] && compopt -o nospace 2>/dev/null
     for line in "${candidates[@]:0:${#candidates[@]}-1}"; do
         COMPREPLY+=("$(printf %q "${line%%$'\t'*}")")
     done
@@ -27,15 +28,16 @@ complete -F _skep skep
 """
 _ZSH = r"""#compdef skep
 _skep() {
-    local -a lines candidates
+    local -a lines candidates suffix
     lines=("${(@f)$(${~words[1]} __complete "${(@Q)words[2,CURRENT]}" 2>/dev/null)}")
-    compset -P '--*='
+    compset -P '(--|skep.)*='
     if [[ $lines[-1] == :0 ]]; then
         _files
         return
     fi
     candidates=("${(@)${(@)lines[1,-2]//:/\\:}/$'\t'/:}")
-    _describe skep candidates
+    [[ $lines[-1] == :6 ]] && suffix=(-S '')
+    _describe skep candidates "${suffix[@]}"
 }
 # From $fpath this file is the function's body; otherwise it is sourced.
 if [[ $funcstack[1] == _skep ]]; then _skep "$@"; else compdef _skep skep; fi
@@ -45,7 +47,7 @@ function __skep_complete
     set -l words (commandline -opc)
     set -l current (commandline -ct)
     set -l lines (skep __complete $words[2..] "$current" 2>/dev/null)
-    set -l flag (string match -r -- '^--[^=]*=' "$current")
+    set -l flag (string match -r -- '^(?:--|skep\.)[^=]*=' "$current")
     if test "$lines[-1]" = :0
         __fish_complete_path "$current"
     else if set -q lines[2]
@@ -67,8 +69,9 @@ def _print_script(args: argparse.Namespace) -> int:
 
 
 COMPLETION = Command(
-    description="Print a script that makes a shell complete commands, flags, contexts, and the "
-    "names of services, stacks, nodes, secrets and configs. The Debian package installs all three.",
+    description="Print a script that makes a shell complete commands, flags, contexts, labels, "
+    "and the names of services, stacks, nodes, secrets and configs. The Debian package installs "
+    "all three.",
     examples=(
         "skep completion bash > ~/.local/share/bash-completion/completions/skep",
         'skep completion zsh > "${fpath[1]}/_skep"',

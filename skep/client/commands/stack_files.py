@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import json
 import os
 from collections.abc import Callable, Iterator
 from http import HTTPStatus
@@ -17,7 +18,7 @@ from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_object
 from skep.client.output.hazards import print_hazards
-from skep.client.output.terminal import print_warning
+from skep.client.output.terminal import print_lines, print_warning
 
 if TYPE_CHECKING:
     from skep.client.compose.load import LoadedStack
@@ -124,6 +125,20 @@ def _format_yaml(spec: StackSpec) -> Iterator[str]:
     yield from yaml.dump(fields, Dumper=dumper, sort_keys=False, allow_unicode=True).splitlines()
 
 
+def _print_schema(_args: argparse.Namespace) -> int:
+    from skep.client.compose.core.json_schema import build_json_schema  # noqa: PLC0415 - slow to import
+
+    print_lines(json.dumps(build_json_schema(), indent=2).splitlines())
+    return ExitCode.OK
+
+
+SCHEMA = Command(
+    description="Print a JSON Schema by which an editor completes, explains and checks the "
+    "`skep.*` labels and `x-skep` blocks of compose files. It needs no cluster.",
+    examples=("skep stack schema > skep.schema.json",),
+    run=_print_schema,
+    has_connection_flags=False,
+)
 CONFIG = Command(
     description="Read a stack's compose files, and print the specs that a deploy would send, as "
     "YAML and without the data of secrets. It needs no cluster.",

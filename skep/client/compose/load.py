@@ -27,6 +27,7 @@ from skep.client.compose.core.env_secrets import (
     list_secret_commands,
 )
 from skep.client.compose.core.interpolation import overlay
+from skep.client.compose.core.label_blocks import apply_label_blocks
 from skep.client.compose.core.merge import remove_duplicates
 from skep.client.compose.core.namespace import Namespace
 from skep.client.compose.core.private_values import PrivateValues
@@ -161,7 +162,9 @@ def _is_for_swarm(request: _Request) -> bool:
         return False  # Docker needs -c, and this name comes from the Compose specification
     report = Report(Dialect.STACK)
     project = Project(request.files, request.environment, report)
-    return is_written_for_swarm(project.load(*_find_project(request, report), _COMMAND_LINE))
+    model = project.load(*_find_project(request, report), _COMMAND_LINE)
+    apply_label_blocks(model, report)
+    return is_written_for_swarm(model)
 
 
 def _with_hazard(loaded: LoadedStack, message: str, remedy: str) -> LoadedStack:
@@ -184,6 +187,7 @@ def _load(request: _Request, settings: StackSettings, dialect: Dialect) -> Loade
     model = project.load(paths, scope, _COMMAND_LINE)
     profiles = request.profiles or _split(scope.variables.get("COMPOSE_PROFILES", ""), ",")
     _warn_of_unknown_profiles(model, request.profiles, report)
+    apply_label_blocks(model, report)
     attach_env_secrets(model, report)
     model, inactive = select_profiles(model, profiles)
     if report.is_compose:

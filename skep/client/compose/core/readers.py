@@ -16,6 +16,8 @@ from skep.process.times import parse_duration_ns
 
 Reader = Callable[[Value], Any]
 
+LABEL_BLOCK: Final = "x-skep"
+
 _BOOLEANS: Final = {
     **dict.fromkeys(("true", "yes", "y", "on"), True),
     **dict.fromkeys(("false", "no", "n", "off"), False),
@@ -209,6 +211,9 @@ def _read_entry(section: Section, key: str, entry: Value, read: Reader) -> None:
 
 
 def _report_unknown_key(key: str, entry: Value, keys: Collection[str], docker_allows: bool) -> None:
+    if key == LABEL_BLOCK and not entry.node.has_anchor:
+        text = "ignored here: put it directly in a service, secret, config, volume or network"
+        entry.report.warn(entry.location, text)
     if key.startswith("x-"):
         return
     message = "unknown key" + entry.report.suggest(key, keys)

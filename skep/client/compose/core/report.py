@@ -124,12 +124,14 @@ class Report:
         if len(self._errors) == _MAX_ERRORS:
             self.check()
 
-    def suggest(self, word: str, known: Collection[str]) -> str:
+    def suggest(self, word: str, known: Collection[str], similarity: float = 0.6) -> str:
         """Return the end of a message that names the nearest known word; "" if none is near."""
         self._remaining_comparisons -= len(known)
         if self._remaining_comparisons < 0:
             return ""
-        nearest = difflib.get_close_matches(word[:_MAX_COMPARED_LENGTH].lower(), known, n=1)
+        nearest = difflib.get_close_matches(
+            word[:_MAX_COMPARED_LENGTH].lower(), known, 1, similarity
+        )
         return f"; did you mean {nearest[0]}?" if nearest else ""
 
     def check(self) -> None:

@@ -6,6 +6,7 @@ from typing import Final
 
 from skep.client.compose.core import readers as r
 from skep.client.compose.core.env_secrets import read_secret_command
+from skep.client.compose.core.label_blocks import label_block_of
 from skep.client.compose.core.service_schema import LABELS, read_service
 from skep.client.compose.core.support import compose_only, ignored, refused, selects_compose
 from skep.client.compose.core.values import Value
@@ -43,7 +44,12 @@ def _read_variable(value: Value) -> tuple[str, str | None]:
     return name, value.scope.variables.get(name)
 
 
-_OBJECT: Final = {"name": r.read_text, "external": _read_external, "labels": LABELS}
+def _objects_of(kind: str, keys: dict[str, r.Reader]) -> r.Reader:
+    """Return the reader of a top-level key, whose objects have these keys and the common ones."""
+    common = {"name": r.read_text, "external": _read_external, "labels": LABELS}
+    return r.dictionary_of(r.section_of({**common, r.LABEL_BLOCK: label_block_of(kind), **keys}))
+
+
 _DRIVER: Final = {"driver": r.read_text, "driver_opts": LABELS}
 _CONTENT: Final = {
     "file": r.read_path,
@@ -62,7 +68,6 @@ _IPAM: Final = {
     "options": compose_only(LABELS),
 }
 _NETWORK: Final = {
-    **_OBJECT,
     **_DRIVER,
     "driver": _read_network_driver,
     "ipam": r.section_of(_IPAM),
@@ -89,14 +94,10 @@ read_document: Final = r.section_of(
         "name": selects_compose(r.read_text),
         "include": selects_compose(r.list_of(_INCLUDE)),
         "services": r.dictionary_of(read_service),
-        "networks": r.dictionary_of(r.section_of(_NETWORK)),
-        "volumes": r.dictionary_of(r.section_of(_OBJECT | _DRIVER)),
-        "secrets": r.dictionary_of(
-            r.section_of(_OBJECT | _CONTENT | _DRIVER | {"command": read_secret_command})
-        ),
-        "configs": r.dictionary_of(
-            r.section_of(_OBJECT | _CONTENT | {"content": compose_only(r.read_text)})
-        ),
+        "networks": _objects_of("networks", _NETWORK),
+        "volumes": _objects_of("volumes", _DRIVER),
+        "secrets": _objects_of("secrets", _CONTENT | _DRIVER | {"command": read_secret_command}),
+        "configs": _objects_of("configs", _CONTENT | {"content": compose_only(r.read_text)}),
         "models": compose_only(ignored("Skep runs no models")),
     }
 )

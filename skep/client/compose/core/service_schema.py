@@ -14,6 +14,7 @@ from skep.client.compose.core.host_access import (
     read_gpus,
     read_namespace,
 )
+from skep.client.compose.core.label_blocks import label_block_of
 from skep.client.compose.core.mounts import read_mount, read_tmpfs
 from skep.client.compose.core.ports import read_ports
 from skep.client.compose.core.report import InvalidValue
@@ -250,6 +251,7 @@ _STACK_KEYS: Final[dict[str, r.Reader]] = {
     "user": r.read_text,
     "volumes": r.list_of(read_mount),
     "working_dir": r.read_text,
+    r.LABEL_BLOCK: label_block_of("services"),
     # docker stack deploy accepts and ignores the following keys.
     **dict.fromkeys(("cgroupns_mode", "ipc", "pid", "userns_mode"), read_namespace),
     "devices": ignored_by_docker(r.list_of(read_device)),

@@ -37,6 +37,7 @@ class Node:
 
     is_plain: a scalar without quotes, which may stand for a number, a boolean or null.
     size: the number of values in the node, with aliases expanded.
+    has_anchor: it defines an anchor, or a value inside it does.
     """
 
     content: str | list[Node] | dict[str, tuple[int, Node]]
@@ -44,6 +45,7 @@ class Node:
     tag: str | None = None
     is_plain: bool = False
     size: int = 1
+    has_anchor: bool = False
 
 
 def parse_yaml(text: str, file: str) -> list[Node]:
@@ -91,6 +93,7 @@ class _Composer:
         self._next_event = _Parser(text).get_event
         self._file = file
         self._anchors: dict[str, Node] = {}
+        self._anchor_count = 0
         self._size = 0
 
     def compose_documents(self) -> list[Node]:
@@ -106,7 +109,7 @@ class _Composer:
             return self._resolve_alias(str(event.anchor), line)
         if event.tag not in _TAGS:
             raise self._error(line, "unknown tag: put a value that starts with ! in quotes")
-        size_before = self._size
+        size_before, anchors_before = self._size, self._anchor_count
         if isinstance(event, yaml.ScalarEvent):
             is_plain = not event.style and event.tag != _STANDARD_TAG_PREFIX + "str"
             node = Node(event.value, line, event.tag, is_plain)
@@ -121,6 +124,8 @@ class _Composer:
         node.size = self._size - size_before
         if event.anchor:
             self._anchors[event.anchor] = node
+            self._anchor_count += 1
+        node.has_anchor = self._anchor_count > anchors_before
         return node
 
     def _resolve_alias(self, anchor: str, line: int) -> Node:

@@ -83,7 +83,7 @@ def test_man_page_is_current() -> None:
     script = runpy.run_path(str(ROOT / "packaging/man_page.py"))
     page = script["MAN_PAGE"].read_text()
 
-    assert script["update_commands"](page) == page, "run: python packaging/man_page.py"
+    assert script["update_page"](page) == page, "run: python packaging/man_page.py"
 
 
 def test_manual_has_every_exit_code() -> None:

@@ -20,6 +20,8 @@ SHELL_CASES = (
     ("skep -H URL rollout abort fr", "frontend"),
     ("skep rollout ls --format=js", "--format=json"),
     ("skep secret rotate token pass", "password.txt"),
+    ("skep cluster label skep.reb\ta", "skep.rebalance=auto"),
+    ("skep help labels skep.rollout.stra", "skep.rollout.strategy"),
 )
 
 
@@ -61,6 +63,13 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         ("auth can-i exec con", "config container :4"),
         ("grant add dep", "deployer :4"),
         ("grant add viewer --scope ", "shop :4"),
+        ("help la", "labels :4"),
+        ("help labels skep.http.pr", "skep.http.preview-host skep.http.protocol :4"),
+        ("help labels rollout.ch", "rollout.check. :6"),
+        ("cluster label skep.identity.", "skep.identity.issuer= skep.identity.key-rotation= :6"),
+        ("cluster label a=b skep.rebalance=", "auto off :4"),
+        ("cluster label skep.rollout.notify.format=s", "slack :4"),
+        ("cluster label team=", ":4"),
         ("nonsense ", ":4"),
     ],
 )
@@ -103,11 +112,10 @@ def test_tab_completes_in_the_shell(
 @pytest.mark.usefixtures("home")
 def test_fish_completes(scripted_daemon: ScriptedDaemon) -> None:
     lines = [typed.replace("URL", scripted_daemon.url) for typed, _ in SHELL_CASES]
+    lines = [line.replace("prom\t", "promote").replace("reb\t", "rebalance=") for line in lines]
     script = "skep completion fish | source; for line in $argv; complete -C $line; end"
 
-    output = subprocess.check_output(
-        ["fish", "-N", "-c", script, *(line.replace("\t", "ote") for line in lines)], text=True
-    )
+    output = subprocess.check_output(["fish", "-N", "-c", script, *lines], text=True)
 
     words = [row.partition("\t")[0] for row in output.splitlines()]
     assert words == [expected for _, expected in SHELL_CASES]

@@ -1,0 +1,133 @@
+"""Build the JSON Schema by which editors complete and check Skep's labels in a compose file.
+
+It leaves all other keys to the schema of the Compose specification. It accepts every value that
+Skep does, and so also some that only the label's parser can refuse.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Any, Final, TypeAlias
+
+from skep.api.labels.registry import LABELS
+from skep.api.labels.row import PREFIX, Label, LabelScope
+from skep.api.labels.value_types import OFF_WORDS, ON_WORDS
+from skep.client.compose.core.label_blocks import LABEL_PATHS, list_block_keys
+from skep.client.compose.core.readers import LABEL_BLOCK
+from skep.client.label_help import describe_label
+
+Schema: TypeAlias = dict[str, Any]
+
+_SCALARS: Final = ["string", "number", "boolean", "null"]
+_VARIABLE: Final = r"\$[{A-Za-z_]"
+_QUOTES: Final = r"""[\s"']*"""
+# The kinds of values that the schema checks, with the pattern of a value that is not a keyword.
+_PATTERNS: Final = {
+    "choice": [],
+    "switch": [],
+    "integer": [r"[0-9]+(/[Tt][Cc][Pp])?"],
+    "duration": [r"([0-9.]+\s*[A-Za-z]+\s*)+"],
+}
+
+
+def build_json_schema() -> Schema:
+    """Return the schema, in draft 7."""
+    return {
+        "$schema": "http://json-schema.org/draft-07/schema#",
+        "title": "Skep's labels in a compose file",
+        "properties": {
+            kind: {"additionalProperties": _describe_object(kind)} for kind in LABEL_PATHS
+        },
+        "definitions": {name: _describe_value(label) for name, label in LABELS.items()},
+    }
+
+
+def _describe_object(kind: str) -> Schema:
+    block = {"description": "Skep's labels, without `skep.`", **_describe_group(kind, PREFIX)}
+    schema: Schema = {"properties": {LABEL_BLOCK: block}}
+    for scope, path in LABEL_PATHS[kind].items():
+        place = schema
+        for key in path:
+            place = place.setdefault("properties", {}).setdefault(key, {})
+        place.update(_describe_labels(scope))
+    return schema
+
+
+def _describe_labels(scope: LabelScope) -> Schema:
+    """Describe a mapping of labels, or a list of `KEY=value`, of which it checks only the keys."""
+    labels = [label for label in LABELS.values() if scope in label.scopes]
+    names = [_to_pattern(label.name) for label in labels]
+    allowed = "|".join([rf"(?!{_to_pattern(PREFIX)})", *(f"{name}(=|$)" for name in names)])
+    key = {
+        "pattern": f"^({allowed})|^[^=]*{_VARIABLE}",
+        "patternErrorMessage": f"Skep reads no such label on {scope}.",
+    }
+    values = {row.name: {"type": _SCALARS, "allOf": [_refer_to(row)]} for row in labels}
+    return {**_describe_keys(values), "propertyNames": key, "items": key}
+
+
+def _describe_group(kind: str, prefix: str) -> Schema:
+    """Describe a mapping in a block, whose keys may be nested or dotted."""
+    keys, schemas = list_block_keys(kind, prefix), {}
+    for key, label in keys.items():
+        is_group = bool(list_block_keys(kind, f"{prefix}{key}."))
+        schema = _describe_group(kind, f"{prefix}{key}.") if is_group else {"type": []}
+        if label:
+            lists = ["array"] if label.type.kind == "list" else []
+            schema["type"] = sorted({*schema["type"], *_SCALARS, *lists})
+            schema["allOf"] = [_refer_to(label)]
+        if "." in key and not keys[key.rpartition(".")[0]]:
+            schema["doNotSuggest"] = True  # editors offer the nested form
+        schemas[key] = schema
+    group = _describe_keys(schemas)
+    group["patternProperties"]["^x-"] = True
+    return {"type": ["object", "null"], **group, "additionalProperties": False}
+
+
+def _describe_keys(schemas: dict[str, Schema]) -> Schema:
+    return {
+        "properties": {key: schemas[key] for key in schemas if not key.endswith("NAME")},
+        "patternProperties": {
+            f"^{_to_pattern(key)}$": schemas[key] for key in schemas if key.endswith("NAME")
+        },
+    }
+
+
+def _describe_value(label: Label[Any]) -> Schema:
+    """Describe a label's scalar values. Its callers say whether it may be a list or a group."""
+    facts = [f"{title}: {text}" for title, text in describe_label(label).items()]
+    schema: Schema = {"description": "\n".join([label.help, "", *facts])}
+    if label.type.words:
+        schema["examples"] = [*label.type.words]
+    if label.type.kind not in _PATTERNS:
+        return schema
+    words = [*filter(label.accepts, dict.fromkeys([*label.type.words, *ON_WORDS, *OFF_WORDS, ""]))]
+    forms = "|".join([*map(_match_any_spelling, words), *_PATTERNS[label.type.kind]])
+    schema["pattern"] = f"^{_QUOTES}({forms}){_QUOTES}$|{_VARIABLE}"
+    schema["patternErrorMessage"] = f"Write {label.type.hint}."
+    if label.type.kind == "integer":
+        bounds = {"minimum": label.type.minimum, "maximum": label.type.maximum}
+        schema |= {keyword: int(bound) for keyword, bound in bounds.items() if bound}
+    else:  # a pattern does not apply to numbers
+        numbers = [int(word) for word in words if word.isdecimal()]
+        schema |= {"minimum": min(numbers, default=1), "maximum": max(numbers, default=0)}
+    if refused := [flag for flag in (True, False) if str(flag).lower() not in words]:
+        schema["not"] = {"enum": refused}
+    return schema
+
+
+def _refer_to(label: Label[Any]) -> Schema:
+    return {"$ref": f"#/definitions/{label.name}"}
+
+
+def _to_pattern(name: str) -> str:
+    """Convert a label's name. JavaScript refuses some of the escapes that `re.escape` writes."""
+    return re.sub("NAME$", ".+", name.replace(".", r"\."))
+
+
+def _match_any_spelling(word: str) -> str:
+    """Return a pattern for a word in any case, with any separators."""
+    return "".join(
+        f"[{letter.upper()}{letter}]" if letter.isalpha() else letter.replace("-", "[-_ /]*")
+        for letter in word
+    )

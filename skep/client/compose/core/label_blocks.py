@@ -1,0 +1,196 @@
+"""Read the `x-skep` block of a service or another object, and turn it into `skep.*` labels.
+
+Blocks are merged between files like any other mapping. Only then do they become labels.
+"""
+
+from __future__ import annotations
+
+import difflib
+from collections.abc import Iterator, Mapping
+from functools import cache
+from typing import Any, Final
+
+from skep.api.labels.registry import GROUPS, LABELS, find_label
+from skep.api.labels.row import PREFIX, Label, LabelScope
+from skep.client.compose.core import readers as r
+from skep.client.compose.core.readers import LABEL_BLOCK
+from skep.client.compose.core.report import InvalidValue, Report
+from skep.client.compose.core.values import Dictionary, Section, Value
+from skep.client.compose.core.yaml_nodes import OVERRIDE, RESET
+
+LABEL_PATHS: Final[Mapping[str, Mapping[LabelScope, tuple[str, ...]]]] = {
+    "services": {LabelScope.SERVICE: ("deploy", "labels"), LabelScope.CONTAINER: ("labels",)},
+    "networks": {LabelScope.NETWORK: ("labels",), LabelScope.NETWORK_OPTIONS: ("driver_opts",)},
+    "volumes": {LabelScope.VOLUME: ("labels",)},
+    "secrets": {LabelScope.SECRET: ("labels",)},
+    "configs": {LabelScope.SECRET: ("labels",)},
+}
+"""For each top-level key of a file: the keys that lead to an object's labels of each scope."""
+
+_TYPO_SIMILARITY: Final = 0.8
+_MAX_COMPARED_LENGTH: Final = 50
+
+
+@cache
+def list_block_keys(kind: str, prefix: str = PREFIX) -> Mapping[str, Label[Any] | None]:
+    """Return the keys that may follow a prefix in a block: a label's row, or None for a group."""
+    keys: dict[str, Label[Any] | None] = {}
+    for name, label in LABELS.items():
+        is_allowed = not label.is_internal and not LABEL_PATHS[kind].keys().isdisjoint(label.scopes)
+        if is_allowed and name.startswith(prefix):
+            parts = name.removeprefix(prefix).split(".")
+            for count in range(1, len(parts)):
+                keys.setdefault(".".join(parts[:count]), None)
+            keys[".".join(parts)] = label
+    return keys
+
+
+def label_block_of(kind: str) -> r.Reader:
+    """Return the reader of a block. Its result has each row's labels, by the row's name."""
+
+    def read(value: Value) -> Dictionary:
+        reader = _BlockReader(kind, value)
+        if _is_for_skep(value):
+            reader.read_group(PREFIX, value)
+        elif value.is_mapping:  # releases up to 0.3.0 ignored the key, so it may serve other ends
+            for key, entry in _iterate_entries(value):
+                value.report.warn(entry.location, f"ignored: {reader.explain(PREFIX, key)}")
+        else:
+            value.report.warn(value.location, "ignored: it is not a mapping of labels")
+        return reader.block
+
+    return read
+
+
+def apply_label_blocks(model: Section, report: Report) -> None:
+    """Replace the block of each object in a merged model with its labels."""
+    for kind, paths in LABEL_PATHS.items():
+        for name, definition in model.get(kind, {}).items():
+            if LABEL_BLOCK not in definition:
+                continue
+            converted = model[kind][name] = definition.copy()
+            for row_name, labels in converted.pop(LABEL_BLOCK).items():
+                row = LABELS[row_name]
+                path = next(paths[scope] for scope in row.scopes if scope in paths)
+                _add_labels(converted, path, row, labels, report)
+
+
+def _add_labels(
+    section: Section, path: tuple[str, ...], row: Label[Any], labels: Dictionary, report: Report
+) -> None:
+    for key in path:  # services that extend another share its sections, so copy them
+        inner = section[key].copy() if key in section else Dictionary(labels.location)
+        section.put(key, inner, inner.location)
+        section = inner
+    for name, text in labels.items():
+        if row.normalize(section.get(name, text)) != text:
+            file, line, _ = section.locate(name)
+            message = f"differs from the label {name} in {file}:{line}: remove one of them"
+            report.reject(labels.locate(name), message)
+        section.put(name, section.get(name, text), labels.locate(name))
+
+
+def _is_for_skep(block: Value) -> bool:
+    """Return whether a key of the block starts like the name of a label, or almost."""
+    words = (key.partition(".")[0] for key, _ in _iterate_entries(block))
+    return block.is_mapping and any(
+        difflib.get_close_matches(word[:_MAX_COMPARED_LENGTH].lower(), GROUPS, 1, _TYPO_SIMILARITY)
+        for word in words
+    )
+
+
+def _iterate_entries(group: Value) -> Iterator[tuple[str, Value]]:
+    return ((key, entry) for key, entry in group.iterate_entries() if not key.startswith("x-"))
+
+
+class _BlockReader:
+    """Collects the labels of one block, whose keys may be nested, dotted, or both."""
+
+    def __init__(self, kind: str, value: Value) -> None:
+        self.block = Dictionary(value.location)
+        self._kind = kind
+        self._first_line = value.node.line
+        self._report = value.report
+
+    def read_group(self, prefix: str, group: Value) -> None:
+        for key, entry in _iterate_entries(group):
+            try:
+                self._read_entry(prefix, key, entry)
+            except InvalidValue as error:
+                self._report.reject(entry.location, str(error))
+
+    def explain(self, prefix: str, key: str) -> str:
+        """Return the message for an unknown key."""
+        if key.startswith(PREFIX):
+            return f"write the key without {PREFIX}"
+        if label := find_label(prefix + key):
+            places = " or ".join(label.scopes)
+            return "Skep sets it itself" if label.is_internal else f"Skep reads it only on {places}"
+        keys = list_block_keys(self._kind, prefix)
+        if matches := [other for other in keys if other.endswith(f".{key}")]:
+            return f"unknown key; did you mean {' or '.join(matches)}?"
+        if hint := self._report.suggest(key, keys, _TYPO_SIMILARITY):
+            return f"unknown key{hint}"
+        if prefix.removesuffix(".") in LABELS:
+            parent = prefix.split(".")[-2]
+            return f"unknown key; write `{parent}: VALUE`, and `{parent}.{min(keys)}` beside it"
+        command = f"skep help labels {prefix.removeprefix(PREFIX)}".rstrip(". ")
+        return f"unknown key; see `{command}`"
+
+    def _read_entry(self, prefix: str, key: str, entry: Value) -> None:
+        name, row = prefix + key, find_label(prefix + key)
+        if row and row.name.removeprefix(PREFIX) not in list_block_keys(self._kind):
+            raise InvalidValue(self.explain(prefix, key))
+        is_group = key in list_block_keys(self._kind, prefix)
+        children = list_block_keys(self._kind, f"{name}.") if is_group else {}
+        if not row and not children:
+            raise InvalidValue(self.explain(prefix, key))
+        if entry.node.tag in (RESET, OVERRIDE):
+            self._report.require_compose()
+            if entry.node.tag == RESET or entry.is_mapping:
+                self.block.replaced.update(child.name for child in children.values() if child)
+            if row:
+                self._get_labels(row, entry).replaced.add(name)
+        if entry.node.tag == RESET or entry.is_null:
+            return
+        if children and entry.is_mapping:
+            self.read_group(f"{name}.", entry)
+        elif row:
+            self._put(self._get_labels(row, entry), name, _read_value(row, entry), entry)
+        else:
+            raise InvalidValue(f"must be a mapping, with keys such as {next(iter(children))}")
+
+    def _get_labels(self, row: Label[Any], entry: Value) -> Dictionary:
+        labels: Dictionary = self.block.setdefault(row.name, Dictionary(entry.location))
+        self.block.locations.setdefault(row.name, entry.location)
+        return labels
+
+    def _put(self, labels: Dictionary, name: str, text: str, entry: Value) -> None:
+        """Add a label. YAML merges one level only, so a dotted key may override an anchor's."""
+        if labels.get(name, text) != text:
+            line = labels.locate(name).line
+            was_inherited = line < self._first_line
+            if was_inherited == (entry.location.line < self._first_line):
+                raise InvalidValue(f"differs from the same label in line {line}: remove one")
+            if not was_inherited:
+                return
+        labels.put(name, text, entry.location)
+
+
+def _read_value(row: Label[Any], value: Value) -> str:
+    """Read a label's value. A number keeps its spelling, so `1.10` and `0440` do not change."""
+    if value.is_list and row.type.kind == "list":
+        text = ",".join(r.list_of(_read_item)(value))
+    else:
+        text = value.as_text()
+        text = text.lower() if isinstance(value.as_scalar(), bool) else text
+    if not row.accepts(text):
+        raise InvalidValue(f"invalid value: write {row.type.hint}")
+    return row.normalize(text)
+
+
+def _read_item(item: Value) -> str:
+    """Read an item of a list. YAML takes `- db: healthy` for a mapping."""
+    if not item.is_mapping:
+        return item.as_text()
+    return ",".join(f"{key}:{entry.as_text()}" for key, entry in item.iterate_entries())

@@ -1,0 +1,76 @@
+"""Describe the rows of the table of labels, for help, completion, editors and the reference."""
+
+from __future__ import annotations
+
+import difflib
+from collections.abc import Iterable
+from typing import Any
+
+from skep.api.labels.registry import GROUPS, LABELS, find_label
+from skep.api.labels.row import PREFIX, Label, LabelScope, Topic
+from skep.client.command import UsageError
+
+
+def select_labels(word: str) -> tuple[Label[Any] | None, list[Label[Any]]]:
+    """Return the label that a word names, and the others whose names start with the word.
+
+    The word may lack `skep.`. Errors: UsageError if no label matches.
+    """
+    prefix = PREFIX + word.partition("=")[0].removeprefix(PREFIX).removesuffix("*")
+    exact = find_label(prefix)
+    others = [row for name, row in LABELS.items() if name.startswith(prefix) and row is not exact]
+    if exact or others:
+        return exact, others
+    rest = prefix.removeprefix(PREFIX).lower()
+    names = [name.removeprefix(PREFIX) for name in LABELS]
+    guesses = [name for name in names if rest.rpartition(".")[2] in name.split(".")[1:]]
+    guesses = guesses or difflib.get_close_matches(rest, [*names, *GROUPS], n=1)
+    hint = " or ".join(PREFIX + guess for guess in guesses)
+    advice = f"Did you mean {hint}?" if hint else "`skep help labels` lists them all."
+    raise UsageError(f"Skep has no label `{prefix}`. {advice}")
+
+
+def group_by_topic(labels: Iterable[Label[Any]]) -> dict[Topic, list[Label[Any]]]:
+    """Return the labels of each feature, in the order of the table."""
+    groups: dict[Topic, list[Label[Any]]] = {}
+    for label in labels:
+        groups.setdefault(label.topic, []).append(label)
+    return groups
+
+
+def format_title(topic: Topic) -> str:
+    """Return a feature's name as a heading."""
+    return topic.name[0].upper() + topic.name[1:]
+
+
+def describe_label(label: Label[Any]) -> dict[str, str]:
+    """Return the facts about a label besides its help, by their titles."""
+    default = [label.default and f"`{label.default}`", label.default_note]
+    facts = {
+        "Value": label.type.hint,
+        "Default": "; ".join(filter(None, default)),
+        "Needs": "; ".join(need.text for need in label.needs),
+        "Goes on": " or ".join(label.scopes),
+        "Set by": "Skep itself" if label.is_internal else label.access,
+        "A change": "replaces the tasks" if label.replaces_tasks else "",
+        "Since": label.since,
+    }
+    return {title: text for title, text in facts.items() if text}
+
+
+def complete_name(current: str) -> dict[str, str]:
+    """Return the names of all labels with their help, without `skep.` if the user leaves it out."""
+    has_prefix = PREFIX.startswith(current[: len(PREFIX)])
+    return {
+        label.prefix if has_prefix else label.prefix.removeprefix(PREFIX): label.help
+        for label in LABELS.values()
+    }
+
+
+def complete_swarm_label(current: str) -> dict[str, str]:
+    """Return `KEY=` for each label of the swarm, or after `KEY=` the keywords among its values."""
+    labels = {name: row for name, row in LABELS.items() if LabelScope.SWARM in row.scopes}
+    key, equals, _ = current.partition("=")
+    if equals:
+        return dict.fromkeys(labels[key].type.words if key in labels else (), "")
+    return {f"{name}=": row.help for name, row in labels.items()}
