@@ -7,12 +7,11 @@ from collections.abc import Iterable, Mapping
 from engine.core.overlay.overlay import ENCRYPTED, VxlanTunnel, default_mtu
 from engine.networks.record import NetworkRecord, OverlayRecord, SubnetRecord
 from skep.api.errors import InvalidArgument
+from skep.api.labels.table.networks import OVERLAY_PORT
 from skep.api.types.cluster_networks import ClusterNetwork
 
 _VNI_LIST_OPTION = "com.docker.network.driver.overlay.vxlanid_list"
 _MTU_OPTION = "com.docker.network.driver.mtu"
-_PORT_OPTION = "skep.overlay.port"
-_DEFAULT_PORT = 4789
 
 
 class InvalidOverlayNetwork(InvalidArgument):
@@ -56,7 +55,7 @@ def build_overlay_record(network: ClusterNetwork, node_address: str) -> NetworkR
                 VxlanTunnel(config.Subnet, vni) for config, vni in zip(configs, vnis, strict=True)
             ],
             address=node_address,
-            port=_parse_int_option(options, _PORT_OPTION, _DEFAULT_PORT),
+            port=_parse_int_option(options, OVERLAY_PORT.name, OVERLAY_PORT.default_value),
             is_ingress=spec.Ingress,
         ),
     )

@@ -17,8 +17,9 @@ from typing import TYPE_CHECKING, Any
 
 from cryptography import x509
 
-from manager.gateway.core.acme_settings import CA, AcmeSettings
+from manager.gateway.core.acme_settings import AcmeSettings
 from manager.gateway.core.orders import AcmeError, OrderProgress, OrderStatus, RenewalInfo
+from skep.api.labels.table.cluster import ACME_CA
 from skep.api.outbound.core.senders import OutboundResponse, describe_foreign, is_foreign
 from skep.api.outbound.requests_session import create_session, describe_root_cause
 from skep.api.outbound.timeouts import ACME_TIMEOUT_S
@@ -207,7 +208,7 @@ class AcmeClient:
         directory = self._settings.directory
         if isinstance(error, requests.exceptions.SSLError):
             return AcmeError(
-                f"TLS to {directory} failed ({describe_root_cause(error)}): see the label {CA}"
+                f"TLS to {directory} failed ({describe_root_cause(error)}): see the label {ACME_CA}"
             )
         if isinstance(error, OSError) and not isinstance(error, requests.JSONDecodeError):
             return AcmeError(f"cannot reach {directory}: {describe_root_cause(error)}")

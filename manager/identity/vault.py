@@ -18,9 +18,10 @@ from manager.state.core.query import View
 from manager.state.objects.signing_key import SigningKey
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.table.vault import VAULT_ADDRESS
 from skep.vault.client import VaultClient
 from skep.vault.core.hints import UNKNOWN_KEY_HINT, is_unknown_key
-from skep.vault.core.settings import ADDRESS, VaultSettings
+from skep.vault.core.settings import VaultSettings
 from skep.vault.core.sources import parse_source
 from skep.vault.errors import VaultRefused, VaultUnavailable
 
@@ -36,7 +37,7 @@ def create_client(settings: VaultSettings) -> VaultClient:
 async def check_key(store: ReplicatedStore, key: SigningKey) -> str:
     """Return why the cluster could not log in to its Vault with a key, or ""."""
     view = store.view()
-    if not get_swarm_labels(view).get(ADDRESS):
+    if not VAULT_ADDRESS.is_set(get_swarm_labels(view)):
         return ""
     token = await issue_token(store, _REQUEST, key)
     try:

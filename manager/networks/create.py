@@ -19,6 +19,7 @@ from skep.api.compatibility import CompatibilityLevel
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.ids import new_object_id
 from skep.api.labels.check import check_network_labels
+from skep.api.labels.table.networks import OVERLAY_PORT
 from skep.api.node_networks import is_node_local
 from skep.api.types.cluster_networks import ClusterIPAMConfig, IPAMOptions, NetworkSpec
 from skep.api.types.networks import IPAMConfig, NetworkCreateRequest, NetworkCreateResponse
@@ -96,10 +97,12 @@ def add_network(tx: Transaction, network: Network) -> list[str]:
         allocate_network(network, list(tx.networks.scan()), cluster, list_avoided_subnets(nodes))
     )
     tx.clusters.update(record_last_allocated(cluster, created))
-    return [
-        hidden.describe()
-        for hidden in find_hidden_networks([created], nodes, cluster.address_pools)
-    ]
+    hidden = find_hidden_networks([created], nodes, cluster.address_pools)
+    warnings = [hidden_network.describe() for hidden_network in hidden]
+    port = OVERLAY_PORT.find(spec.DriverConfiguration.Options if spec.DriverConfiguration else {})
+    if port is not None and port != OVERLAY_PORT.find(created.driver_state.Options):
+        warnings.append(f'label "{OVERLAY_PORT}" has no effect: the swarm has a --data-path-port')
+    return warnings
 
 
 def new_ingress_network() -> Network:

@@ -11,9 +11,7 @@ from typing import Any, Generic, TypeAlias
 
 from msgspec.structs import replace
 
-from manager.secrets.core.keep_label import KEEP_LABEL, parse_keep_count
 from manager.secrets.core.validate import check_config_spec, check_secret_spec
-from manager.secrets.expiry.core.label import check_expires
 from manager.secrets.sources import check_source_labels, find_source
 from manager.state.core.tables import CONFIGS, SECRETS, Table
 from manager.state.objects.config import Config
@@ -49,12 +47,9 @@ class SecretOrConfigKind(Generic[T]):
 
 
 def check_changed_labels(spec: SecretSpec | ConfigSpec, stored: Mapping[str, str]) -> None:
-    """Reject invalid labels, except those that an older release has stored. Errors: InvalidSpec."""
-    check_expires(spec.Labels, stored)
+    """Reject new labels that do not suit the object's source or name. Errors: InvalidSpec."""
     check_source_labels(spec, stored)
     check_version_label(spec.Name, spec.Labels, stored)
-    if spec.Labels.get(KEEP_LABEL) != stored.get(KEEP_LABEL):
-        parse_keep_count(spec.Labels)
 
 
 def _check_secret(spec: SecretSpec) -> None:

@@ -27,6 +27,7 @@ from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from manager.state.paging import select_rows
+from manager.state.queries.compatibility import get_level
 from manager.state.queries.secret_names import VERSION_OF_LABEL
 from manager.state.queries.secret_versions import T, list_older_versions
 from manager.state.queries.specs_in_use import task_specs_in_use
@@ -36,6 +37,9 @@ from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.cluster_errors import OnlyLabelsChange, UsedByServices
 from skep.api.filters import Filters
 from skep.api.ids import new_object_id
+from skep.api.labels.check import normalize_labels
+from skep.api.labels.log import check_and_log_labels
+from skep.api.labels.row import LabelScope
 from skep.api.paging import Page, PageRequest
 from skep.api.types.objects import ClusterObject, IDResponse
 from skep.api.types.secrets import SecretSpec
@@ -45,6 +49,8 @@ async def create_object(
     env: ClusterEnv, kind: SecretOrConfigKind[T], spec: Spec, author: str = ""
 ) -> IDResponse:
     """Create a secret or config. Errors: InvalidSpec, a NameConflict subclass, a source's."""
+    spec = normalize_labels(spec)
+    check_and_log_labels(spec.Labels, LabelScope.SECRET, level=get_level(env.store.view()))
     check_changed_labels(spec, {})
     if isinstance(spec, SecretSpec):
         spec = await complete_spec(env, spec, None)

@@ -9,7 +9,6 @@ import structlog
 
 from manager.loops.controller import RETRY_S, isolate, run_controller
 from manager.loops.delay_queue import DelayQueue
-from manager.secrets.core.keep_label import KEEP_LABEL
 from manager.secrets.core.retention import split_surplus
 from manager.secrets.core.versions import RECORDS_SCHEMA, remove_version
 from manager.state.core.apply import StoreEvent
@@ -32,6 +31,7 @@ from manager.state.objects.secret import Secret
 from manager.state.queries.secret_names import VERSION_OF_LABEL, get_original_name
 from manager.state.queries.secret_versions import T
 from manager.state.replicated_store import ReplicatedStore
+from skep.api.labels.table.secrets import KEEP_VERSIONS
 from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
@@ -80,7 +80,8 @@ class RetentionLoop(Generic[T]):
             elif old is None or old.spec != new.spec:
                 self._enqueue(get_original_name(new), 0)
         elif isinstance(new, Cluster):
-            if old is None or old.spec.Labels.get(KEEP_LABEL) != new.spec.Labels.get(KEEP_LABEL):
+            name = KEEP_VERSIONS.name
+            if old is None or old.spec.Labels.get(name) != new.spec.Labels.get(name):
                 self._enqueue_all(self._store.view())
         elif self._needed and event.action is not Action.CREATE:
             for id_ in TABLES[event.kind].indexes["content"].keys(old or new):

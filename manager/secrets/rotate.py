@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from manager.routing.env import ClusterEnv
 from manager.secrets.core.versions import make_current
 from manager.secrets.distribute import distribute_version
-from manager.secrets.expiry.core.label import EXPIRES, check_expires, has_date, inherit_labels
+from manager.secrets.expiry.core.label import has_date, inherit_labels
 from manager.secrets.kinds import SecretOrConfigKind
 from manager.secrets.sources import Rotation, find_source
 from manager.state.core.query import Rows
@@ -22,6 +22,7 @@ from manager.state.refs import resolve
 from skep.api.access.principal import Principal
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.ids import new_object_id
+from skep.api.labels.table.secrets import EXPIRES
 from skep.api.types.contents import Cause, RotateResponse
 
 
@@ -110,8 +111,10 @@ def _store_version(
     is_same = newest.spec.Name == name and _has_data(newest, data)
     if labels is None:
         labels = newest.spec.Labels if is_same else inherit_labels(newest.spec.Labels, {})
-    new_labels = {**labels, EXPIRES: expires} if expires else dict(labels)
-    check_expires(new_labels, newest.spec.Labels)
+    new_labels = dict(labels)
+    if expires and expires != labels.get(EXPIRES.name):
+        new_labels[EXPIRES.name] = EXPIRES.normalize(expires)
+        EXPIRES.parse(new_labels)
     new_labels.pop(VERSION_OF_LABEL, None)
     spec = replace(newest.spec, Name=name, Data=data, Labels=new_labels)
     kind.check(spec)
@@ -121,7 +124,7 @@ def _store_version(
         new = kind.factory(new_object_id(), spec)
         current = make_current(tx, kind.table, new, new_labels, author=author, cause=cause)
     response: RotateResponse = distribute_version(tx, current, author, is_new=not is_same)
-    if has_date(newest.spec.Labels) and EXPIRES not in new_labels:
+    if has_date(newest.spec.Labels) and not EXPIRES.is_set(new_labels):
         warning = f"the date in {EXPIRES} stays with the old version: --expires sets a new one"
         return replace(response, Warnings=[*response.Warnings, warning])
     return response

@@ -13,15 +13,11 @@ from manager.secrets.kinds import CONFIG, SECRET, SecretOrConfigKind
 from manager.secrets.operations import create_object, inspect_object, list_objects, remove_object
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.secrets.update import update_secret_or_config
-from manager.state.queries.compatibility import get_level
 from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import EmptyResponse, JsonResponse
 from skep.api.http.lists import PageResponse, describe_list, parse_page
 from skep.api.http.openapi import describe
 from skep.api.http.principals import get_principal
-from skep.api.labels.check import normalize_labels
-from skep.api.labels.log import check_and_log_labels
-from skep.api.labels.row import LabelScope
 from skep.api.types.configs import Config
 from skep.api.types.contents import ContentVersion, RotateResponse
 from skep.api.types.secrets import Secret
@@ -46,8 +42,6 @@ def _add_routes(kind: SecretOrConfigKind[Any], item_type: type[Any]) -> None:
     @router.post(f"{prefix}/create")
     async def post(env: Cluster, request: Request, spec: Any = spec_body) -> JsonResponse:
         """Create an object: 409 if its name is taken."""
-        spec = normalize_labels(spec)
-        check_and_log_labels(spec.Labels, LabelScope.SECRET, level=get_level(env.store.view()))
         if spec.Templating is not None and get_api_version(request) < _TEMPLATING_SINCE:
             raise InvalidArgument(
                 f"{resource} templating is not supported on the specified API version: "
@@ -73,11 +67,6 @@ def _add_routes(kind: SecretOrConfigKind[Any], item_type: type[Any]) -> None:
     ) -> EmptyResponse:
         """Update the labels. With automatic rotation enabled, new data creates a new version."""
         version = parse_object_version(resource, query)
-        stored = [old.spec for old in env.store.view().rows(kind.table).lookup(ref)]
-        spec, stored_labels = normalize_labels(spec, stored), [old.Labels for old in stored]
-        check_and_log_labels(
-            spec.Labels, LabelScope.SECRET, stored_labels, level=get_level(env.store.view())
-        )
         await update_secret_or_config(env, kind, ref, version, spec, get_principal(request.scope))
         return EmptyResponse(200)
 

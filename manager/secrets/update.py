@@ -16,12 +16,17 @@ from manager.secrets.operations import update_object
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
-from manager.state.queries.secret_names import ROTATE_LABEL, VERSION_OF_LABEL, is_older_version
+from manager.state.queries.compatibility import get_level
+from manager.state.queries.secret_names import VERSION_OF_LABEL, is_older_version
 from manager.state.refs import resolve
 from skep.api.access.principal import Principal
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.cluster_errors import InvalidSpec, OnlyLabelsChange, StaleVersion
 from skep.api.ids import new_object_id
+from skep.api.labels.check import normalize_labels
+from skep.api.labels.log import check_and_log_labels
+from skep.api.labels.row import LabelScope
+from skep.api.labels.table.secrets import ROTATE
 from skep.api.types.contents import Cause
 from skep.api.types.secrets import SecretSpec
 
@@ -43,12 +48,16 @@ async def update_secret_or_config(
     if isinstance(spec, SecretSpec) and spec.Driver is None and not spec.Data:
         # The client sends only the name and the labels.
         spec = replace(spec, Driver=stored.spec.Driver, Templating=stored.spec.Templating)
+    spec = normalize_labels(spec, [stored.spec])
+    check_and_log_labels(
+        spec.Labels, LabelScope.SECRET, [stored.spec.Labels], level=get_level(view)
+    )
     check_changed_labels(spec, stored.spec.Labels)
     if env.rights is UNRESTRICTED:
         check_relabelling(view, stored, spec)
     if isinstance(spec, SecretSpec) and (spec.Driver or stored.spec.Driver):
         await _update_with_driver(env, stored, version, spec, principal.author)
-    elif spec.Data and spec.Labels.get(ROTATE_LABEL) == "auto":
+    elif spec.Data and ROTATE.read(spec.Labels):
         await rotate_secret_or_config(env, kind, ref, spec.Data, principal, spec.Labels)
     else:
         await update_object(env, kind, ref, version, spec)
@@ -84,8 +93,8 @@ def _check_may_change(stored: Secret, spec: SecretSpec) -> None:
     has_same_driver = (spec.Driver and spec.Driver.Name) == (
         stored.spec.Driver and stored.spec.Driver.Name
     )
-    if spec.Labels.get(ROTATE_LABEL, "auto" if has_same_driver else "off") != "auto":
+    if not (ROTATE.read(spec.Labels) if ROTATE.is_set(spec.Labels) else has_same_driver):
         raise InvalidSpec(
             f"this change gives secret {spec.Name} a new value: "
-            f"allow that with the label {ROTATE_LABEL}=auto"
+            f"allow that with the label {ROTATE}=auto"
         )

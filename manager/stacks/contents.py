@@ -20,7 +20,7 @@ from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.objects.stack import SavedContent
 from manager.state.queries.compatibility import get_level
-from manager.state.queries.secret_names import ROTATE_LABEL, get_original_name
+from manager.state.queries.secret_names import get_original_name
 from manager.state.queries.secret_versions import (
     find_newest_versions,
     get_current_since_ns,
@@ -31,6 +31,7 @@ from skep.api.field_changes import diff_values
 from skep.api.ids import new_object_id
 from skep.api.labels.check import check_labels, normalize_labels
 from skep.api.labels.row import LabelScope
+from skep.api.labels.table.secrets import ROTATE
 from skep.api.types.contents import Cause
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.stacks import FieldChange
@@ -65,8 +66,9 @@ def put_content(changeset: Changeset, kind: SecretOrConfigKind[Any], spec: Spec)
         if is_same:
             return
         raise Conflict("it exists outside the stack with other content: mark it as external")
-    if current is not None and not is_same and spec.Labels.get(ROTATE_LABEL, "auto") != "auto":
-        raise Conflict(f"its content has changed, but its label {ROTATE_LABEL} forbids that")
+    is_frozen = ROTATE.is_set(spec.Labels) and not ROTATE.read(spec.Labels)
+    if current is not None and not is_same and is_frozen:
+        raise Conflict(f"its content has changed, but its label {ROTATE} forbids that")
     check_older_versions(changeset.tx, spec)
     older = list_older_versions(rows, spec.Name)
     reusable = current if is_same else next((v for v in older if _has_same_content(v, spec)), None)

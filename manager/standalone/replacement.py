@@ -17,12 +17,12 @@ from msgspec.structs import replace
 
 from manager.raft.leadership import ApiRequest, ApiResponse
 from skep.api.errors import SkepError
+from skep.api.labels.table.cluster import REPLACED_AT
 from skep.api.types.nodes import Node, NodeRole, NodeState, Reachability, has_engine
 from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 
-STALE_ADDRESS_LABEL = "skep.replaced-at"
 _RETRY_INTERVAL_S = 1.0
 _HTTP_OK = 200
 _JSON_HEADERS = ((b"content-type", b"application/json"),)
@@ -72,7 +72,7 @@ class StaleNodeRemover:
             elif node.ManagerStatus.Reachability == Reachability.REACHABLE:
                 continue  # After a quick restart, the leader still counts it as reachable.
             else:
-                labels = {**node.Spec.Labels, STALE_ADDRESS_LABEL: self._address}
+                labels = {**node.Spec.Labels, REPLACED_AT.name: self._address}
                 spec = replace(node.Spec, Role=NodeRole.WORKER.value, Labels=labels)
                 query = b"version=%d" % node.Version.Index
                 body = msgspec.json.encode(spec)
@@ -87,7 +87,7 @@ class StaleNodeRemover:
     def _is_stale(self, node: Node) -> bool:
         if node.ManagerStatus is not None:
             return node.ManagerStatus.Addr == self._address
-        return node.Spec.Labels.get(STALE_ADDRESS_LABEL) == self._address or (
+        return REPLACED_AT.find(node.Spec.Labels) == self._address or (
             node.Description.Hostname == self._hostname
             and not has_engine(node.Description)
             and node.Status.State != NodeState.READY

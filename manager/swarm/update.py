@@ -11,11 +11,8 @@ from manager.ca.change import (
     with_new_tokens,
     without_signing_key,
 )
-from manager.ca.core.token_expiry import check_ttl_label
 from manager.ca.issue import CaEnv
-from manager.gateway.core.acme_settings import check_acme_labels
-from manager.identity.core.settings import check_identity_labels
-from manager.identity.core.vault_settings import check_vault_labels
+from manager.gateway.core.ca_labels import check_changed_cas
 from manager.rollouts.core.changes import refresh_update_states
 from manager.routing.env import ClusterEnv
 from manager.secrets.core.label_references import check_named_secrets
@@ -56,10 +53,7 @@ async def update_swarm(env: CaEnv, version: int, spec: SwarmSpec, rotations: Rot
     check_and_log_labels(
         new_spec.Labels, LabelScope.SWARM, [cluster.spec.Labels], level=get_level(env.store.view())
     )
-    check_acme_labels(env.store.view(), new_spec.Labels)
-    check_identity_labels(new_spec.Labels, cluster.spec.Labels)
-    check_ttl_label(new_spec.Labels, cluster.spec.Labels)
-    check_vault_labels(env.store.view(), new_spec.Labels)
+    check_changed_cas(env.store.view(), new_spec.Labels)
     ca_config = normalise_ca_config(env.issuer, new_spec.CAConfig)
     root = await apply_ca_config(env.issuer, env.external_issuer, cluster.root, ca_config)
     updated = replace(

@@ -1,26 +1,19 @@
 """Help for commands, groups and labels, and suggestions for unknown commands."""
 
 from __future__ import annotations
-from collections.abc import Iterable
-from collections.abc import Sequence
-from skep.client.command import Command
-from skep.client.command import UsageError
-from skep.client.command_line import CommandParser
-from skep.client.command_line import find_command
-from skep.client.command_table import ENTRIES
-from skep.client.command_table import Entry
-from skep.client.command_table import ROOT
-from skep.client.command_table import SECTIONS
-from skep.client.command_table import list_children
-from skep.client.command_table import load_command
-from skep.client.connection.flags import VALUE_FLAGS
-from skep.client.connection.flags import describe_connection_flags
-from skep.client.exit_codes import ExitCode
+
 import argparse
 import difflib
 import shutil
 import sys
 import textwrap
+from collections.abc import Iterable, Sequence
+
+from skep.client.command import Command, UsageError
+from skep.client.command_line import CommandParser, find_command
+from skep.client.command_table import ENTRIES, ROOT, SECTIONS, Entry, list_children, load_command
+from skep.client.connection.flags import VALUE_FLAGS, describe_connection_flags
+from skep.client.exit_codes import ExitCode
 
 LABELS_TOPIC = "labels"
 _MAX_WIDTH = 100

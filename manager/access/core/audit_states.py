@@ -35,6 +35,7 @@ from skep.api.access.scopes import ScopeIndex
 from skep.api.audit.core.change import compare_states, name_entitlements, name_references
 from skep.api.ids import short_id
 from skep.api.labels.table.http import HTTP_HOST
+from skep.api.labels.table.vault import VAULT_PATH
 from skep.api.policy_keys import format_key
 from skep.api.types.access import AccessPolicy
 from skep.api.types.container_spec import ContainerSpec
@@ -112,7 +113,7 @@ class _ChangeDescriber:
             case Secret() | Config():
                 labels = {k: v for k, v in item.spec.Labels.items() if k != VERSION_OF_LABEL}
                 name, fields = get_original_name(item), replace(item.spec, Name="", Labels=labels)
-                references = name_references("vault-path", [labels.get("skep.vault.path")])
+                references = name_references("vault-path", [labels.get(VAULT_PATH.name)])
             case Network():
                 name, fields = item.spec.Name, item.spec
             case Volume():

@@ -16,21 +16,15 @@ from msgspec.structs import replace
 
 from manager.state.objects.cluster import Cluster, NetworkKey
 from manager.state.objects.network import Network
-from skep.api.cluster_errors import InvalidSpec
-from skep.api.types.swarm import SwarmSpec
+from skep.api.labels.table.networks import OVERLAY_KEY_ROTATION
 from skep.process.times import SECOND_NS
 
 KEYRING_SIZE = 3
 SECRET_BYTES = 32
 ENCRYPTED_OPTION = "encrypted"
-ROTATION_LABEL = "skep.overlay.key-rotation"
-"""The swarm label that sets the key rotation interval, such as `90s`, `15m` or `6h`."""
 
 _SUBSYSTEM = "ipsec"
-_DEFAULT_ROTATION_S = 12 * 3600
-_MIN_ROTATION_S = 5
-_EARLY_ROTATION_S = 60
-_UNITS_S = {"s": 1, "m": 60, "h": 3600}
+_EARLY_ROTATION_NS = 60 * SECOND_NS
 NEVER_NS = -1
 
 
@@ -61,10 +55,9 @@ def compute_next_rotation_ns(
         return 0 if keys else NEVER_NS
     if len(keys) < KEYRING_SIZE:
         return 0
-    interval_s = get_rotation_interval_s(cluster.spec)
-    return (
-        keys[0].created_ns
-        + (min(interval_s, _EARLY_ROTATION_S) if is_overused else interval_s) * SECOND_NS
+    interval_ns = OVERLAY_KEY_ROTATION.read(cluster.spec.Labels)
+    return keys[0].created_ns + (
+        min(interval_ns, _EARLY_ROTATION_NS) if is_overused else interval_ns
     )
 
 
@@ -85,26 +78,3 @@ def rotate_keys(
         key = NetworkKey(subsystem=_SUBSYSTEM, key=secret, clock=clock, created_ns=now_ns)
         keys.insert(0, key)
     return replace(cluster, network_keys=keys[:KEYRING_SIZE], network_key_clock=clock)
-
-
-def get_rotation_interval_s(spec: SwarmSpec) -> int:
-    """Return the seconds between rotations."""
-    text = spec.Labels.get(ROTATION_LABEL, "")
-    return _parse_seconds(text) or _DEFAULT_ROTATION_S
-
-
-def check_rotation_label(spec: SwarmSpec) -> None:
-    """Reject a label without a valid duration. Errors: InvalidSpec."""
-    text = spec.Labels.get(ROTATION_LABEL, "")
-    if text and (_parse_seconds(text) or 0) < _MIN_ROTATION_S:
-        raise InvalidSpec(
-            f"the label {ROTATION_LABEL} must be a duration of at least {_MIN_ROTATION_S}s, "
-            f"such as 90s, 15m or 6h: {text}"
-        )
-
-
-def _parse_seconds(text: str) -> int | None:
-    number, unit = text[:-1], text[-1:]
-    if unit not in _UNITS_S or not number.isascii() or not number.isdecimal() or len(number) > 6:
-        return None
-    return int(number) * _UNITS_S[unit]

@@ -19,13 +19,13 @@ from manager.state.objects.cluster import Cluster
 from manager.state.objects.network import Network
 from skep.api.addresses import PoolsExhausted, first_address, get_ip_version, overlaps
 from skep.api.cluster_errors import FailedPrecondition
+from skep.api.labels.table.networks import OVERLAY_PORT
 from skep.api.subnet_choice import find_subnet_avoiding
 from skep.api.types.cluster_networks import ClusterIPAMConfig, IPAMOptions, NetworkSpec
 from skep.api.types.objects import Driver
 
 OVERLAY = "overlay"
 DEFAULT_VXLAN_PORT = 4789
-PORT_OPTION = "skep.overlay.port"
 """The driver option that carries a non-default VXLAN UDP port (`--data-path-port`)."""
 INGRESS_SUBNET = "10.0.0.0/24"
 # The ingress network continues in an overflow subnet when its first subnet is full. The block is
@@ -70,7 +70,7 @@ def allocate_network(
     requested_vnis = parse_vnis(driver.Options.get(VNI_OPTION, ""))
     vnis = allocate_vnis(len(configs), requested_vnis, other_networks, cluster.last_allocated.vni)
     port_options = (
-        {PORT_OPTION: str(cluster.data_path_port)}
+        {OVERLAY_PORT.name: str(cluster.data_path_port)}
         if cluster.data_path_port != DEFAULT_VXLAN_PORT
         else {}
     )

@@ -6,34 +6,18 @@ A token is replaced halfway through its life, and stays valid to its end. So a t
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from contextlib import suppress
-from typing import Final
+from collections.abc import Callable
 
 from msgspec.structs import replace
 
 from manager.state.objects.cluster import Cluster, ExpiringToken, RootCA
-from skep.api.cluster_errors import InvalidSpec
-from skep.api.labels.values import label_error, parse_duration, unquote
+from skep.api.labels.table.cluster import JOIN_TOKEN_TTL
 from skep.api.types.nodes import NodeRole
-from skep.process.times import DAY_NS, MINUTE_NS
-
-TTL: Final = "skep.join-token.ttl"
-_MIN_TTL_NS: Final = MINUTE_NS
-_MAX_TTL_NS: Final = 3650 * DAY_NS
-
-
-def check_ttl_label(labels: Mapping[str, str], stored: Mapping[str, str]) -> None:
-    """Validate the label if it has changed. Errors: InvalidSpec."""
-    if labels.get(TTL) != stored.get(TTL):
-        _parse_ttl(labels)
 
 
 def get_ttl_ns(cluster: Cluster) -> int | None:
     """Return the lifetime of join tokens; None if they do not expire."""
-    with suppress(InvalidSpec):  # an older release stored any value
-        return _parse_ttl(cluster.spec.Labels)
-    return None
+    return JOIN_TOKEN_TTL.read(cluster.spec.Labels)
 
 
 def renew_tokens(
@@ -66,13 +50,3 @@ def find_next_change_ns(root: RootCA, ttl_ns: int) -> int:
         entry.expires_ns - (ttl_ns // 2 if entry.token in current else 0)
         for entry in root.expiring_tokens
     )
-
-
-def _parse_ttl(labels: Mapping[str, str]) -> int | None:
-    text = unquote(labels.get(TTL, ""))
-    if text.lower() in ("", "off", "never"):
-        return None
-    ttl_ns = parse_duration(text[:100])
-    if ttl_ns is None or not _MIN_TTL_NS <= ttl_ns <= _MAX_TTL_NS:
-        raise label_error(TTL, "write off, or a duration from 1m to 3650d, such as 24h")
-    return ttl_ns

@@ -13,9 +13,11 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import NO_DATA_REASON
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import InvalidArgument
-from skep.api.labels.values import label_error, unquote
+from skep.api.labels.row import Label
+from skep.api.labels.table.cluster import ACME_CA
+from skep.api.labels.table.vault import VAULT_CA
 
-CA_LABELS: Final = ("skep.acme.ca", "skep.vault.ca")
+CA_LABELS: Final = (ACME_CA, VAULT_CA)
 
 
 def get_swarm_labels(state: View | Transaction) -> Mapping[str, str]:
@@ -23,21 +25,29 @@ def get_swarm_labels(state: View | Transaction) -> Mapping[str, str]:
     return next((cluster.spec.Labels for cluster in state.clusters), {})
 
 
-def load_root_cas(state: View | Transaction, label: str, name: str) -> str:
+def load_root_cas(state: View | Transaction, label: Label[str], name: str) -> str:
     """Return the certificates in a secret or config as PEM; "" for no name. Errors: InvalidSpec."""
     if not name:
         return ""
     state = state.unfiltered
     secret_or_config = state.secrets.find(name=name) or state.configs.find(name=name)
     if secret_or_config is None:
-        raise label_error(label, f"there is no secret or config {name}")
+        raise label.error(f"there is no secret or config {name}")
     if not secret_or_config.spec.Data:
-        raise label_error(label, f"{name} {NO_DATA_REASON}")
+        raise label.error(f"{name} {NO_DATA_REASON}")
     try:
         roots = read_certificates(secret_or_config.spec.Data)
     except UnusablePem as error:
-        raise label_error(label, f"{name} {error}") from None
+        raise label.error(f"{name} {error}") from None
     return "".join(root.public_bytes(Encoding.PEM).decode() for root in roots)
+
+
+def check_changed_cas(view: View, labels: Mapping[str, str]) -> None:
+    """Reject a changed label of the swarm that names no certificates. Errors: InvalidSpec."""
+    stored = get_swarm_labels(view)
+    for label in CA_LABELS:
+        if labels.get(label.name) != stored.get(label.name):
+            load_root_cas(view, label, label.parse(labels))
 
 
 def check_ca_labels(tx: Transaction, name: str) -> None:
@@ -46,7 +56,7 @@ def check_ca_labels(tx: Transaction, name: str) -> None:
     Errors:  InvalidArgument.
     """
     for label in CA_LABELS:
-        if unquote(get_swarm_labels(tx).get(label, "")).lower() != name.lower():
+        if label.read(get_swarm_labels(tx)).lower() != name.lower():
             continue
         try:
             load_root_cas(tx, label, name)

@@ -5,10 +5,11 @@ from __future__ import annotations
 from typing import Any, Final
 
 from manager.identity.core.keyring import compute_end_ns
-from manager.identity.core.settings import ISSUER, get_issuer_url
+from manager.identity.core.settings import get_issuer_url
 from manager.state.core.query import View
 from manager.state.objects.signing_key import SigningKey
 from skep.api.errors import NotFound
+from skep.api.labels.table.cluster import IDENTITY_ISSUER
 from skep.api.types.identity import SigningKeyState, SigningKeyStatus
 from skep.process.times import to_api_time
 
@@ -43,7 +44,8 @@ def build_discovery_document(view: View) -> dict[str, Any]:
     issuer = next(map(get_issuer_url, view.clusters), "")
     if not issuer:
         raise NotFound(
-            f"discovery needs the issuer's URL: set it with `skep cluster label {ISSUER}=URL`"
+            "discovery needs the issuer's URL: "
+            f"set it with `skep cluster label {IDENTITY_ISSUER}=URL`"
         )
     return {
         "issuer": issuer,

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from manager.secrets.core.keep_label import KEEP_ALL, parse_keep_count
 from manager.secrets.core.usage import collect_label_uses, is_active, list_services_using
 from manager.state.core.query import View
 from manager.state.core.tables import Table
@@ -17,7 +16,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
 from manager.state.queries.secret_names import is_older_version
 from manager.state.queries.secret_versions import T, find_rolled_back, list_versions
-from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.table.secrets import KEEP_ALL, KEEP_VERSIONS
 from skep.api.types.contents import Cause
 
 DEFAULT_KEEP_COUNT: Final = 10
@@ -56,12 +55,9 @@ def _list_surplus(view: View | Transaction, versions: list[T]) -> list[T]:
     if not versions:
         return []
     label_sets = (versions[-1].spec.Labels, *(cluster.spec.Labels for cluster in view.clusters))
-    try:
-        count = next(filter(None, map(parse_keep_count, label_sets)), None)
-    except InvalidSpec:  # an older release stored the label without validation
-        count = KEEP_ALL
-    if count is not None:
-        return versions[:-count]
+    if labels := next(filter(KEEP_VERSIONS.is_set, label_sets), None):
+        # An older release may have stored an invalid value, which must not remove anything.
+        return versions[: -(KEEP_VERSIONS.find(labels) or KEEP_ALL)]
     return [v for v in versions[:-DEFAULT_KEEP_COUNT] if v.records[0].cause is not Cause.UNKNOWN]
 
 

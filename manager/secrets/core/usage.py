@@ -22,7 +22,6 @@ from manager.state.queries.secret_names import get_original_name, is_older_versi
 from manager.state.queries.secret_versions import T
 from skep.api.labels.certificate import get_certificate_settings
 from skep.api.labels.table.http import HTTP_CERTIFICATE
-from skep.api.labels.values import unquote
 from skep.api.types.contents import VersionUse
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState
@@ -149,7 +148,7 @@ def _iter_label_uses(view: View | Transaction) -> Iterator[tuple[str, str, str]]
         for reference in volume.spec.Secrets:
             if named := view.secrets.find(name=reference.Secret):
                 yield named.id, f"(the volume {volume.name})", f"plugin key {reference.Key}"
-    for label in CA_LABELS:
-        name = unquote(get_swarm_labels(view).get(label, ""))
+    for row in CA_LABELS:
+        name = row.read(get_swarm_labels(view))
         if content := view.secrets.find(name=name) or view.configs.find(name=name):
-            yield content.id, SWARM_REFERRER, f"label {label}"
+            yield content.id, SWARM_REFERRER, f"label {row}"

@@ -13,12 +13,12 @@ from manager.identity.keys import issue_token
 from manager.identity.vault import create_client
 from manager.secrets.vault.core.reading import VaultReading, to_reading
 from manager.state.replicated_store import ReplicatedStore
+from skep.api.labels.table.vault import VAULT_MODE
 from skep.process.clock import Clock
 from skep.vault.client import VaultClient
 from skep.vault.core.hints import explain_login_error, explain_read_error
 from skep.vault.core.responses import VaultResponse
 from skep.vault.core.settings import VaultSettings
-from skep.vault.core.sources import MODE
 from skep.vault.core.values import UnusableValue, check_version, split_query
 from skep.vault.errors import VaultDenied, VaultError, VaultRefused, VaultUnreachable
 
@@ -79,7 +79,7 @@ class VaultReader:
             outcome = await _revoke_lease(connection.client, login, token, response)
             raise UnusableValue(
                 f"each read of {path} makes new credentials with a lease, so it cannot be synced "
-                f"({outcome}): use the label {MODE}=leased"
+                f"({outcome}): use the label {VAULT_MODE}=leased"
             )
         check_version(path, response)
         return to_reading(response, self._clock.now_ns() / 1e9)

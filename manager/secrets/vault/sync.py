@@ -28,9 +28,10 @@ from manager.state.objects.secret import Secret
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import Conflict
 from skep.api.ids import new_object_id
+from skep.api.labels.table.vault import VAULT_MODE
 from skep.api.types.contents import Cause, RotateResponse
 from skep.api.types.secrets import SecretSpec
-from skep.vault.core.sources import MODE, VaultSource, parse_source
+from skep.vault.core.sources import VaultSource, parse_source
 from skep.vault.core.values import UnusableValue
 
 SOURCE_NAME: Final = "vault"
@@ -58,7 +59,7 @@ async def fetch_value(env: ClusterEnv, secret: Secret) -> bytes:
         previous = data
     raise UnusableValue(
         f"each read of {source.path} gives another value, so a synced secret would change, and "
-        f"restart its services, at every interval: use the label {MODE}=leased"
+        f"restart its services, at every interval: use the label {VAULT_MODE}=leased"
     )
 
 

@@ -23,7 +23,7 @@ from skep.api.labels.row import PREFIX, LabelScope, Topic
 from skep.api.labels.table.http import HTTP
 from skep.api.labels.table.privileges import IDENTITY, PRIVILEGES, SOCKETS
 from skep.api.labels.table.services import SCHEDULE, SCHEDULES
-from skep.api.labels.volume_use import check_volume_labels
+from skep.api.labels.volume_use import check_volume_labels, list_volume_label_warnings
 from skep.api.types.services import ServiceSpec
 
 # Checks of a feature's labels together, beyond what their rows say. An older release may have
@@ -63,6 +63,7 @@ def check_service_labels(
     exempt = [spec.Labels, *map(_container_labels, stored)]
     warnings += check_labels(_container_labels(spec), LabelScope.CONTAINER, exempt, level=level)
     warnings += _check_unless_stored(check_volume_labels, spec, stored)
+    warnings += list_volume_label_warnings(spec)
     if any(key.startswith(PREFIX) for key in spec.Labels):
         warnings += _check_feature_labels(spec, stored)
     return [*dict.fromkeys(warnings)]

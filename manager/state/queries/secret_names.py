@@ -14,12 +14,11 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.table.secrets import VERSION_OF
 from skep.api.types.stacks import NAMESPACE_LABEL
 
-VERSION_OF_LABEL: Final = "skep.version-of"
+VERSION_OF_LABEL: Final = VERSION_OF.name
 """The label on an older version that holds the original name of the secret or config."""
-ROTATE_LABEL: Final = "skep.rotate"
-"""If this label is `auto`, an update with new data creates a new version."""
 
 _MAX_NAME_LENGTH: Final = 64
 _ID_PREFIX_LENGTH: Final = 12

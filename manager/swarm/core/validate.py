@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from ipaddress import IPv4Network, IPv6Network
 
-from manager.allocator.core.network_keys import check_rotation_label
-from manager.secrets.core.keep_label import parse_keep_count
 from manager.state.core.names import quoted
 from manager.state.core.storable import check_storable
 from skep.api.addresses import parse_cidr
@@ -32,8 +30,6 @@ def check_swarm_spec(spec: SwarmSpec) -> None:
     if election < 0 or heartbeat < 0 or (election and heartbeat and election <= heartbeat):
         raise InvalidSpec("ElectionTick must be greater than HeartbeatTick, and both positive")
     _check_ca_config(spec.CAConfig)
-    check_rotation_label(spec)
-    parse_keep_count(spec.Labels)
     check_storable(spec)
 
 

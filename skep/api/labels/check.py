@@ -15,6 +15,7 @@ from skep.api.compatibility import MISTYPED_LABELS, NEWEST_LEVEL, CompatibilityL
 from skep.api.errors import InvalidArgument
 from skep.api.labels.registry import LABELS, find_label
 from skep.api.labels.row import PREFIX, Label, Labels, LabelScope, Need
+from skep.api.labels.table.networks import OVERLAY_PORT
 from skep.api.labels.table.rollouts import ROLLOUT_CHECK, ROLLOUT_STRATEGY
 from skep.api.labels.value_types import AUTO
 from skep.api.types.configs import ConfigSpec
@@ -146,6 +147,8 @@ def check_network_labels(
     """Return the warnings about a new network's labels and options. Errors: MistypedLabel."""
     warnings = check_labels(request.Labels or {}, LabelScope.NETWORK, level=level)
     warnings += check_labels(request.Options or {}, LabelScope.NETWORK_OPTIONS, level=level)
+    if OVERLAY_PORT.is_set(request.Options or {}) and request.Driver != "overlay":
+        warnings.append(_describe_no_effect(OVERLAY_PORT.name, "it needs the driver overlay"))
     return "; ".join(warnings)
 
 

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
 from fractions import Fraction
-from typing import Final, NamedTuple
+from typing import Final
 
 from skep.api.cluster_errors import InvalidSpec
 from skep.process.times import DAY_NS, parse_duration_ns
@@ -24,32 +23,9 @@ _DAYS: Final = {
 }
 
 
-class LabelSyntax(NamedTuple):
-    """The pattern of a label's value, and the hint for a value that does not match it."""
-
-    pattern: re.Pattern[str]
-    hint: str
-
-
-SECRET_OR_CONFIG_NAME: Final = LabelSyntax(
-    re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}"), "write the name of a secret or config"
-)
-
-
 def label_error(label: str, reason: str) -> InvalidSpec:
     """Return the error for an invalid label."""
     return InvalidSpec(f"label {label}: {reason}")
-
-
-def parse_label(labels: Mapping[str, str], label: str, syntax: LabelSyntax) -> str:
-    """Return a label's value, or "" if it has none.
-
-    Errors:  InvalidSpec, which does not quote the value, since that may contain a password.
-    """
-    value = unquote(labels.get(label, ""))
-    if value and not syntax.pattern.fullmatch(value):
-        raise label_error(label, syntax.hint)
-    return value
 
 
 def unquote(text: str) -> str:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.check import check_names
+from skep.api.labels.row import LabelScope
 from skep.api.labels.table.services import VOLUME_USE
 from skep.api.types.claims import VolumeUse
 from skep.api.types.containers import Mount
@@ -29,6 +31,13 @@ def check_volume_labels(spec: ServiceSpec) -> None:
                 f"label {VOLUME_USE} of the volume at {mount.Target}: write one of the values "
                 f"{', '.join(VolumeUse)}"
             )
+
+
+def list_volume_label_warnings(spec: ServiceSpec) -> list[str]:
+    """Name the labels of a service's mounts that have no effect. All releases accept them."""
+    container = spec.TaskTemplate.ContainerSpec
+    labels = {k: v for m in (container.Mounts if container else ()) for k, v in _labels(m).items()}
+    return [f"volume {text}" for text in check_names(labels, LabelScope.VOLUME, [labels])]
 
 
 def _labels(mount: Mount) -> dict[str, str]:

@@ -33,14 +33,17 @@ from skep.api.access.fields.rules import HARMLESS, FieldRule, apply_rules, requi
 from skep.api.access.operation import Resource
 from skep.api.access.rights import AdminRequired, MissingRight, Requirement
 from skep.api.labels.row import LabelScope
+from skep.api.labels.table.cluster import ACME_CA
 from skep.api.labels.table.http import HTTP_CERTIFICATE
+from skep.api.labels.table.rollouts import NOTIFY_SECRET
+from skep.api.labels.table.vault import VAULT_CA
 from skep.api.types.access import Entitlement
 from skep.api.types.objects import Driver
 from skep.vault.core.sources import parse_source
 
 SecretOrConfig = Secret | Config
 
-_SWARM_LABELS: Final = ("skep.acme.ca", "skep.vault.ca", "skep.rollout.notify.secret")
+_SWARM_LABELS: Final = (ACME_CA.name, VAULT_CA.name, NOTIFY_SECRET.name)
 """The swarm's labels that name a secret or config. If both have the name, the secret is used."""
 _CONFINED_DRIVERS: Final = ("generate", "vault")
 """The drivers that respect scopes. Any other driver may return a value of another scope."""

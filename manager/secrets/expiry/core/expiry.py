@@ -8,12 +8,12 @@ from msgspec import Struct
 
 from manager.gateway.core.certificate_secrets import format_time
 from manager.secrets.expiry.core.certificates import find_earliest_validity
-from manager.secrets.expiry.core.label import ExpiresLabel, get_expires
 from manager.state.core.secret_references import secret_and_config_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.queries.secret_names import get_kind_name, get_original_name
+from skep.api.labels.table.secrets import EXPIRES
 from skep.api.types.tasks import TaskSpec
 from skep.process.times import DAY_NS
 
@@ -45,8 +45,8 @@ class Expiry(Struct, frozen=True, kw_only=True):
 
 def get_expiry(version: Secret | Config) -> Expiry | None:
     """Return the earlier of the expiries in a version's label and in its certificates."""
-    label, created_ns = get_expires(version.spec.Labels), version.meta.created_ns
-    if label == ExpiresLabel():
+    label, created_ns = EXPIRES.find(version.spec.Labels), version.meta.created_ns
+    if label == EXPIRES.type.zero:
         return None
     expiries = []
     if label is not None:

@@ -5,11 +5,12 @@ from __future__ import annotations
 import base64
 import string
 from collections.abc import Callable
-from enum import StrEnum
 from typing import Final, TypeAlias
 from uuid import UUID
 
 from msgspec import Struct
+
+from skep.api.labels.table.secrets import GENERATE_FORMAT, GENERATE_LENGTH, ValueFormat
 
 RandomBytes: TypeAlias = Callable[[int], bytes]
 """Returns the given number of bytes from a cryptographic generator."""
@@ -21,22 +22,11 @@ _UNBIASED_LIMIT: Final = 256 - 256 % len(_ALPHABET)
 _UUID_BYTES: Final = 16
 
 
-class ValueFormat(StrEnum):
-    """The format of a generated value."""
-
-    PASSWORD = "password"  # noqa: S105 - not a password
-    HEX = "hex"
-    BASE64 = "base64"
-    BASE64URL = "base64url"
-    UUID = "uuid"
-    BYTES = "bytes"
-
-
 class ValueSpec(Struct, frozen=True):
     """A value to generate. `length` counts a password's characters, and otherwise random bytes."""
 
-    format: ValueFormat = ValueFormat.PASSWORD
-    length: int = 32
+    format: ValueFormat = GENERATE_FORMAT.default_value
+    length: int = GENERATE_LENGTH.default_value
 
 
 def generate_value(spec: ValueSpec, random_bytes: RandomBytes) -> bytes:

@@ -11,15 +11,10 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
 from manager.state.queries.secret_names import get_original_name, is_older_version
 from manager.state.queries.secret_versions import list_versions
+from skep.api.labels.table.vault import VAULT_PATH
 from skep.api.types.secrets import SecretSpec
 from skep.process.backoff import Backoff
-from skep.vault.core.sources import (
-    PATH,
-    VaultSource,
-    collect_labels,
-    is_synced,
-    parse_source_labels,
-)
+from skep.vault.core.sources import VaultSource, collect_labels, is_synced, parse_source_labels
 
 # The rest of the interval is the time for the request and the commit.
 _PERIOD_SHARE: Final = 0.9
@@ -51,7 +46,7 @@ def parse_member(secret: Secret) -> tuple[SyncGroup, VaultSource]:
 
 def find_members(state: View | Transaction, group: SyncGroup) -> dict[str, VaultSource]:
     """Return the settings of a group's secrets, by name."""
-    candidates = filter(is_current_synced, state.secrets.by(label=PATH))
+    candidates = filter(is_current_synced, state.secrets.by(label=VAULT_PATH.name))
     parsed = ((secret.spec.Name, *parse_member(secret)) for secret in candidates)
     return {name: source for name, own_group, source in parsed if own_group == group}
 

@@ -12,17 +12,19 @@ from manager.secrets.vault.core.groups import is_current_synced, parse_member
 from manager.state.core.query import View
 from manager.state.objects.secret import Secret
 from manager.state.queries.secret_versions import list_versions
+from skep.api.labels.table.vault import VAULT_MODE, VAULT_PATH
 from skep.api.types.contents import Cause
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
-from skep.vault.core.sources import MODE, PATH
 
 _UNSTABLE_VERSIONS: Final = 4
 
 
 def list_synced_secrets(view: View) -> list[Secret]:
     """Return the current versions of the synced secrets."""
-    return [secret for secret in view.secrets.by(label=PATH) if is_current_synced(secret)]
+    return [
+        secret for secret in view.secrets.by(label=VAULT_PATH.name) if is_current_synced(secret)
+    ]
 
 
 def check_unstable_secrets(view: View, now_ns: int) -> Iterator[Finding]:
@@ -32,7 +34,7 @@ def check_unstable_secrets(view: View, now_ns: int) -> Iterator[Finding]:
             name = secret.spec.Name
             message = (
                 "got a new version at each of its last reads; if Vault makes a value for each "
-                f"read, use the label {MODE}=leased"
+                f"read, use the label {VAULT_MODE}=leased"
             )
             command = f"skep secret history {shlex.quote(name)}"
             yield FindingSubject("secret", name).report(Level.WARNING, "unstable", message, command)

@@ -37,6 +37,7 @@ ACME_EMAIL: Final = Label(
     since="0.3.0",
     scopes=(LabelScope.SWARM,),
     may_be_empty=True,
+    is_sensitive=True,
     help="The contact of the ACME account.",
 )
 ACME_CA: Final = Label(

@@ -164,7 +164,7 @@ OVERLAY_PORT: Final = Label(
     since="0.1.0",
     scopes=(LabelScope.NETWORK_OPTIONS,),
     default="4789",
-    default_note="or the swarm's `--data-path-port`",
+    default_note="a `--data-path-port` of the swarm overrides the option",
     is_raw=True,
     help="The UDP port of the network's VXLAN traffic.",
 )

@@ -16,6 +16,7 @@ from skep.api.labels.value_types import AUTO, ValueType, choice, integer, or_off
 from skep.api.labels.values import parse_duration
 from skep.api.signals import parse_signal
 from skep.api.types.services import ServiceSpec
+from skep.process.times import SECOND_NS
 
 VERSIONS: Final = Topic("new versions of secrets and configs", "secrets.md#versions")
 EXPIRY: Final = Topic("expiry dates", "secrets.md#expiry")
@@ -26,6 +27,7 @@ RELOADS: Final = Topic(
 VARIABLES: Final = Topic("secret variables", "secrets.md#environment-variables", "skep.secrets.")
 
 KEEP_ALL: Final = sys.maxsize
+MIN_RENEWAL_NS: Final = 5 * SECOND_NS
 
 _YEARS: Final = range(1971, 9999)
 _MAX_LENGTH: Final = 64
@@ -39,6 +41,17 @@ class ChangeMode(StrEnum):
     RESTART = "restart"
     SIGNAL = "signal"
     NONE = "none"
+
+
+class ValueFormat(StrEnum):
+    """The format of a generated value."""
+
+    PASSWORD = "password"  # noqa: S105 - not a password
+    HEX = "hex"
+    BASE64 = "base64"
+    BASE64URL = "base64url"
+    UUID = "uuid"
+    BYTES = "bytes"
 
 
 class Expiry(Struct, frozen=True, kw_only=True):
@@ -65,6 +78,16 @@ def _parse_expiry(value: str) -> Expiry:
     if date.year not in _YEARS:
         raise ValueError
     return Expiry(date_ns=int(date.replace(tzinfo=date.tzinfo or UTC).timestamp()) * 10**9)
+
+
+def _parse_renewal(value: str) -> int | str:
+    """Return an interval in nanoseconds, or a text that looks like a cron expression."""
+    interval_ns = parse_duration(value) if len(value) <= _MAX_LENGTH else None
+    if interval_ns is None and (value.startswith("@") or "*" in value or len(value.split()) >= 5):
+        return value
+    if interval_ns is None or interval_ns < MIN_RENEWAL_NS:
+        raise ValueError
+    return interval_ns
 
 
 def _parse_length(value: str) -> int:
@@ -144,7 +167,7 @@ EXPIRES: Final = Label(
 
 GENERATE_FORMAT: Final = Label(
     name="skep.generate",
-    type=choice(("password", "hex", "base64", "base64url", "uuid", "bytes")),
+    type=choice(ValueFormat),
     topic=GENERATED,
     since="0.3.0",
     scopes=(LabelScope.SECRET,),
@@ -164,9 +187,18 @@ GENERATE_LENGTH: Final = Label(
     help="The characters of a password, or the random bytes of another format. A UUID has none.",
 )
 # The managers check cron expressions and time zones, with libraries that the client lacks.
-GENERATE_RENEW: Final = Label(
+GENERATE_RENEW: Final = Label[int | str](
     name="skep.generate.renew",
-    type=text("an interval of 5s or more (30d), a cron expression (0 3 * * sun) or never"),
+    type=or_off(
+        ValueType(
+            "schedule",
+            "an interval of 5s or more (30d), a cron expression (0 3 * * sun)",
+            _parse_renewal,
+            0,
+        ),
+        0,
+        "never off",
+    ),
     topic=GENERATED,
     since="0.3.0",
     scopes=(LabelScope.SECRET,),

@@ -236,6 +236,13 @@ VOLUME_USE: Final = Label(
     since="0.4.0",
     scopes=(LabelScope.VOLUME,),
     default_note="the volume stays on one node, and has one writer",
+    needs=(
+        Need(
+            "a place in a service's mount: volume-label in --mount, or a volume of a stack file",
+            lambda _: False,  # only `docker volume create` tests it
+            is_required=False,
+        ),
+    ),
     is_raw=True,
     help="On a volume that a service mounts: every node may have its own (`cache`), all nodes "
     "reach the same data (`remote`), or two tasks may write to it in an update (`shared`).",

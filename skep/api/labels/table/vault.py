@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import re
 from typing import Final
+
+from msgspec.structs import replace
 
 from skep.api.labels.row import Access, Label, LabelScope, Topic, needs_label
 from skep.api.labels.value_types import CONTENT_NAME, choice, duration, text
@@ -14,6 +17,19 @@ _PATH: Final = rf"/?{_NAME}(?:/{_NAME}){{0,15}}/?"
 _SEGMENT: Final = r"(?!\.\.?(?:/|$))[^/?#%\\\x00-\x1f\x7f-\x9f]{1,255}"
 _ROLE: Final = text("the name of a role of the JWT method", _NAME)
 _MAX_VALUE_LENGTH: Final = 16_384
+_SECRET_PATH: Final = text(
+    "a path of Vault's API without /v1, such as secret/data/shop/db",
+    rf"(?=.{{1,1024}}$)(?!/?v1/)/?{_SEGMENT}(?:/{_SEGMENT})+(?:\?version=[1-9][0-9]{{0,8}})?",
+)
+
+
+def _parse_secret_path(value: str) -> str:
+    if "?" in value and not re.search(r"\?version=[1-9][0-9]{0,8}$", value):
+        raise ValueError("the only query is ?version=NUMBER, which pins a version of KV")
+    if value.endswith("/"):
+        raise ValueError("a path that ends with / is a folder: name one of its values")
+    return _SECRET_PATH.parse(value).removeprefix("/")
+
 
 VAULT_ADDRESS: Final = Label(
     name="skep.vault.address",
@@ -51,6 +67,7 @@ VAULT_NAMESPACE: Final = Label(
     scopes=(LabelScope.SWARM,),
     needs=(_NEEDS_ADDRESS,),
     may_be_empty=True,
+    is_sensitive=True,
     help="A namespace of Vault Enterprise or OpenBao.",
 )
 VAULT_AUTH_PATH: Final = Label(
@@ -62,6 +79,7 @@ VAULT_AUTH_PATH: Final = Label(
     default="jwt",
     needs=(_NEEDS_ADDRESS,),
     may_be_empty=True,
+    is_sensitive=True,
     help="The path at which Vault's JWT method is enabled.",
 )
 VAULT_SYNC_ROLE: Final = Label(
@@ -73,6 +91,7 @@ VAULT_SYNC_ROLE: Final = Label(
     default="skep-sync",
     needs=(_NEEDS_ADDRESS,),
     may_be_empty=True,
+    is_sensitive=True,
     help="The role in which the leader logs in, for synced secrets.",
 )
 VAULT_ROLE: Final = Label(
@@ -84,14 +103,12 @@ VAULT_ROLE: Final = Label(
     access=Access.USER,
     default_note="on the swarm `skep-task`; on a secret, the swarm's",
     may_be_empty=True,
+    is_sensitive=True,
     help="On the swarm, the role in which tasks log in for leased secrets. On a secret, its own.",
 )
 VAULT_PATH: Final = Label(
     name="skep.vault.path",
-    type=text(
-        "a path of Vault's API without /v1, such as secret/data/shop/db",
-        rf"(?=.{{1,1024}}$)/?{_SEGMENT}(?:/{_SEGMENT})+(?:\?version=[1-9][0-9]{{0,8}})?",
-    ),
+    type=replace(_SECRET_PATH, parse=_parse_secret_path),
     topic=VAULT,
     since="0.3.0",
     scopes=(LabelScope.SECRET,),
@@ -109,6 +126,7 @@ VAULT_MODE: Final = Label(
     access=Access.USER,
     default="synced",
     may_be_empty=True,
+    is_sensitive=True,
     help="The leader copies a synced secret; a node fetches a leased secret for each task.",
 )
 VAULT_FIELD: Final = Label(

@@ -17,11 +17,13 @@ from josepy.b64 import b64decode
 
 from manager.gateway.acme_client import AcmeClient
 from manager.gateway.acme_session import connect_acme, generate_account
-from manager.gateway.core.acme_settings import CA, DIRECTORY, EMAIL, AcmeSettings
+from manager.gateway.core.acme_settings import AcmeSettings
 from manager.gateway.core.orders import AcmeError, RenewalInfo
 from tests.fakes.acme import DAY_S, https_cluster, https_spec
 from tests.fakes.web_certificates import make_certificate
 from tests.integration.cluster.pebble import needs_pebble, pebble_on_loopback
+
+CA, DIRECTORY, EMAIL = "skep.acme.ca", "skep.acme.directory", "skep.acme.email"
 
 HOST = "shop.example.com"
 CannedResponse = tuple[int, dict[str, str], str]

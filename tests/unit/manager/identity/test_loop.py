@@ -9,11 +9,12 @@ import pytest
 
 from manager.identity import keys, loop
 from manager.identity.core.documents import build_discovery_document, describe_keys
-from manager.identity.core.settings import check_identity_labels
 from manager.identity.core.status import check_signing_keys
 from manager.state.objects.signing_key import SigningKey
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import Conflict, NotFound
+from skep.api.labels.check import check_labels
+from skep.api.labels.row import LabelScope
 from skep.process.times import DAY_NS
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import SmallCluster, small_cluster
@@ -130,6 +131,6 @@ async def test_discovery_needs_an_issuer(cluster: SmallCluster) -> None:
     ],
 )
 def test_invalid_label_is_refused_unless_it_is_stored(labels: dict[str, str]) -> None:
-    check_identity_labels(labels, labels)
+    check_labels(labels, LabelScope.SWARM, [labels])
     with pytest.raises(InvalidSpec, match="write"):
-        check_identity_labels(labels, {})
+        check_labels(labels, LabelScope.SWARM)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from manager.secrets.core.keep_label import KEEP_LABEL
 from manager.secrets.core.retention import split_surplus
 from manager.secrets.kinds import SECRET
 from manager.secrets.operations import create_object
@@ -39,7 +38,9 @@ async def create(cluster: ServiceCluster, count: int, labels: dict[str, str]) ->
 async def label_swarm(cluster: ServiceCluster, count: str) -> None:
     def change(tx: Transaction) -> None:
         [swarm] = tx.clusters
-        tx.clusters.update(replace(swarm, spec=replace(swarm.spec, Labels={KEEP_LABEL: count})))
+        tx.clusters.update(
+            replace(swarm, spec=replace(swarm.spec, Labels={"skep.keep-versions": count}))
+        )
 
     await cluster.store.update(change)
 
@@ -58,7 +59,7 @@ async def test_label_of_the_secret_precedes_the_swarm_and_the_default(
         if swarm:
             await label_swarm(cluster, swarm)
 
-        await create(cluster, 13, {KEEP_LABEL: secret} if secret else {})
+        await create(cluster, 13, {"skep.keep-versions": secret} if secret else {})
 
         await cluster.settle(lambda: numbers(cluster) == [*range(oldest, 14)])
         assert list_removable(cluster) == []
@@ -127,7 +128,7 @@ async def test_delay_counts_from_the_last_use_and_not_from_an_earlier_change() -
 async def test_new_leader_finishes_the_removal() -> None:
     async with service_cluster() as cluster:
         await cluster.depose()
-        await create(cluster, 3, {KEEP_LABEL: "1"})
+        await create(cluster, 3, {"skep.keep-versions": "1"})
 
         cluster.lead()
 

@@ -76,7 +76,7 @@ def test_unchanged_content_keeps_its_date_unless_one_is_given(shop, expires, dat
 def test_invalid_expiry_refuses_the_rotation(shop: Shop) -> None:
     _create(shop, "2098-01-01")
 
-    with pytest.raises(InvalidSpec, match="expected a date"):
+    with pytest.raises(InvalidSpec, match="write a date"):
         _rotate(shop, b"2", "soon")
 
     assert _list_dates(shop) == ["2098-01-01"]

@@ -6,8 +6,6 @@ import pytest
 
 from manager.allocator.core.network_keys import (
     NEVER_NS,
-    ROTATION_LABEL,
-    check_rotation_label,
     compute_next_rotation_ns,
     get_keyring,
     is_encrypted,
@@ -16,6 +14,8 @@ from manager.allocator.core.network_keys import (
 from manager.state.objects.cluster import Cluster
 from manager.state.objects.network import Network
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.check import check_labels
+from skep.api.labels.row import LabelScope
 from skep.api.types.cluster_networks import NetworkSpec
 from skep.api.types.objects import Driver
 from skep.api.types.swarm import SwarmSpec
@@ -35,7 +35,7 @@ def clocks(cluster: Cluster) -> list[int]:
 
 def spec_with_rotation(text: str) -> SwarmSpec:
     """Return a spec with a time between rotations."""
-    return SwarmSpec(Labels={ROTATION_LABEL: text})
+    return SwarmSpec(Labels={"skep.overlay.key-rotation": text})
 
 
 def test_keys_are_removed_without_encrypted_networks() -> None:
@@ -91,10 +91,10 @@ def test_rotation_interval_comes_from_a_swarm_label() -> None:
     with_keys = rotate_keys(cluster, 0, secrets(1), is_needed=True)
 
     assert compute_next_rotation_ns(with_keys, is_needed=True) == 90 * 10**9
-    check_rotation_label(spec_with_rotation("6h"))
+    check_labels(spec_with_rotation("6h").Labels, LabelScope.SWARM)
     for text in ("1s", "often", "-5m", "²h", "9999999h", "5"):
-        with pytest.raises(InvalidSpec, match=ROTATION_LABEL):
-            check_rotation_label(spec_with_rotation(text))
+        with pytest.raises(InvalidSpec, match="key-rotation"):
+            check_labels(spec_with_rotation(text).Labels, LabelScope.SWARM)
 
 
 def test_repr_hides_keys() -> None:

@@ -6,10 +6,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from manager.ca.core.token_expiry import TTL, check_ttl_label, find_next_change_ns, renew_tokens
+from manager.ca.core.token_expiry import find_next_change_ns, renew_tokens
 from manager.ca.core.tokens import list_join_tokens, verify_join_token
 from manager.state.objects.cluster import RootCA
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.check import check_labels
+from skep.api.labels.row import LabelScope
 from skep.api.swarm_errors import InvalidJoinToken
 from skep.api.types.nodes import NodeRole
 
@@ -67,4 +69,4 @@ def test_removing_the_label_keeps_only_the_current_tokens():
 @pytest.mark.parametrize("text", ["59s", "soon", "-1h", "99999d"])
 def test_invalid_lifetime_is_refused(text):
     with pytest.raises(InvalidSpec, match="such as 24h"):
-        check_ttl_label({TTL: text}, {})
+        check_labels({"skep.join-token.ttl": text}, LabelScope.SWARM)

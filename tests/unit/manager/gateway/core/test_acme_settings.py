@@ -4,13 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from manager.gateway.core.acme_settings import (
-    CA,
-    DIRECTORY,
-    EMAIL,
-    AcmeSettings,
-    load_acme_settings,
-)
+from manager.gateway.core.acme_settings import AcmeSettings, load_acme_settings
 from manager.secrets.kinds import SECRET
 from manager.secrets.operations import remove_object
 from manager.secrets.rotate import rotate_secret_or_config
@@ -20,6 +14,8 @@ from skep.api.errors import InvalidArgument
 from skep.api.types.swarm import SwarmSpec
 from tests.fakes.acme import https_cluster
 from tests.fakes.web_certificates import make_certificate
+
+CA, DIRECTORY, EMAIL = "skep.acme.ca", "skep.acme.directory", "skep.acme.email"
 
 
 @pytest.mark.parametrize(

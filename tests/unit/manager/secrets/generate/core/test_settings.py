@@ -14,9 +14,10 @@ from manager.secrets.generate.core.settings import (
     check_has_driver,
     parse_settings,
 )
-from manager.secrets.generate.core.values import ValueFormat, ValueSpec
+from manager.secrets.generate.core.values import ValueSpec
 from manager.upgrades.core.features import WriteRequest, find_missing_feature
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.table.secrets import ValueFormat
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.objects import Driver
 from skep.api.types.secrets import SecretSpec
@@ -62,7 +63,7 @@ def test_renewal_is_due_after_the_interval_or_at_the_next_cron_time(options, due
 @pytest.mark.parametrize(
     ("spec", "message"),
     [
-        (_spec(format="true"), "expected password, hex, base64, base64url, uuid, bytes"),
+        (_spec(format="true"), "write password, hex, base64, base64url, uuid or bytes"),
         (_spec(length="15"), "from 16 to 4096"),
         (_spec(length="4097"), "from 16 to 4096"),
         (_spec(length="9" * 5000), "from 16 to 4096"),

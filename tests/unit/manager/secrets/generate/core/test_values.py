@@ -12,7 +12,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from manager.secrets.generate.core.values import ValueFormat, ValueSpec, generate_value
+from manager.secrets.generate.core.values import ValueSpec, generate_value
+from skep.api.labels.table.secrets import ValueFormat
 
 
 @given(st.integers(16, 300), st.integers())

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from manager.secrets.expiry.core.label import check_expires, get_expires, parse_expires
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.check import check_labels
+from skep.api.labels.row import LabelScope
+from skep.api.labels.table.secrets import EXPIRES
 from skep.process.times import ZERO_TIME, from_api_time, to_api_time
 
 
@@ -22,7 +24,7 @@ from skep.process.times import ZERO_TIME, from_api_time, to_api_time
     ],
 )
 def test_label_is_a_duration_or_a_date(text: str, end: str) -> None:
-    label = parse_expires({"skep.expires": text})
+    label = EXPIRES.parse({"skep.expires": text})
 
     assert to_api_time(label.compute_end_ns(from_api_time("2030-01-01T00:00:00Z"))) == end
 
@@ -33,7 +35,7 @@ def test_label_is_a_duration_or_a_date(text: str, end: str) -> None:
 def test_invalid_label_is_refused_unless_it_is_stored_already(text: str) -> None:
     labels = {"skep.expires": text}
 
-    with pytest.raises(InvalidSpec, match="expected a date"):
-        check_expires(labels, {})
-    check_expires(labels, labels)
-    assert get_expires(labels) is None
+    with pytest.raises(InvalidSpec, match="write a date"):
+        check_labels(labels, LabelScope.SECRET)
+    check_labels(labels, LabelScope.SECRET, [labels])
+    assert EXPIRES.find(labels) is None

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from manager.secrets.core.keep_label import KEEP_ALL, KEEP_LABEL, parse_keep_count
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.table.secrets import KEEP_ALL, KEEP_VERSIONS
 
 
 @pytest.mark.parametrize(("text", "count"), [("1", 1), ('"25"', 25), ("All", KEEP_ALL)])
 def test_count_is_a_number_or_all(text: str, count: int) -> None:
-    assert parse_keep_count({KEEP_LABEL: text}) == count
+    assert KEEP_VERSIONS.parse({KEEP_VERSIONS.name: text}) == count
 
 
 @pytest.mark.parametrize(
@@ -18,4 +18,4 @@ def test_count_is_a_number_or_all(text: str, count: int) -> None:
 )
 def test_other_values_are_refused(text: str) -> None:
     with pytest.raises(InvalidSpec, match="from 1 to 1000"):
-        parse_keep_count({KEEP_LABEL: text})
+        KEEP_VERSIONS.parse({KEEP_VERSIONS.name: text})
