@@ -1,6 +1,6 @@
-"""`python -m bench.overhead COMMIT`: the cost of HEAD's new features while they are off.
+"""`python -m bench.overhead COMMIT`: compare HEAD's memory, start times and rates with a commit's.
 
-Runs both commits in alternating order, and exits with 1 if a figure has grown by more than 3 %.
+Runs both commits in alternating order, and exits with 1 if a figure is over its budget.
 """
 
 from __future__ import annotations
@@ -10,45 +10,120 @@ import compileall
 import statistics
 import sys
 import tempfile
+import time
 from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Literal, NamedTuple
 
 from bench.cases import seconds
-from bench.footprint import AFTER_RUN, AFTER_SERVICE, IDLE, START, measure_memory_mb
-from bench.swarm_measure import Metric
+from bench.load import run_load
+from bench.scale.fleet import Fleet
+from bench.scale.managers import build_spec, read_memory_bytes
+from bench.swarm_clients import create_services, update_service
 from skep.process.version import installed_version
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.releases import UpgradableHost, unpack_release
 from tests.integration.cluster.swarm import init_swarm
+from tests.integration.managers.process import ManagerProcess
 from tests.integration.node.images import busybox_archive
 
-RESTART = Metric("later start, until /_ping", "s")
-RUN = Metric("docker run --rm", "s")
-
-_MAX_RATIO = 1.03
 _RUNS_PER_ROUND = 15
 _RESTARTS_PER_ROUND = 3
+_SETTLE_S = 1.0
+_WARM_UP_S = 0.2
+_LOAD_S = 1.0
+_AGENTS = 50
+_SERVICES = 10
+_REPLICAS = 500
+_TIMEOUT_S = 120.0
 
 
-def run_round(program: Path) -> Iterator[tuple[Metric, float]]:
+class Figure(NamedTuple):
+    """A measured quantity. Its unit decides its budget."""
+
+    name: str
+    unit: Literal["MB", "s", "ms", "/s"]
+
+    def compute_cost(self, before: float, after: float) -> tuple[float, float, str]:
+        """Return the cost of a change, its budget, and the unit of both."""
+        match self.unit:
+            case "MB":
+                return after - before, 25.0, "MB"
+            case "s":
+                return after - before, 0.5, "s"
+            case "ms":
+                return 100 * (after / before - 1), 5.0, "%"
+            case "/s":
+                return 100 * (1 - after / before), 15.0, "%"
+
+
+Samples = Iterator[tuple[Figure, float]]
+
+
+def measure_node(program: Path) -> Samples:
     """Take a new host, whose daemon runs from `program`, through all cases."""
     with hosts_on_a_lan(1, UpgradableHost) as (host,):
         assert isinstance(host, UpgradableHost)
         host.program = program
-        yield START, seconds(host.start)
-        yield IDLE, measure_memory_mb(host)
+        yield Figure("daemon's first start", "s"), seconds(host.start)
+        yield from _measure_memory(host, "idle")
         for _ in range(_RESTARTS_PER_ROUND):
             host.stop()
-            yield RESTART, seconds(host.start)
+            yield Figure("daemon's later start", "s"), seconds(host.start)
         host.docker("load", stdin=busybox_archive())
-        for _ in range(_RUNS_PER_ROUND):
-            yield RUN, seconds(lambda: host.docker("run", "--rm", "busybox", "true"))
-        yield AFTER_RUN, measure_memory_mb(host)
-        init_swarm(host, "--advertise-addr", host.address)
-        flags = ("--publish=80", "--no-resolve-image", "--update-monitor=1ms")
+        yield from _time_command(host, "run --rm", "busybox", "true")
+        yield from _time_command(host, "ps")
+        yield from _measure_memory(host, "after a run")
+        init_s = seconds(lambda: init_swarm(host, "--advertise-addr", host.address))
+        yield Figure("swarm init", "s"), init_s
+        flags = ("--name=web", "--publish=80", "--no-resolve-image", "--update-monitor=1ms")
         host.docker("service", "create", *flags, "busybox", "httpd", "-f")
-        yield AFTER_SERVICE, measure_memory_mb(host)
+        yield from _measure_memory(host, "after a service")
+        yield from _time_command(host, "service ls")
+        yield from _time_command(host, "service update", "--detach", "--label-add=a=b", "web")
+        yield from _measure_writes(str(host.socket))
+
+
+def measure_manager(program: Path) -> Samples:
+    """Start a manager without a daemon, and let it place tasks on simulated agents."""
+    with tempfile.TemporaryDirectory(prefix="skep-bench-") as directory:
+        manager = ManagerProcess(Path(directory), release=program)
+        try:
+            yield Figure("manager's first start", "s"), seconds(manager.init)
+            with Fleet(manager, _AGENTS) as fleet:
+                fleet.wait_for_sessions(_TIMEOUT_S)
+                tasks, started_s = _SERVICES * _REPLICAS, time.perf_counter()
+                for number in range(_SERVICES):
+                    spec = build_spec(f"web{number}", _REPLICAS)
+                    response = manager.request("POST", "/services/create", spec)
+                    assert response.status == 201, response.body
+                fleet.wait_until(lambda counts: counts.tasks_started >= tasks, _TIMEOUT_S)
+                yield Figure("tasks placed", "/s"), tasks / (time.perf_counter() - started_s)
+        finally:
+            manager.kill()
+
+
+def _measure_memory(host: UpgradableHost, moment: str) -> Samples:
+    time.sleep(_SETTLE_S)
+    for name, pid in zip(("daemon", "manager"), host.daemon_pids(), strict=False):
+        yield Figure(f"{name}'s memory, {moment}", "MB"), read_memory_bytes(pid) / 2**20
+
+
+def _time_command(host: UpgradableHost, command: str, *arguments: str) -> Samples:
+    for _ in range(_RUNS_PER_ROUND):
+        elapsed_s = seconds(lambda: host.docker(*command.split(), *arguments))
+        yield Figure(f"docker {command}", "ms"), elapsed_s * 1000
+
+
+def _measure_writes(socket: str) -> Samples:
+    for name, clients in (
+        ("service updates, 1 client", lambda: [update_service(socket)]),
+        ("service creates, 1 client", lambda: [create_services()]),
+        ("service creates, 16 clients", lambda: [create_services() for _ in range(16)]),
+    ):
+        run_load(socket, clients(), _WARM_UP_S)
+        yield Figure(name, "/s"), run_load(socket, clients(), _LOAD_S).rate
 
 
 def _average_middle_half(values: list[float]) -> float:
@@ -58,27 +133,29 @@ def _average_middle_half(values: list[float]) -> float:
 
 
 def main() -> int:
-    """Run the rounds; return 1 if a target is missed."""
+    """Run the rounds; return 1 if a figure is over its budget."""
     parser = argparse.ArgumentParser(prog="bench.overhead", description=__doc__)
     parser.add_argument("commit", help="the commit to compare HEAD with")
     parser.add_argument("--rounds", type=int, default=8)
     options = parser.parse_args()
-    samples: dict[Metric, dict[Path, list[float]]] = defaultdict(lambda: defaultdict(list))
+    samples: dict[Figure, dict[Path, list[float]]] = defaultdict(lambda: defaultdict(list))
     with tempfile.TemporaryDirectory() as first, tempfile.TemporaryDirectory() as second:
         programs = [Path(first), Path(second)]
         for commit, program in zip((options.commit, "HEAD"), programs, strict=True):
             compileall.compile_dir(unpack_release(commit, installed_version(), program), quiet=2)
         for number in range(options.rounds):
             for program in reversed(programs) if number % 2 else programs:
-                for metric, value in run_round(program):
-                    samples[metric][program].append(value)
-    print(f"{'case':34}{'unit':6}{options.commit[:8]:>9}{'HEAD':>9}{'ratio':>8}")
-    ratios = []
-    for metric, by_program in samples.items():
+                for figure, value in (*measure_node(program), *measure_manager(program)):
+                    samples[figure][program].append(value)
+    print(f"{'case':36}{'unit':5}{options.commit[:8]:>10}{'HEAD':>10}{'cost':>9}{'budget':>8}")
+    is_over = False
+    for figure, by_program in samples.items():
         before, after = (_average_middle_half(by_program[program]) for program in programs)
-        ratios.append(after / before)
-        print(f"{metric.name:34}{metric.unit:6}{before:9.3f}{after:9.3f}{ratios[-1]:8.3f}")
-    return int(max(ratios) > _MAX_RATIO)
+        cost, budget, unit = figure.compute_cost(before, after)
+        is_over |= cost > budget
+        row = f"{figure.name:36}{figure.unit:5}{before:10.2f}{after:10.2f}{cost:9.2f}{budget:8g}"
+        print(f"{row} {unit:3}{'OVER' if cost > budget else ''}".rstrip())
+    return int(is_over)
 
 
 if __name__ == "__main__":
