@@ -10,6 +10,7 @@ from fastapi import APIRouter, FastAPI, Request
 from fastapi.exceptions import RequestValidationError
 from fastapi.middleware import Middleware
 from starlette.exceptions import HTTPException
+from starlette.types import ASGIApp
 
 from manager.overload.middleware import RequestLimit, RequestPacer
 from manager.overload.monitor import LoadMonitor
@@ -53,6 +54,7 @@ def create_app(
     if access is not ALLOW_ALL:
         app.add_middleware(AuthenticationGate, access)
     app.add_middleware(ApiMiddleware)
+    app.add_middleware(_route_lifespan, app.router)
     return app
 
 
@@ -70,6 +72,13 @@ def list_leader_middleware(
         Middleware(LeaderProxy, leadership, leader, has_rollout_history),
         Middleware(RequestPacer, load),
     ]
+
+
+def _route_lifespan(app: ASGIApp, router: ASGIApp) -> ASGIApp:
+    """Send lifespan events, as of `TestClient`, past the middleware, which expects requests."""
+    return lambda scope, receive, send: (router if scope["type"] == "lifespan" else app)(
+        scope, receive, send
+    )
 
 
 class _FrameworkError(SkepError):

@@ -106,7 +106,6 @@ class ApiMiddleware:
         closes the connection unless an error can still be sent, and is not propagated.
         """
         if scope["type"] != "http":
-            await self._app(scope, receive, send)
             return
         started = False
 
