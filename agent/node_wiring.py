@@ -1,7 +1,4 @@
-"""Wiring of a swarm node: create the node with its real adapters, and clean up after it leaves.
-
-Import this module only in a swarm: with protobuf and cryptography, it takes 17 MB and 0.2 s.
-"""
+"""Wiring of a swarm node: create the node with its real adapters, and clean up after it leaves."""
 
 from __future__ import annotations
 
@@ -54,11 +51,11 @@ from agent.swarm.events import follow_events
 from agent.swarm.node import NodeEnv, SwarmNode
 from agent.swarm.unlock import fetch_unlock_key
 from agent.swarm.volume_reporter import VolumeReporter
-from agent.tasks.cluster_volumes import LazyNodeVolumes
 from agent.tasks.worker import TaskWorker, WorkerEnv
 from agent.tunnel.dialer import serve_tunnel
 from agent.tunnel.server import TunnelServer
 from agent.volume_wiring import create_volumes, unmount_volumes
+from agent.volumes.node_volumes import NodeVolumes
 from engine.containers.disconnect import disconnect
 from engine.containers.env import ContainersEnv
 from engine.containers.remove import remove
@@ -200,7 +197,7 @@ def _create_worker(
     certificates: NodeCertificates,
     overlays: OverlaySync,
     executor: EngineExecutor,
-    volumes: LazyNodeVolumes,
+    volumes: NodeVolumes,
     clock: Clock,
     random: RandomSource,
 ) -> TaskWorker:
@@ -241,7 +238,7 @@ def _create_health_monitor(engine: Engine, clock: Clock, random: RandomSource) -
 
 
 async def _describe_with_volumes(
-    describe: Callable[[], Awaitable[NodeDescription]], volumes: LazyNodeVolumes
+    describe: Callable[[], Awaitable[NodeDescription]], volumes: NodeVolumes
 ) -> NodeDescription:
     return replace(await describe(), CSIInfo=await volumes.describe())
 

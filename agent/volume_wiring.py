@@ -1,4 +1,4 @@
-"""Wiring of a node's cluster volumes. agent/volumes is imported only once it has work."""
+"""Wiring of a node's cluster volumes."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from pathlib import Path
 
 import structlog
 
-from agent.tasks.cluster_volumes import LazyNodeVolumes
-from agent.volumes import containers, node_volumes, plugins
+from agent.volumes import containers, plugins
+from agent.volumes.node_volumes import NodeVolumes
 from engine.containers.record import ContainerRecord
 from engine.wiring import Engine
 from skep.api.errors import SkepError
@@ -19,19 +19,20 @@ from skep.process.clock import Clock
 log = structlog.get_logger(__name__)
 
 
-def create_volumes(engine: Engine, clock: Clock) -> LazyNodeVolumes:
+def create_volumes(engine: Engine, clock: Clock) -> NodeVolumes:
     """Return the cluster volumes of a swarm node."""
-
-    async def create() -> node_volumes.NodeVolumes:
-        list_users = partial(containers.list_volume_users, engine.containers.store)
-        return node_volumes.NodeVolumes(await _load_plugins(engine), list_users, clock)
+    has_records = _locate_records(engine).exists()
+    volumes = NodeVolumes(
+        _create_plugins(engine),
+        partial(containers.list_volume_users, engine.containers.store),
+        clock,
+        lambda: has_records or bool(_list_plugins(engine)),
+    )
 
     def check_start(record: ContainerRecord) -> None:
         if holders := volumes.list_holders():
             containers.check_start(engine.containers.store, holders, record)
 
-    has_records = _locate_records(engine).exists()
-    volumes = LazyNodeVolumes(create, lambda: has_records or bool(_list_plugins(engine)))
     engine.containers.start_checks["cluster volumes"] = check_start
     return volumes
 
@@ -40,7 +41,7 @@ async def unmount_volumes(engine: Engine) -> None:
     """Unmount all cluster volumes of a node that leaves its swarm; failures are only logged."""
     if not _list_plugins(engine):
         return
-    node_plugins = await _load_plugins(engine)
+    node_plugins = _create_plugins(engine)
 
     async def unmount(publication_id: str) -> None:
         try:
@@ -51,7 +52,7 @@ async def unmount_volumes(engine: Engine) -> None:
     await asyncio.gather(*map(unmount, await node_plugins.restore()))
 
 
-async def _load_plugins(engine: Engine) -> plugins.CsiNodePlugins:
+def _create_plugins(engine: Engine) -> plugins.CsiNodePlugins:
     list_names = partial(_list_plugins, engine)
     return plugins.CsiNodePlugins(engine.plugins, list_names, _locate_records(engine))
 

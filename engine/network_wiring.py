@@ -60,7 +60,7 @@ def create_networks_env(
     plugins: PluginCatalog,
     ruleset: HostRuleset,
 ) -> NetworksEnv:
-    """Return the environment of networks, which loads the plugins' driver at its first use."""
+    """Return the environment of networks."""
     current = settings.current
     families = current.firewall_families
     links = KernelLinks(current.exec_root / "netns", filters_loopback=4 in families)

@@ -80,7 +80,6 @@ class NodeMetricsApp(Struct, frozen=True):
         return response.status, b"application/json", response.body
 
     async def _render_metrics(self) -> bytes:
-        # Imported at the first scrape: a daemon without metrics never loads prometheus_client.
         node = self.membership.node
         certificate_expiry_s = 0 if node is None else node.certificate_expiry_s
         health = None if node is None else node.health.build_report()

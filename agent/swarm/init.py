@@ -11,7 +11,6 @@ from agent.core.address_change import find_sources
 from agent.core.addresses import choose_addresses
 from agent.core.node_state import SavedNodeState, initial_state
 from agent.core.swarm_status import ManagerPhase
-from agent.ports.manager_process import ManagerArguments
 from agent.swarm.bootstrap import CreateSwarm, ResumeSwarm
 from agent.swarm.env import SwarmEnv
 from agent.swarm.leave import discard_node
@@ -90,21 +89,13 @@ async def init(
 async def _create_swarm(
     env: SwarmEnv, state: SavedNodeState, mode: CreateSwarm, timeout_s: float
 ) -> str:
-    arguments = ManagerArguments(
-        state_dir=env.file.directory,
-        listen=state.listen,
-        advertise=state.advertise,
-        init=mode.init_json,
-    )
     node = None
     try:
-        # The manager loads its modules while the daemon loads the node's.
-        async with env.launch_early(arguments):
-            node = await env.new_node(state)
-            env.membership.error = ""
-            env.membership.node = node
-            node.start(mode)
-            await _wait_ready(env, node, timeout_s)
+        node = await env.new_node(state)
+        env.membership.error = ""
+        env.membership.node = node
+        node.start(mode)
+        await _wait_ready(env, node, timeout_s)
     except BaseException:
         await (env.file.clear() if node is None else discard_node(env, node))
         raise

@@ -24,7 +24,7 @@ from agent.tasks.claimed_volumes import (
     label_claimed_volumes,
     with_image_volumes,
 )
-from agent.tasks.cluster_volumes import LazyNodeVolumes
+from agent.volumes.node_volumes import NodeVolumes
 from skep.api.errors import NotFound, SkepError
 from skep.api.labels.change_mode import is_reloadable
 from skep.api.labels.limited_socket import parse_socket
@@ -82,7 +82,7 @@ class ControllerEnv:
     build_files: Callable[[AssignedTask], Awaitable[Sequence[TaskFile]]]
     wait_for_drain: Callable[[AssignedTask], Awaitable[None]]
     pin_networks: Callable[[AssignedTask], AbstractAsyncContextManager[None]]
-    volumes: LazyNodeVolumes | None = None
+    volumes: NodeVolumes | None = None
 
 
 class TaskController:

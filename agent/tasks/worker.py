@@ -31,12 +31,12 @@ from agent.ports.task_records import TaskRecord, TaskRecordStore
 from agent.secrets.credentials import TaskCredentials
 from agent.secrets.file_builder import TaskFileBuilder, has_files
 from agent.secrets.reloader import Reloader, ReloaderEnv
-from agent.tasks.cluster_volumes import LazyNodeVolumes
 from agent.tasks.controller import ControllerEnv, TaskController
 from agent.tasks.disk_watch import DiskMonitor
 from agent.tasks.log_publisher import LogPublisher
 from agent.tasks.reporter import Reporter
 from agent.tasks.runner import RuntimeController, TaskRunner
+from agent.volumes.node_volumes import NodeVolumes
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.errors import SkepError, Unsupported
 from skep.api.labels.change_mode import is_reloadable
@@ -80,7 +80,7 @@ class WorkerEnv:
     networks: OverlaySync
     get_allowed_privileges: Callable[[], Collection[str]] = tuple
     get_compatibility_level: Callable[[], CompatibilityLevel] = lambda: NEWEST_LEVEL
-    volumes: LazyNodeVolumes | None = None
+    volumes: NodeVolumes | None = None
     add_plugin_task: Callable[[AssignedTask], RuntimeController] | None = None
 
 

@@ -61,10 +61,19 @@ class NodePlugins(Protocol):
 
 
 class NodeVolumes:
-    """A node's cluster volumes. `list_users` returns the running tasks on a publication."""
+    """A node's cluster volumes.
+
+    list_users:  returns the running tasks on a publication.
+    is_needed:   whether the node has a plugin or a record of a mount. Until then, or until a task
+                 needs a volume, `run` and `use_session` do no work.
+    """
 
     def __init__(
-        self, plugins: NodePlugins, list_users: Callable[[str], Collection[str]], clock: Clock
+        self,
+        plugins: NodePlugins,
+        list_users: Callable[[str], Collection[str]],
+        clock: Clock,
+        is_needed: Callable[[], bool] = lambda: True,
     ) -> None:
         self.plugins = plugins
         self._list_users = list_users
@@ -77,9 +86,19 @@ class NodeVolumes:
         self._is_restored = asyncio.Event()
         self._has_assignments = asyncio.Event()
         self._changed = Notifier()
+        self._is_needed = is_needed
+        self._is_active = asyncio.Event()
+
+    async def describe(self) -> list[NodeCSIInfo]:
+        """Return this node's identity for each CSI plugin."""
+        if self._is_needed():
+            self._is_active.set()
+        return await self.plugins.describe() if self._is_active.is_set() else []
 
     async def run(self) -> None:
         """Mount and unmount until cancelled. The end of a session interrupts no call."""
+        if not self._is_needed():
+            await self._is_active.wait()
         mounted = VolumeMountState(may_be_mounted=True)
         self._states = dict.fromkeys(await self.plugins.restore(), mounted)
         self._is_restored.set()
@@ -109,6 +128,7 @@ class NodeVolumes:
 
         Errors:  Unavailable.
         """
+        self._is_active.set()
         self._admitted_task_ids.add(task.ID)
         paths = [await self._wait_for_mount(task.ID, volume) for volume in task.Volumes]
         return with_published_paths(container, paths)

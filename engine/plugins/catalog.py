@@ -1,4 +1,4 @@
-"""Look up the plugins of this node. The rest of the package is imported once there is a plugin."""
+"""Look up the plugins of this node."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The interface to the node's HTTP gateway, whose implementation is imported on first use."""
+"""The interface to the node's HTTP gateway."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""AppArmor profiles and SELinux labels of containers; imported only on hosts that use them."""
+"""AppArmor profiles and SELinux labels of containers."""

@@ -51,7 +51,7 @@ async def apply_policy(
 
     Errors:  InvalidArgument; Unsupported if a signer needs a library that is not installed.
     """
-    policy = await asyncio.to_thread(_validate, policy)
+    policy = await asyncio.to_thread(validate_installed_policy, policy)
     await env.open_image_verifier()  # invalid settings must fail before the policy is stored
 
     def change(tx: Transaction) -> bool:
@@ -112,11 +112,6 @@ async def explain_verdict(env: TrustEnv, image: str, auth: str) -> ImageVerdict:
     if isinstance(result, str):
         return replace(verdict, IsAllowed=rule.mode is TrustMode.WARN, Problem=result)
     return replace(verdict, Digest=result.digest, SignedBy=result.signer, Identity=result.identity)
-
-
-def _validate(policy: TrustPolicy) -> TrustPolicy:
-    """Validate a policy."""
-    return validate_installed_policy(policy)
 
 
 def _describe(service: str, admission: ImageAdmission) -> str:

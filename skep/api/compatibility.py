@@ -280,12 +280,6 @@ HOST_SETTINGS: Final = _for_all_levels(
     "gets HAProxy, and higher limits for neighbour tables and a manager's open files",
     needs_swarm=False,
 )
-REPLACED_FILES: Final = _for_all_levels(
-    "a daemon whose files an upgrade has replaced",
-    "serves everything",
-    "answers 503 for features that it has not used yet, until it restarts",
-    needs_swarm=False,
-)
 
 CHANGES: Final = tuple(value for value in [*vars().values()] if isinstance(value, BehaviorChange))
 """All changes between 0.2.0 and 0.3.0, and the later ones that wait for a level."""

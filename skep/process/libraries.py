@@ -4,7 +4,7 @@
     import aiohttp
 
 Skep's own modules and all other libraries are imported at the start:
-docs/decisions/0055-what-a-process-imports.md.
+docs/decisions/0082-imports-at-the-start.md.
 """
 
 from __future__ import annotations

@@ -5,16 +5,14 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from skep.api.access.authorize import FindOwner, RoleCheck
+from skep.api.access.identity import AccessSource
 from skep.api.access.operation import Reach
 from skep.api.access.principal import Principal, PrincipalKind
 from skep.api.access.request import AccessRequest
 from skep.api.errors import PermissionDenied
-
-if TYPE_CHECKING:
-    from skep.api.access.authorize import FindOwner, RoleCheck
-    from skep.api.access.identity import AccessSource
 
 _TRUSTED_WITHOUT_POLICY: Final = frozenset(
     {
@@ -28,25 +26,15 @@ _TRUSTED_WITHOUT_POLICY: Final = frozenset(
 
 
 class PolicyEnforcer:
-    """The `Authorizer` of daemons and managers. It imports the roles at their first use."""
+    """The `Authorizer` of daemons and managers."""
 
     def __init__(
         self, source: AccessSource, find_owner: FindOwner, now_s: Callable[[], float] = time.time
     ) -> None:
         self.source = source
-        self._find_owner = find_owner
         self._now_s = now_s
-        self._roles: RoleCheck | None = None
+        self.roles = RoleCheck(source, find_owner)
         self._streams: dict[int, tuple[AccessRequest, asyncio.Task[object]]] = {}
-
-    @property
-    def roles(self) -> RoleCheck:
-        """The check of requests against the current policy."""
-        if self._roles is None:
-            from skep.api.access.authorize import RoleCheck  # noqa: PLC0415 - off in most clusters
-
-            self._roles = RoleCheck(self.source, self._find_owner)
-        return self._roles
 
     def is_exempt(self, principal: Principal) -> bool:
         """Return whether a principal is local root or Skep itself, which no policy restricts."""

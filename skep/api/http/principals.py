@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from starlette.types import Scope
 
@@ -22,11 +22,9 @@ from skep.api.access.principal import (
     encode_principal,
 )
 from skep.api.access.request import AccessRequest, AuditAnnotations, Detail, NotChecked
+from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.http.hijack import get_connection
-
-if TYPE_CHECKING:
-    from skep.api.access.rights import Rights
 
 PRINCIPAL_KEY: Final = "principal"
 """The key in a scope's state for the principal of a token, or of an authenticated hop."""

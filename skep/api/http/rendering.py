@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
 from starlette.types import Scope
 
 from skep.api.access.operation import Reach
+from skep.api.access.redactor import Redactor
 from skep.api.access.request import AccessRequest
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.http.principals import ACCESS_KEY
-
-if TYPE_CHECKING:
-    from skep.api.access.redactor import Redactor
 
 T = TypeVar("T")
 
@@ -24,8 +22,6 @@ def find_redactor(scope: Scope) -> Redactor | None:
         return None
     if request.operation.reach is Reach.PUBLIC:
         return None
-    from skep.api.access.redactor import Redactor  # noqa: PLC0415 - off in most clusters
-
     return Redactor(request, rights)
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from starlette.requests import Request
@@ -12,9 +11,7 @@ from starlette.types import Receive, Scope, Send
 
 from skep.api.errors import Forbidden, Internal, InvalidArgument
 from skep.api.http.hijack import get_connection
-
-if TYPE_CHECKING:
-    from skep.api.http.websocket_stream import WebSocketStream
+from skep.api.http.websocket_stream import WebSocketStream, accept_key
 
 
 class WebSocketResponse(Response):
@@ -36,9 +33,6 @@ class WebSocketResponse(Response):
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Hijack the connection, complete the handshake, and run `serve`."""
-        # Imported at first use, so that the daemon starts without wsproto.
-        from skep.api.http.websocket_stream import WebSocketStream, accept_key  # noqa: PLC0415
-
         connection = get_connection(scope)
         if connection is None:
             raise Internal("the connection to this client cannot be hijacked")

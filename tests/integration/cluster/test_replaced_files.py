@@ -55,5 +55,5 @@ def test_features_work_at_their_first_use_after_the_files_were_replaced(tmp_path
         # The first request to a registry imports aiohttp. Nothing listens in the host's namespace.
         pull = host.docker("pull", "127.0.0.1:5000/web", check=False)
         assert "connection refused" in pull.stderr
-        assert "/containers/json" in host.get("/openapi.json")["paths"]
+        assert "/skep/health" in host.get("/openapi.json")["paths"]
         assert "imported new code" not in host.log.read_text()

@@ -7,6 +7,7 @@ import os
 import shutil
 import signal
 import subprocess
+import threading
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
@@ -190,6 +191,8 @@ def test_script_of_a_release_upgrades_to_this_version_and_this_one_goes_back(clo
         return {component["Version"] for component in clone.host.get("/version")["Components"]}
 
     clone.host.start()
+    # The script of 0.2.0 would take a daemon that nobody has reaped for a running one.
+    threading.Thread(target=clone.host.process.wait, daemon=True).start()
     old_versions = list_versions()
 
     code, output = clone.run("make upgrade TO=new")

@@ -15,7 +15,7 @@ INVISIBLE = ()
 # Each entry under "Changed" of 0.3.0, by its first words.
 CHANGED_IN_0_3 = {
     "Containers get a default AppArmor": (table.SECURITY_PROFILES,),
-    "The daemon and managers start faster": (table.REPLACED_FILES,),
+    "The daemon and managers start faster": INVISIBLE,  # 0.4.0 no longer answers 503
     "Managers need less CPU time": (table.MANAGER_TLS,),
     "More than ten nodes": (table.FAILURE_DETECTION,),
     "From 128 nodes on": INVISIBLE,
