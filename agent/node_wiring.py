@@ -138,16 +138,6 @@ def new_node(
         partial(check_disconnected_tasks, worker.list_running_tasks, engine.containers.store.all),
     )
 
-    def open_channel(
-        open_remote: Callable[[str, Credentials], AnyChannel],
-        address: str,
-        credentials: Credentials,
-    ) -> AnyChannel:
-        # The node of a swarm's only manager then never loads grpcio, which takes 17 MB.
-        if nodes[0].is_own_manager(address):
-            return open_local_session_channel(address, credentials)
-        return open_remote(address, credentials)
-
     counters = KernelCounters(lambda: list_task_processes(engine.containers.store.all()), clock)
     store = engine.containers.volumes.store
     reporter = VolumeReporter(partial(list_named_volumes, store), store.changed, clock, random)
@@ -158,10 +148,7 @@ def new_node(
             file=file,
             certificates=certificates,
             launcher=launcher,
-            dispatchers=GrpcDispatchers(
-                partial(open_channel, open_session_channel),
-                partial(open_channel, open_upload_channel),
-            ),
+            dispatchers=_create_dispatchers(lambda: nodes[0]),
             relays=GrpcRelays(),
             clock=clock,
             random=random,
@@ -188,6 +175,22 @@ def new_node(
     )
     nodes.append(node)
     return node
+
+
+def _create_dispatchers(get_node: Callable[[], SwarmNode]) -> GrpcDispatchers:
+    def open_channel(
+        open_remote: Callable[[str, Credentials], AnyChannel],
+        address: str,
+        credentials: Credentials,
+    ) -> AnyChannel:
+        # The node of a swarm's only manager then never loads grpcio, which takes 17 MB.
+        if get_node().is_own_manager(address):
+            return open_local_session_channel(address, credentials)
+        return open_remote(address, credentials)
+
+    return GrpcDispatchers(
+        partial(open_channel, open_session_channel), partial(open_channel, open_upload_channel)
+    )
 
 
 def _create_worker(

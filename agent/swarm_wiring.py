@@ -27,7 +27,6 @@ from agent.core.addresses import HostInterfaces
 from agent.core.description import build_node_description
 from agent.core.node_state import SavedNodeState
 from agent.core.swarm_status import is_control_available
-from agent.ports.certificates import SourceAddress
 from agent.routes import cluster_volumes
 from agent.routes import networks as network_routes
 from agent.routes import node as node_routes
@@ -55,7 +54,7 @@ from skep.api.http.listeners import Listener, ListenerAccess, listen
 from skep.api.http.server import ApiServer
 from skep.api.types.host_networks import HostNetworks
 from skep.api.types.nodes import NodeDescription
-from skep.process.clock import SystemClock
+from skep.process.clock import Clock, SystemClock
 from skep.registry.credentials import parse_credentials
 
 ROUTERS = (
@@ -136,28 +135,8 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
     )
     clock = SystemClock()
 
-    async def host_interfaces() -> HostInterfaces:
-        networks = engine.containers.networks.store.all()
-        subnets = [subnet.subnet for network in networks for subnet in network.subnets]
-        return HostInterfaces(await list_interfaces(), subnets, swarm.config.default_advertise)
-
-    async def host_networks() -> HostNetworks:
-        networks = engine.containers.networks.store.all()
-        bridges = (network for network in networks if network.driver == "bridge")
-        return await read_host_networks([s.subnet for bridge in bridges for s in bridge.subnets])
-
-    async def ask_source_address(address: str, token: str) -> SourceAddress:
-        return await ca_client.ask_source_address(address, token)
-
-    async def describe_node() -> NodeDescription:
-        system = replace(engine.system, cluster=NoCluster())
-        privileges = system.settings.current.allow_service_privileges
-        return build_node_description(
-            await info(system),
-            system.version,
-            privileges,
-            docker_paths=system.settings.current.docker_paths,
-        )
+    host_networks = partial(_read_host_networks, engine)
+    describe_node = partial(_describe_node, engine)
 
     async def new_node(state: SavedNodeState) -> SwarmNode:
         node = node_wiring.new_node(
@@ -176,12 +155,6 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
         node.health.add_problem_source("the addresses", lambda: swarm.membership.address_problems)
         return node
 
-    async def find_digest(image: str, auth: str) -> str:
-        inspection = await distribution.inspect_distribution(
-            engine.containers.images, image, parse_credentials(auth)
-        )
-        return inspection.descriptor.digest
-
     async def remove_tasks(node_id: str) -> None:
         await node_wiring.remove_tasks(engine, node_id)
         await swarm.access.set_enabled(is_enabled=False)
@@ -191,10 +164,10 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
         file=file,
         manager=swarm.manager,
         clock=clock,
-        host_interfaces=host_interfaces,
+        host_interfaces=partial(_read_host_interfaces, swarm, engine),
         find_source_address=find_source_address,
         find_connected_source=find_connected_source,
-        ask_source_address=ask_source_address,
+        ask_source_address=ca_client.ask_source_address,
         list_addresses=list_addresses,
         list_link_names=list_link_names,
         host_networks=host_networks,
@@ -205,6 +178,17 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
         launch_early=launcher.launch_early,
     )
     app.state.swarm_env = env
+    _install_routes(swarm, app, engine, clock)
+    return env
+
+
+def _install_routes(swarm: SwarmWiring, app: Api, engine: Engine, clock: Clock) -> None:
+    async def find_digest(image: str, auth: str) -> str:
+        inspection = await distribution.inspect_distribution(
+            engine.containers.images, image, parse_credentials(auth)
+        )
+        return inspection.descriptor.digest
+
     app.state.find_cluster_volumes = swarm.find_volumes
     proxy_env = ManagerProxyEnv(
         lambda: swarm.membership.status,
@@ -218,7 +202,29 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
         app.include_router(router)
     app.add_forwarder(lambda inner: ManagerProxy(inner, proxy_env))
     app.add_forwarder(lambda inner: TaskProxy(inner, proxy_env, engine.containers))
-    return env
+
+
+async def _read_host_interfaces(swarm: SwarmWiring, engine: Engine) -> HostInterfaces:
+    networks = engine.containers.networks.store.all()
+    subnets = [subnet.subnet for network in networks for subnet in network.subnets]
+    return HostInterfaces(await list_interfaces(), subnets, swarm.config.default_advertise)
+
+
+async def _read_host_networks(engine: Engine) -> HostNetworks:
+    networks = engine.containers.networks.store.all()
+    bridges = (network for network in networks if network.driver == "bridge")
+    return await read_host_networks([s.subnet for bridge in bridges for s in bridge.subnets])
+
+
+async def _describe_node(engine: Engine) -> NodeDescription:
+    system = replace(engine.system, cluster=NoCluster())
+    privileges = system.settings.current.allow_service_privileges
+    return build_node_description(
+        await info(system),
+        system.version,
+        privileges,
+        docker_paths=system.settings.current.docker_paths,
+    )
 
 
 def open_metrics_listeners(config: DaemonConfig) -> list[Listener]:

@@ -16,7 +16,7 @@ import msgspec
 import structlog
 
 from engine.adapters.network.netns import is_pinned
-from engine.adapters.runtime.monitor_cgroup import move_to_cgroup
+from engine.adapters.runtime.cgroup import move_to_cgroup
 from engine.adapters.worker_launcher import worker_command
 from engine.standby import messages
 from engine.standby.snapshot import StandbySnapshot, read_snapshot

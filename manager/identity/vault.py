@@ -20,7 +20,7 @@ from manager.state.replicated_store import ReplicatedStore
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.table.vault import VAULT_ADDRESS
 from skep.vault.client import VaultClient
-from skep.vault.core.hints import UNKNOWN_KEY_HINT, is_unknown_key
+from skep.vault.core.responses import UNKNOWN_KEY_HINT, is_unknown_key
 from skep.vault.core.settings import VaultSettings
 from skep.vault.core.sources import parse_source
 from skep.vault.errors import VaultRefused, VaultUnavailable

@@ -31,11 +31,10 @@ from skep.registry.core.media_types import ACCEPTED_MANIFESTS, parse_media_type
 from skep.registry.core.retry import is_temporary, is_temporary_for_manifest
 from skep.registry.core.search import SearchNotSupported, SearchResult, parse_search_results
 from skep.registry.download import BlobFile
-from skep.registry.port import FetchedManifest, FetchedPage
+from skep.registry.port import FetchedManifest, FetchedPage, LiveRegistrySettings
 from skep.registry.requests import RegistryRequests
 from skep.registry.retry import with_retries
 from skep.registry.session import iter_body, read_body_prefix, read_limited, translate_errors
-from skep.registry.settings import LiveRegistrySettings
 from skep.registry.upload import Uploader
 
 if TYPE_CHECKING:

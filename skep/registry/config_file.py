@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from skep.api.errors import InvalidArgument
 from skep.process.atomic_files import replace_file_unsynced
 from skep.registry.core.settings import parse_insecure_registries, parse_mirrors
-from skep.registry.settings import RegistrySettings
+from skep.registry.port import RegistrySettings
 
 FILE_NAME: Final = "registries.json"
 """The daemon writes this file beside its manager's socket."""

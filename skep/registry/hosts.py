@@ -9,7 +9,7 @@ import structlog
 from skep.api.references import DEFAULT_DOMAIN
 from skep.process.ttl_cache import TtlCache
 from skep.registry.core.endpoints import RegistryEndpoint, is_insecure, list_endpoints, list_hosts
-from skep.registry.settings import LiveRegistrySettings
+from skep.registry.port import LiveRegistrySettings
 
 log = structlog.get_logger(__name__)
 

@@ -33,10 +33,9 @@ from skep.registry.core.errors import (
     registry_error,
 )
 from skep.registry.hosts import RegistryHosts
-from skep.registry.port import DelegatedAuth
+from skep.registry.port import DelegatedAuth, LiveRegistrySettings
 from skep.registry.retry import with_retry_after
 from skep.registry.session import RegistrySession, read_body_prefix, translate_errors
-from skep.registry.settings import LiveRegistrySettings
 
 if TYPE_CHECKING:
     import aiohttp

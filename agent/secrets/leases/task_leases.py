@@ -23,7 +23,7 @@ from skep.api.labels.identity_token import LOGIN_LIFETIME_S, VAULT_AUDIENCE
 from skep.process.notifier import Notifier
 from skep.process.tasks import wait_first
 from skep.vault.client import VaultClient
-from skep.vault.core.hints import explain_login_error
+from skep.vault.core.responses import explain_login_error
 from skep.vault.core.settings import VaultSettings
 from skep.vault.core.values import split_query
 from skep.vault.errors import VaultDenied, VaultError, VaultRefused, VaultUnavailable

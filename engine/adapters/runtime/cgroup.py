@@ -1,4 +1,4 @@
-"""Locate cgroups under v1 and v2, detect OOM kills, and speed up cgroup migration."""
+"""Locate cgroups under v1 and v2, detect OOM kills, and move monitors to a separate cgroup."""
 
 from __future__ import annotations
 
@@ -19,6 +19,8 @@ MOUNT = Path("/sys/fs/cgroup")
 _WARMUP_GAP_S = 0.008
 _SCOPE = re.compile(r"(?P<slice>.*)/(?P<unit>skep-\w+\.scope)")
 _MAX_RECORD_BYTES = 8192
+
+_CPUSET_FILES = ("cpuset.cpus", "cpuset.mems")
 
 
 class MigrationWarmup:
@@ -146,3 +148,26 @@ def _read_kernel_log(path: str) -> str:
         while record := log.read(_MAX_RECORD_BYTES):
             records.append(record)
     return b"".join(records).decode(errors="replace")
+
+
+def move_to_cgroup(cgroup: str, pid: int, mount: Path = MOUNT) -> None:
+    """Move a process into a cgroup, which is created if missing. Errors: OSError.
+
+    A monitor (conmon) needs this to outlive the daemon under Kubernetes, which kills every process
+    in a pod's cgroup when the pod stops. It is not needed under systemd with KillMode=process.
+    """
+    for hierarchy in list_hierarchies(mount):
+        directory = hierarchy
+        for name in Path(cgroup.strip("/")).parts:
+            directory = directory / name
+            directory.mkdir(exist_ok=True)
+            _inherit_cpuset(directory)
+        (directory / "cgroup.procs").write_text(str(pid))
+
+
+def _inherit_cpuset(directory: Path) -> None:
+    """Copy the parent's cpuset to a v1 cgroup, which accepts no process while it is empty."""
+    for name in _CPUSET_FILES:
+        file = directory / name
+        if (directory / "tasks").exists() and file.exists() and not file.read_text().strip():
+            file.write_text((directory.parent / name).read_text())

@@ -23,7 +23,7 @@ import msgspec
 import structlog
 
 from engine.adapters.runtime import pidfd
-from engine.adapters.runtime.cgroup import MigrationWarmup
+from engine.adapters.runtime.cgroup import MigrationWarmup, move_to_cgroup
 from engine.adapters.runtime.conmon_files import (
     read_identity,
     save_identity,
@@ -44,7 +44,6 @@ from engine.adapters.runtime.conmon_process import (
 )
 from engine.adapters.runtime.conmon_stream import ConmonStream, connect
 from engine.adapters.runtime.late_output import PostExitOutput, open_output_pipes
-from engine.adapters.runtime.monitor_cgroup import move_to_cgroup
 from engine.adapters.runtime.oom_watch import OomWatcher
 from engine.adapters.runtime.runtime_command import build_global_arguments, find_binary, state_root
 from engine.ports.runtime import (

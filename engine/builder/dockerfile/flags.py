@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from engine.builder.dockerfile.suggest import suggest
+from engine.builder.dockerfile.errors import suggest
 from skep.api.errors import InvalidArgument
 
 

@@ -9,6 +9,7 @@ import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+from engine.builder.dockerfile.errors import suggest
 from engine.builder.dockerfile.flags import Flags, FlagSpec, parse_flags
 from engine.builder.dockerfile.healthcheck import parse_healthcheck
 from engine.builder.dockerfile.heredocs import parse_heredoc_marker
@@ -30,7 +31,6 @@ from engine.builder.dockerfile.instructions import (
     Unset,
 )
 from engine.builder.dockerfile.lexer import Statement
-from engine.builder.dockerfile.suggest import suggest
 from engine.builder.dockerfile.words import (
     parse_json_array,
     parse_key_values,

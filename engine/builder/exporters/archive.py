@@ -11,10 +11,14 @@ import msgspec
 from engine.builder.attestations.attest import needs_attestations
 from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
-from engine.builder.exporters.compression import GZIP, convert_blob, parse_compression
 from engine.builder.exporters.image import ReportStatus, write_config
 from engine.builder.exporters.index import annotate_image, create_build_index
-from engine.builder.exporters.layers import prepare_image_layers
+from engine.builder.exporters.layers import (
+    GZIP,
+    convert_blob,
+    parse_compression,
+    prepare_image_layers,
+)
 from engine.builder.plan.export_options import (
     get_index_annotations,
     get_manifest_annotations,

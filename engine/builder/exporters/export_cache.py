@@ -17,8 +17,13 @@ from engine.builder.cache.core.manifest import (
 )
 from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
-from engine.builder.exporters.compression import GZIP, UNCOMPRESSED, convert_blob, parse_compression
-from engine.builder.exporters.layers import prepare_image_layers
+from engine.builder.exporters.layers import (
+    GZIP,
+    UNCOMPRESSED,
+    convert_blob,
+    parse_compression,
+    prepare_image_layers,
+)
 from engine.builder.plan.export_options import parse_bool_attribute
 from engine.builder.progress.report import StatusLines
 from engine.builder.requests import BuildResult, CacheEntry

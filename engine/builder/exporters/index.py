@@ -10,8 +10,8 @@ from msgspec.structs import replace
 from engine.builder.attestations.attest_image import Attester
 from engine.builder.attestations.core.manifest import annotate_manifest
 from engine.builder.env import BuildEnv
-from engine.builder.exporters.compression import GZIP, convert_blob
 from engine.builder.exporters.image import ReportStatus, export_image
+from engine.builder.exporters.layers import GZIP, convert_blob
 from engine.builder.plan.export_options import get_index_annotations, get_manifest_annotations
 from engine.builder.requests import BuildResult
 from engine.core.images.platform import matches_platform

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack, ExitStack
 
 from msgspec.structs import replace
@@ -12,14 +12,19 @@ from engine.builder.cache.prune import remove_duplicate_layers
 from engine.builder.cache.record import StepRecord
 from engine.builder.env import BuildEnv
 from engine.core.images.chain import chain_ids
+from engine.core.images.push_plan import detect_compression
 from engine.images.record import LayerRecord
 from engine.images.register import LayerBlob, unpack_layer
 from engine.ports.archiver import LayerPaths
 from engine.ports.storage import Layer
-from skep.api.errors import Conflict
+from skep.api.errors import Conflict, Unsupported
 from skep.process.tasks import run_to_completion
 
 _MAX_CONCURRENT_ARCHIVES = 8  # each keeps all its parent layers open
+
+GZIP, UNCOMPRESSED = "gzip", "uncompressed"
+
+_MAGIC_BYTES = 4
 
 
 async def prepare_image_layers(
@@ -119,3 +124,30 @@ async def _rename_to_chain_ids(
                 images.store.record_layer(LayerRecord(record.diff_id, record.chain_id, size))
             env.cache.apply_written(record)
     await remove_duplicate_layers(env)
+
+
+def parse_compression(attributes: Mapping[str, str]) -> str:
+    """Return the requested compression, or "" to keep each layer's compression.
+
+    Errors:  Unsupported.
+    """
+    requested = attributes.get("compression", "")
+    if requested not in {"", GZIP, UNCOMPRESSED}:
+        raise Unsupported(f"unsupported layer compression type: {requested[:64]}")
+    return requested
+
+
+async def convert_blob(env: BuildEnv, digest: str, requested: str, leases: ExitStack) -> list[str]:
+    """Convert a blob. Return the digests of the original, any intermediate blob, and the result."""
+    images = env.images
+    current = detect_compression(images.blobs.head(digest, _MAGIC_BYTES))
+    digests = [digest]
+    if requested and current and current != requested:
+        digests.append((await images.blobs.ingest_uncompressed(images.blobs.chunks(digest)))[0])
+        leases.enter_context(images.store.holding(digests[-1:]))
+        current = ""
+    if requested == GZIP and not current:
+        chunks = images.blobs.compressed(digests[-1], lambda _: None).chunks()
+        digests.append((await images.blobs.ingest(chunks))[0])
+        leases.enter_context(images.store.holding(digests[-1:]))
+    return digests

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 
+from engine.builder.dockerfile.errors import suggest
 from engine.builder.dockerfile.instructions import LineRange
-from engine.builder.dockerfile.suggest import suggest
 from engine.builder.linter import rules
 from engine.builder.linter.warnings import Linter
 

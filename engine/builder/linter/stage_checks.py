@@ -6,9 +6,9 @@ import re
 from collections.abc import Sequence
 
 from engine.builder.dockerfile.budget import ExpansionBudget
+from engine.builder.dockerfile.errors import suggest
 from engine.builder.dockerfile.expand import expand
 from engine.builder.dockerfile.instructions import Dockerfile, Stage
-from engine.builder.dockerfile.suggest import suggest
 from engine.builder.linter import rules
 from engine.builder.linter.plan_checks import may_suggest
 from engine.builder.linter.warnings import Linter

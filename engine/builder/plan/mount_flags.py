@@ -11,7 +11,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
-from engine.builder.dockerfile.suggest import suggest
+from engine.builder.dockerfile.errors import suggest
 from engine.builder.plan.steps import Mount
 from skep.api.errors import InvalidArgument
 from skep.api.go_text import parse_bool, parse_size

@@ -6,10 +6,9 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from engine.builder.dockerfile.errors import DockerfileError
+from engine.builder.dockerfile.errors import DockerfileError, suggest
 from engine.builder.dockerfile.expand import expand
 from engine.builder.dockerfile.instructions import Copy, Dockerfile, Instruction, Run, Stage
-from engine.builder.dockerfile.suggest import suggest
 from engine.builder.plan.resolve_name import FromTarget, find_named_context, resolve_external_name
 from engine.builder.plan.scope import PlatformScope
 from engine.core.images.platform import parse_platform

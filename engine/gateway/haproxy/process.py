@@ -21,7 +21,7 @@ from typing import Final
 import structlog
 
 from engine.adapters.network.netns import enter_network
-from engine.adapters.runtime.monitor_cgroup import move_to_cgroup
+from engine.adapters.runtime.cgroup import move_to_cgroup
 from engine.gateway.core.haproxy.config import PGID_FILE, SCRIPT, HostCapabilities
 from skep.api.errors import Unsupported
 

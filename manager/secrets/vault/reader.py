@@ -16,8 +16,7 @@ from manager.state.replicated_store import ReplicatedStore
 from skep.api.labels.table.vault import VAULT_MODE
 from skep.process.clock import Clock
 from skep.vault.client import VaultClient
-from skep.vault.core.hints import explain_login_error, explain_read_error
-from skep.vault.core.responses import VaultResponse
+from skep.vault.core.responses import VaultResponse, explain_login_error, explain_read_error
 from skep.vault.core.settings import VaultSettings
 from skep.vault.core.values import UnusableValue, check_version, split_query
 from skep.vault.errors import VaultDenied, VaultError, VaultRefused, VaultUnreachable

@@ -20,7 +20,6 @@ import msgspec
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.stacks import StackDefaults, StackProject, StackSettings, StackSpec
 from skep.client.compose.core.binds import BindPlacer, iterate_local_binds
-from skep.client.compose.core.dialects import is_written_for_swarm
 from skep.client.compose.core.env_secrets import (
     SecretCommand,
     attach_env_secrets,
@@ -33,7 +32,7 @@ from skep.client.compose.core.namespace import Namespace
 from skep.client.compose.core.private_values import PrivateValues
 from skep.client.compose.core.report import ComposeRequired, Dialect, InvalidValue, Location, Report
 from skep.client.compose.core.stack_spec import convert_stack, iterate_file_users, select_profiles
-from skep.client.compose.core.support import report_unsupported
+from skep.client.compose.core.support import is_written_for_swarm, report_unsupported
 from skep.client.compose.core.values import Scope, Section, Value
 from skep.client.compose.errors import ComposeError
 from skep.client.compose.files import STDIN, Files

@@ -1,4 +1,4 @@
-"""Decode Vault's responses, and classify its errors.
+"""Decode Vault's responses, classify its errors, and add advice to its refusals.
 
 A status counts only if the body is in Vault's format. Any other response is from a proxy or another
 server, and means that Vault was not reached: a proxy without a backend may well answer with 404.
@@ -31,6 +31,8 @@ _TEMPORARY_STATUSES: Final = (HTTPStatus.PRECONDITION_FAILED, HTTPStatus.TOO_MAN
 _REDIRECT_STATUSES: Final = range(HTTPStatus.MULTIPLE_CHOICES, HTTPStatus.BAD_REQUEST)
 # Vault's HTTP library sends this text, not Vault's JSON.
 _NEEDS_TLS: Final = b"Client sent an HTTP request to an HTTPS server"
+
+UNKNOWN_KEY_HINT: Final = "give Vault the output of `skep identity keys --format pem`"
 
 
 class VaultToken(Struct, frozen=True, kw_only=True):
@@ -121,3 +123,35 @@ def _get_reason(envelope: _Envelope) -> str:
     text = " ".join(envelope.errors or envelope.warnings or ())[: 2 * _MAX_REASON_LENGTH]
     words = [word for word in _ERROR_COUNT.sub("", text).split() if word != "*"]
     return sanitize_line(" ".join(words), _MAX_REASON_LENGTH)
+
+
+def is_unknown_key(error: VaultRefused) -> bool:
+    """Return whether Vault refused a login because of the token's signature."""
+    return "token signature" in error.message
+
+
+def explain_login_error(error: VaultRefused, auth_path: str) -> VaultRefused:
+    """Return the error for a refused login."""
+    if is_unknown_key(error):
+        return VaultRefused(f"Vault does not trust the cluster's signing key: {UNKNOWN_KEY_HINT}")
+    if isinstance(error, VaultDenied | VaultNotFound):
+        return VaultRefused(
+            f"Vault denied the login at auth/{auth_path}: check that the JWT method is enabled"
+        )
+    return error
+
+
+def explain_read_error(error: VaultRefused, path: str, stack: str, role: str) -> VaultRefused:
+    """Return the error for a refused read.
+
+    The `vault kv` commands insert `data/` into paths of version 2. Without it, no policy matches.
+    """
+    if isinstance(error, VaultDenied):
+        message = f"Vault denies stack {stack} access to {path}: check the policies of role {role}"
+    elif isinstance(error, VaultNotFound):
+        message = f"Vault has no value at {path}"
+    else:
+        return error
+    if "/data/" not in path and "creds/" not in path:
+        message += f"; with KV version 2, write {path.replace('/', '/data/', 1)}"
+    return type(error)(message)

@@ -10,8 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from engine.adapters.runtime.cgroup import MigrationWarmup
-from engine.adapters.runtime.monitor_cgroup import move_to_cgroup
+from engine.adapters.runtime.cgroup import MigrationWarmup, move_to_cgroup
 from tests.support.waiting import TIMEOUT_SCALE
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="groups belong to root")

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from engine.builder.dockerfile.errors import suggest
 from engine.builder.dockerfile.flags import FlagSpec, parse_flags
-from engine.builder.dockerfile.suggest import suggest
 from engine.builder.dockerfile.words import (
     parse_json_array,
     split_at_whitespace,
