@@ -147,7 +147,7 @@ def check_network_labels(
     """Return the warnings about a new network's labels and options. Errors: MistypedLabel."""
     warnings = check_labels(request.Labels or {}, LabelScope.NETWORK, level=level)
     warnings += check_labels(request.Options or {}, LabelScope.NETWORK_OPTIONS, level=level)
-    if OVERLAY_PORT.is_set(request.Options or {}) and request.Driver != "overlay":
+    if OVERLAY_PORT.is_set(request.Options or {}) and request.Driver not in ("", "overlay"):
         warnings.append(_describe_no_effect(OVERLAY_PORT.name, "it needs the driver overlay"))
     return "; ".join(warnings)
 

@@ -76,7 +76,7 @@ def _describe_group(kind: str, prefix: str) -> Schema:
             lists = ["array"] if label.type.kind == "list" else []
             schema["type"] = sorted({*schema["type"], *_SCALARS, *lists})
             schema["allOf"] = [_refer_to(label)]
-        if "." in key and not keys[key.rpartition(".")[0]]:
+        if "." in key and not keys[key.partition(".")[0]]:
             schema["doNotSuggest"] = True  # editors offer the nested form
         schemas[key] = schema
     group = _describe_keys(schemas)
@@ -104,15 +104,15 @@ def _describe_value(label: Label[Any]) -> Schema:
     words = [*filter(label.accepts, dict.fromkeys([*label.type.words, *ON_WORDS, *OFF_WORDS, ""]))]
     forms = "|".join([*map(_match_any_spelling, words), *_PATTERNS[label.type.kind]])
     schema["pattern"] = f"^{_QUOTES}({forms}){_QUOTES}$|{_VARIABLE}"
-    schema["patternErrorMessage"] = f"Write {label.type.hint}."
+    schema["patternErrorMessage"] = message = f"Write {label.type.hint}."
+    # A pattern applies only to text, so name the numbers and booleans that are valid too.
+    types = ["boolean"] if label.type.kind == "integer" else ["boolean", "number"]
+    valid = [value for value in (True, False, 0, 1) if str(value).lower() in words]
+    schema["if"] = {"type": types, "not": {"enum": [None, *valid]}}
+    schema["then"] = {"type": "string", "errorMessage": message}
     if label.type.kind == "integer":
         bounds = {"minimum": label.type.minimum, "maximum": label.type.maximum}
         schema |= {keyword: int(bound) for keyword, bound in bounds.items() if bound}
-    else:  # a pattern does not apply to numbers
-        numbers = [int(word) for word in words if word.isdecimal()]
-        schema |= {"minimum": min(numbers, default=1), "maximum": max(numbers, default=0)}
-    if refused := [flag for flag in (True, False) if str(flag).lower() not in words]:
-        schema["not"] = {"enum": refused}
     return schema
 
 

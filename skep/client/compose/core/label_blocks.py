@@ -8,6 +8,7 @@ from __future__ import annotations
 import difflib
 from collections.abc import Iterator, Mapping
 from functools import cache
+from itertools import islice
 from typing import Any, Final
 
 from skep.api.labels.registry import GROUPS, LABELS, find_label
@@ -28,6 +29,7 @@ LABEL_PATHS: Final[Mapping[str, Mapping[LabelScope, tuple[str, ...]]]] = {
 """For each top-level key of a file: the keys that lead to an object's labels of each scope."""
 
 _TYPO_SIMILARITY: Final = 0.8
+_MAX_COMPARED_KEYS: Final = 100
 _MAX_COMPARED_LENGTH: Final = 50
 
 
@@ -92,11 +94,9 @@ def _add_labels(
 
 def _is_for_skep(block: Value) -> bool:
     """Return whether a key of the block starts like the name of a label, or almost."""
-    words = (key.partition(".")[0] for key, _ in _iterate_entries(block))
-    return block.is_mapping and any(
-        difflib.get_close_matches(word[:_MAX_COMPARED_LENGTH].lower(), GROUPS, 1, _TYPO_SIMILARITY)
-        for word in words
-    )
+    entries = islice(_iterate_entries(block), _MAX_COMPARED_KEYS if block.is_mapping else 0)
+    words = (key[:_MAX_COMPARED_LENGTH].partition(".")[0].lower() for key, _ in entries)
+    return any(difflib.get_close_matches(word, GROUPS, 1, _TYPO_SIMILARITY) for word in words)
 
 
 def _iterate_entries(group: Value) -> Iterator[tuple[str, Value]]:

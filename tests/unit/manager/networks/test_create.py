@@ -116,3 +116,26 @@ async def test_http_gateway_needs_an_overlay_beside_macvlan():
         spec = replace(spec, TaskTemplate=replace(template, Networks=[lan]))
         with pytest.raises(SkepError, match="overlay networks only"):
             await cluster.store.update(lambda tx: check_hosts(tx, spec, ""))
+
+
+@pytest.mark.parametrize(
+    ("network", "swarm_port", "reason"),
+    [
+        (NET, 4789, ""),
+        (NET, 4790, ""),
+        (NET, 5000, "the swarm has a --data-path-port"),
+        (LAN, 4789, "it needs the driver overlay"),
+    ],
+)
+async def test_port_option_without_effect_gets_a_warning(network, swarm_port, reason):
+    async with small_cluster() as cluster:
+        await cluster.env.store.update(
+            lambda tx: tx.clusters.update(
+                replace(next(iter(tx.clusters)), data_path_port=swarm_port)
+            )
+        )
+
+        request = replace(network, Options={"skep.overlay.port": "4790"})
+        response = await create_network(cluster.env, request)
+
+    assert response.Warning == (reason and f'label "skep.overlay.port" has no effect: {reason}')

@@ -13,6 +13,7 @@ from manager.state.queries.stacks import find_latest
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.configs import ConfigSpec
+from skep.api.types.containers import Mount, VolumeOptions
 from skep.api.types.objects import Driver
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import UpdateConfig
@@ -37,6 +38,32 @@ def test_plan_of_a_new_stack_lists_its_objects_and_changes_nothing(shop: Shop) -
     ]
     assert plan.Changes[-1].Tasks == TaskForecast(Started=2)
     assert shop.view.version == version
+
+
+def test_plan_names_the_unknown_labels_of_all_objects(shop: Shop) -> None:
+    mount = Mount(
+        Type="volume", Source="d", Target="/d", VolumeOptions=VolumeOptions(Labels={"skep.c": ""})
+    )
+    web = service("web", labels={"skep.a": ""}, networks=("front",))
+    spec = stack(with_container(web, Labels={"skep.b": ""}, Mounts=[mount]), key=b"hush")
+    spec = replace(
+        spec,
+        Networks=[replace(spec.Networks[0], Labels={"skep.d": ""})],
+        Secrets=[replace(spec.Secrets[0], Labels={"skep.e": ""})],
+        Configs=[ConfigSpec(Name="shop_page", Data=b"x", Labels={"skep.f": ""})],
+    )
+
+    plan = shop.plan(spec)
+
+    assert sorted(text.partition(" has no effect")[0] for text in plan.Warnings) == [
+        'config shop_page: label "skep.f"',
+        'network shop_front: label "skep.d"',
+        'secret shop_key: label "skep.e"',
+        'service shop_web: label "skep.a"',
+        'service shop_web: label "skep.b"',
+        'service shop_web: volume label "skep.c"',
+    ]
+    assert plan.Errors == []
 
 
 def test_plan_shows_changed_fields_and_replaced_tasks(shop: Shop) -> None:
