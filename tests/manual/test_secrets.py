@@ -155,6 +155,21 @@ def test_stack_keeps_its_generated_value_until_the_format_changes(manager: Host)
     assert _list_causes(manager, "keys_session-key") == ["rotated", "created"]
 
 
+def test_label_block_deploys_the_same_stack_as_labels(manager: Host) -> None:
+    idle = {"image: shop:1": "image: busybox\n    scale: 0"}
+    (shell.home(manager) / "block.yml").write_text(example("labels.md", "block", idle))
+    (shell.home(manager) / "labels.yml").write_text(example("labels.md", "labels", idle))
+
+    shell.run(manager, "skep stack deploy --resolve-image never -c block.yml blocks")
+
+    shell.run(
+        manager, "skep stack plan --detailed-exitcode --resolve-image never -c labels.yml blocks"
+    )
+    assert manager.get("/services/blocks_web")["Spec"]["Labels"]["skep.http.port"] == "80"
+    assert manager.get("/secrets/blocks_session_key")["Spec"]["Labels"]["skep.generate"] == "hex"
+    manager.docker("stack", "rm", "blocks")
+
+
 def test_doctor_and_metrics_warn_of_an_expiring_certificate(manager: Host) -> None:
     home, start_ns = shell.home(manager), time.time_ns() - 80 * 24 * 3600 * 10**9
     (home / "certificate.pem").write_bytes(make_certificate("a.test", start_ns=start_ns).pem)
