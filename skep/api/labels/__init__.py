@@ -8,4 +8,5 @@ tasks.py      the labels whose change replaces a service's tasks
 
 The other modules combine the labels of a feature that several layers or processes read.
 The `skep` command imports the table, so it must stay light.
+After a change of the table, run packaging/label_reference.py and packaging/man_page.py.
 """
