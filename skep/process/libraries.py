@@ -3,8 +3,7 @@
     await import_library("aiohttp")
     import aiohttp
 
-Skep's own modules and all other libraries are imported at the start:
-docs/decisions/0082-imports-at-the-start.md.
+Skep's own modules are all imported at the start: docs/decisions/0082-imports-at-the-start.md.
 """
 
 from __future__ import annotations

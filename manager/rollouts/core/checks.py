@@ -12,13 +12,14 @@ import operator
 import re
 from collections.abc import Callable, Collection, Mapping
 from itertools import count
-from typing import Final
-
-from promql_parser import BinaryExpr, Expr, parse
+from typing import TYPE_CHECKING, Final
 
 from manager.state.objects.rollout import Check
 from manager.state.objects.task import Task
 from skep.api.cluster_errors import InvalidSpec
+
+if TYPE_CHECKING:
+    from promql_parser import Expr
 
 MAX_OPERATORS: Final = 50
 """The limit per check, including brackets: the parser needs quadratic time and memory."""
@@ -86,6 +87,8 @@ def _mask_token(token: str) -> str:
 
 def validate_check(label: str, text: str) -> None:
     """Reject a check that is not a valid comparison in PromQL. Errors: InvalidSpec."""
+    from promql_parser import BinaryExpr  # noqa: PLC0415 - a compiled library of a rare feature
+
     parsed = validate_query(label, text)
     if not isinstance(parsed, BinaryExpr) or str(parsed.op) not in _COMPARISONS:
         raise _comparison_error(label)
@@ -93,6 +96,8 @@ def validate_check(label: str, text: str) -> None:
 
 def validate_query(label: str, text: str) -> Expr:
     """Reject invalid or too complex PromQL; return the parsed form. Errors: InvalidSpec."""
+    from promql_parser import parse  # noqa: PLC0415 - a compiled library of a rare feature
+
     # The parser gets placeholders for strings. It would compile each regular expression, which
     # takes 40 ms for `\w{100}`, and it refuses raw strings and some of Go's syntax.
     numbers = count()

@@ -9,7 +9,6 @@ from typing import Any
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
-from nacl import bindings, exceptions
 
 from skep.api.errors import InvalidArgument
 from skep.signatures.core.decoding import X509_ERRORS
@@ -86,6 +85,8 @@ def _is_valid(key: CosignKey, signature: bytes, message: bytes, *algorithm: Any)
 
 def _is_valid_ed25519ph(key: ed25519.Ed25519PublicKey, signature: bytes, message: bytes) -> bool:
     """Verify with libsodium, because `cryptography` lacks this variant (RFC 8032, section 5.1)."""
+    from nacl import bindings, exceptions  # noqa: PLC0415 - a compiled library of a rare feature
+
     if len(signature) != _ED25519_SIGNATURE_BYTES:
         return False
     state = bindings.crypto_sign_ed25519ph_state()

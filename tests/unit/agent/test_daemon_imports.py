@@ -12,7 +12,7 @@ import pytest
 from engine.adapters.worker_main import WORKERS
 from tests.support.source_packages import PACKAGES
 
-LARGE_LIBRARIES = {"acme", "aiohttp", "grpc", "requests", "sigstore"}
+DEFERRED_LIBRARIES = {"acme", "aiohttp", "grpc", "nacl", "promql_parser", "requests", "sigstore"}
 DAEMON = "agent.daemon"
 MANAGER = "manager.wiring"
 
@@ -80,10 +80,10 @@ def test_no_module_of_skep_is_left_to_import(process, loaded):
 def test_daemon_imports_no_large_library_and_no_code_of_managers_or_commands(loaded):
     others = {"fastapi", "pydantic", "manager", "skep.client.commands"}
 
-    assert loaded[DAEMON].keys() & (LARGE_LIBRARIES | others) == set()
+    assert loaded[DAEMON].keys() & (DEFERRED_LIBRARIES | others) == set()
 
 
 def test_manager_imports_no_large_library_and_no_code_of_nodes_or_commands(loaded):
     others = {"agent", "engine", "skep.client"}
 
-    assert loaded[MANAGER].keys() & (LARGE_LIBRARIES | others) == set()
+    assert loaded[MANAGER].keys() & (DEFERRED_LIBRARIES | others) == set()
