@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import stat
 
-from engine.builder.fileops.core.permissions import ChmodSpec
+from engine.builder.fileops.core.chmod import ChmodSpec
 from engine.builder.fileops.xattrs import CAPABILITY_XATTR, read_xattrs, set_xattr
 from engine.core.runtime.file_capabilities import capability_to_host
 from engine.core.runtime.id_maps import IdMaps

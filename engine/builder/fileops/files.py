@@ -23,7 +23,7 @@ from engine.adapters.worker_launcher import (
 from engine.builder.dockerfile import wildcards
 from engine.builder.fileops import jobs, read_files
 from engine.builder.fileops.content_hash import HashBudgetExceeded
-from engine.builder.fileops.core.permissions import LinkRequiresNumericOwner, resolve_owner
+from engine.builder.fileops.core.chown import LinkRequiresNumericOwner, resolve_owner
 from engine.builder.fileops.errors import decode_error, encode_error
 from engine.builder.fileops.file_tree import FileTree, NewLayer
 from engine.builder.fileops.hash_cache import (

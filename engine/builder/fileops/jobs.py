@@ -13,7 +13,7 @@ from engine.builder.fileops.archives import ArchiveUnpacker, has_archive_header,
 from engine.builder.fileops.content_hash import ContentHasher
 from engine.builder.fileops.copy import Copier, SourceDirectory
 from engine.builder.fileops.copy_attributes import CopyAttributes
-from engine.builder.fileops.core.permissions import ChmodSpec
+from engine.builder.fileops.core.chmod import ChmodSpec
 from engine.builder.fileops.hash_cache import HashCache
 from engine.builder.fileops.layer_directory import LayerDirectory
 from engine.builder.fileops.select_sources import DIRECTORY_FLAGS, open_source, select_sources

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from engine.builder.dockerfile.errors import NoSuchSource
-from engine.builder.fileops.core.permissions import LinkRequiresNumericOwner
+from engine.builder.fileops.core.chown import LinkRequiresNumericOwner
 from engine.core.runtime.id_maps import IdMap, IdMaps
 from engine.core.runtime.users import NoSuchUser
 from skep.api.errors import InvalidArgument

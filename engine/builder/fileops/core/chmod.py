@@ -1,11 +1,10 @@
-"""Parse and apply `--chmod`, octal (`755`) or symbolic (`u=rwX,go+r`), and resolve `--chown`.
+"""Parse and apply `--chmod`: octal (`755`) or symbolic (`u=rwX,go+r`).
 
 Source:  chmod(1p). A clause without u, g, o or a applies to all three classes.
 """
 
 from __future__ import annotations
 
-from engine.core.runtime.users import resolve_user
 from skep.api.errors import InvalidArgument
 
 _SHIFTS = {"u": 6, "g": 3, "o": 0}
@@ -103,27 +102,3 @@ def _compute_cleared_bits(classes: str, *, is_directory: bool) -> int:
     """Return the bits that `=` clears; directories keep their setuid and setgid bits."""
     special = 0 if is_directory else sum(_SET_ID.get(user_class, 0) for user_class in set(classes))
     return sum(7 << _SHIFTS[user_class] for user_class in set(classes)) | special
-
-
-class LinkRequiresNumericOwner(InvalidArgument):
-    """`COPY --link` has no lower layers in which to look up user and group names."""
-
-    def __init__(self, spec: str) -> None:
-        super().__init__(
-            f"--chown={spec}: user and group names can't be resolved when used with --link,"
-            " use numeric uid[:gid] instead"
-        )
-
-
-def resolve_owner(spec: str, passwd: bytes, group: bytes) -> tuple[int, int]:
-    """Resolve `user[:group]` to a uid and gid, using the given passwd and group files.
-
-    A numeric user without a group uses its uid as the gid; a named user gets its primary group.
-    Errors:  NoSuchUser, NoSuchGroup, IdOutOfRange.
-    Source:  the Dockerfile reference, `COPY --chown`.
-    """
-    name, colon, group_name = spec.partition(":")
-    if name.isdecimal() and not (colon and group_name):
-        spec = f"{name}:{name}"
-    user = resolve_user(spec, passwd, group)
-    return user.uid, user.gid

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from engine.builder.fileops.core.permissions import ChmodSpec, InvalidChmod
+from engine.builder.fileops.core.chmod import ChmodSpec, InvalidChmod
 
 
 @pytest.mark.parametrize(
