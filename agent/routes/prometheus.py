@@ -1,4 +1,9 @@
-"""The daemon's own metrics in Prometheus' text format."""
+"""The daemon's own metrics in Prometheus' text format.
+
+The functions import prometheus_client, in the thread of the first scrape.
+"""
+
+# ruff: noqa: PLC0415
 
 from __future__ import annotations
 
@@ -8,19 +13,19 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
-
-from prometheus_client import generate_latest
-from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
-from prometheus_client.registry import Collector
+from typing import TYPE_CHECKING
 
 from engine.system.env import ObjectCounts
 from skep.api.types.node_health import HealthReport, PathFault
+
+if TYPE_CHECKING:
+    from prometheus_client.core import Metric
 
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 
 
 @dataclass(frozen=True)
-class NodeCollector(Collector):
+class NodeCollector:
     """Collects the metrics of one scrape. `certificate_expiry_s` is 0 outside a swarm."""
 
     data_root: Path
@@ -30,10 +35,14 @@ class NodeCollector(Collector):
 
     def render(self) -> bytes:
         """Return the metrics as text. Blocks: call it in a thread."""
+        from prometheus_client import generate_latest
+
         return generate_latest(self)
 
     def collect(self) -> Iterator[Metric]:
         """Yield the metrics of the disk, the process, the containers and the certificate."""
+        from prometheus_client.core import GaugeMetricFamily
+
         disk = os.statvfs(self.data_root)
         for name, description, blocks in (
             ("skep_disk_size_bytes", "Size of the data root's disk.", disk.f_blocks),
@@ -61,6 +70,8 @@ class NodeCollector(Collector):
 
 
 def _collect_health(report: HealthReport) -> Iterator[Metric]:
+    from prometheus_client.core import GaugeMetricFamily
+
     paths = GaugeMetricFamily(
         "skep_broken_paths", "Tunnels to other nodes that fail their probes.", labels=["fault"]
     )
@@ -74,6 +85,8 @@ def _collect_health(report: HealthReport) -> Iterator[Metric]:
 
 
 def _collect_process() -> Iterator[Metric]:
+    from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
+
     usage = resource.getrusage(resource.RUSAGE_SELF)
     cpu_s = usage.ru_utime + usage.ru_stime
     resident_bytes = int(Path("/proc/self/statm").read_text().split()[1]) * _PAGE_BYTES

@@ -1,18 +1,20 @@
-"""Create keys and sign tokens. The work runs in threads."""
+"""Create keys and sign tokens. The work, and the import of joserfc, run in threads."""
+
+# ruff: noqa: PLC0415
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
 from functools import lru_cache
-from typing import Final
-
-from joserfc import jwt
-from joserfc.jwk import RSAKey
+from typing import TYPE_CHECKING, Final
 
 from manager.identity.core.documents import ALGORITHM
 from manager.state.objects.signing_key import SigningKey
 from skep.api.ids import new_object_id
+
+if TYPE_CHECKING:
+    from joserfc.jwk import RSAKey
 
 _KEY_BITS: Final = 2048
 
@@ -28,6 +30,8 @@ async def sign_claims(key: SigningKey, claims: Mapping[str, str | int]) -> str:
 
 
 def _generate_key() -> SigningKey:
+    from joserfc.jwk import RSAKey
+
     pair = RSAKey.generate_key(_KEY_BITS)
     return SigningKey(
         id=new_object_id(),
@@ -38,9 +42,13 @@ def _generate_key() -> SigningKey:
 
 
 def _sign_claims(key: SigningKey, claims: Mapping[str, str | int]) -> str:
+    from joserfc import jwt
+
     return jwt.encode({"alg": ALGORITHM, "kid": key.id}, dict(claims), _load_key(key.private_pem))
 
 
 @lru_cache(maxsize=1)  # loading validates the key, which takes 50 times as long as a signature
 def _load_key(private_pem: str) -> RSAKey:
+    from joserfc.jwk import RSAKey
+
     return RSAKey.import_key(private_pem)

@@ -5,12 +5,10 @@ from __future__ import annotations
 import asyncio
 import math
 from contextlib import suppress
-from typing import Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 import msgspec
 import structlog
-from joserfc import jwk
-from joserfc.errors import JoseError
 from msgspec import Struct
 
 from manager.access.oidc.core.tokens import IdToken, UnknownSigningKey, verify_id_token
@@ -19,6 +17,9 @@ from skep.api.types.providers import Provider
 from skep.process.clock import Clock
 from skep.process.printable import sanitize_line
 from skep.process.times import SECOND_NS
+
+if TYPE_CHECKING:
+    from joserfc import jwk
 
 log = structlog.get_logger(__name__)
 
@@ -77,7 +78,7 @@ class _IssuerKeys:
         self.userinfo_url = ""
         self._clock = clock
         self._fetch = fetch
-        self._keys = jwk.KeySet([])
+        self._keys: jwk.KeySet | None = None
         self._fetched_s = -math.inf
         self._attempted_s = -math.inf
         self._attempts = 0
@@ -100,6 +101,7 @@ class _IssuerKeys:
         return self._clock.now_s() - self._fetched_s
 
     def _verify(self, text: str, provider: Provider) -> IdToken:
+        assert self._keys is not None
         return verify_id_token(text, provider, self._keys, self._clock.now_ns() // SECOND_NS)
 
     async def _refresh(self, provider: Provider) -> None:
@@ -135,6 +137,8 @@ class _KeySetDocument(Struct):
 
 def _import_keys(content: bytes) -> jwk.KeySet:
     """Return a document's public keys for signatures. RFC 7517 says to skip unusable keys."""
+    from joserfc import errors, jwk  # noqa: PLC0415 - in a thread, at the first login
+
     try:
         entries = msgspec.json.decode(content, type=_KeySetDocument).keys
     except (ValueError, RecursionError):
@@ -146,7 +150,7 @@ def _import_keys(content: bytes) -> jwk.KeySet:
         try:
             if fields.get("use", "sig") == "sig" and not (key := jwk.import_key(fields)).is_private:
                 keys.append(key)
-        except (JoseError, ValueError, TypeError, KeyError) as error:
+        except (errors.JoseError, ValueError, TypeError, KeyError) as error:
             key_id = sanitize_line(str(entry.get("kid", "")), 100)
             log.info("provider.key_skipped", key_id=key_id, error=type(error).__name__)
     return jwk.KeySet(keys)

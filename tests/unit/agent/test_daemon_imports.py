@@ -12,7 +12,16 @@ import pytest
 from engine.adapters.worker_main import WORKERS
 from tests.support.source_packages import PACKAGES
 
-DEFERRED_LIBRARIES = {"acme", "aiohttp", "grpc", "nacl", "promql_parser", "requests", "sigstore"}
+DEFERRED_LIBRARIES = {
+    "acme",
+    "aiohttp",
+    "grpc",
+    "joserfc",
+    "nacl",
+    "promql_parser",
+    "requests",
+    "sigstore",
+}
 DAEMON = "agent.daemon"
 MANAGER = "manager.wiring"
 

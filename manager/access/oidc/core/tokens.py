@@ -1,24 +1,28 @@
 """Verify an ID token against its provider's settings and keys.
 
+The functions import joserfc, which the thread that read the keys has loaded.
 Source: OpenID Connect Core 1.0, section 3.1.3.7; RFC 8725.
 """
+
+# ruff: noqa: PLC0415
 
 from __future__ import annotations
 
 import hashlib
 import json
-from typing import Any, Final
+from functools import cache
+from typing import TYPE_CHECKING, Any, Final
 
-from joserfc import errors, jwt
-from joserfc.jwa import EdDSAAlgorithm
-from joserfc.jwk import KeySet
-from joserfc.jws import JWSRegistry
 from msgspec import Struct
 
 from skep.api.errors import Unauthenticated
 from skep.api.oidc.discovery import MAX_TOKEN_BYTES
 from skep.api.types.providers import Provider
 from skep.process.printable import sanitize_line
+
+if TYPE_CHECKING:
+    from joserfc.jwk import KeySet
+    from joserfc.jws import JWSRegistry
 
 ALGORITHMS: Final = (
     "RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "Ed25519",
@@ -55,18 +59,21 @@ class IdToken(Struct, frozen=True):
     expires_s: int
 
 
-class _EdDsa(EdDSAAlgorithm):
-    """RFC 8037's name for Ed25519 and Ed448. It is deprecated, but providers send it."""
+@cache
+def _create_registry() -> JWSRegistry:
+    from joserfc.jwa import EdDSAAlgorithm
+    from joserfc.jws import JWSRegistry
 
-    security_warning = ""
+    class EdDsa(EdDSAAlgorithm):
+        """RFC 8037's name for Ed25519 and Ed448. It is deprecated, but providers send it."""
 
+        security_warning = ""
 
-class _Registry(JWSRegistry):
-    max_header_length = 8 << 10  # the default is too small for a header with a certificate
-    algorithms = {**JWSRegistry.algorithms, "EdDSA": _EdDsa()}  # noqa: RUF012 - as in the base class
+    class Registry(JWSRegistry):
+        max_header_length = 8 << 10  # the default is too small for a header with a certificate
+        algorithms = {**JWSRegistry.algorithms, "EdDSA": EdDsa()}  # noqa: RUF012 - as in the base class
 
-
-_REGISTRY: Final = _Registry(algorithms=ALGORITHMS, strict_check_header=False)
+    return Registry(algorithms=ALGORITHMS, strict_check_header=False)
 
 
 def verify_id_token(text: str, provider: Provider, keys: KeySet, now_s: int) -> IdToken:
@@ -87,10 +94,12 @@ def verify_nonce(token: IdToken, nonce: str, *, is_required: bool) -> None:
 
 
 def _verify_signature(text: str, provider: Provider, keys: KeySet) -> dict[str, Any]:
+    from joserfc import errors, jwt
+
     if len(text) > MAX_TOKEN_BYTES:
         raise InvalidIdToken(f"it is larger than {MAX_TOKEN_BYTES} bytes")
     try:
-        token = jwt.decode(text, keys, registry=_REGISTRY)
+        token = jwt.decode(text, keys, registry=_create_registry())
     except errors.InvalidKeyIdError:
         raise UnknownSigningKey(provider) from None
     except errors.UnsupportedAlgorithmError:
@@ -105,6 +114,8 @@ def _verify_signature(text: str, provider: Provider, keys: KeySet) -> dict[str, 
 
 
 def _verify_claims(claims: dict[str, Any], provider: Provider, now_s: int) -> None:
+    from joserfc import errors, jwt
+
     expected = {"iss": provider.Issuer, "aud": provider.ClientID or provider.Audience}
     if provider.ClientID:
         expected["azp"] = provider.ClientID

@@ -49,8 +49,8 @@ def test_certificate_expiry_is_absent_outside_a_swarm(tmp_path: Path) -> None:
     assert not [sample for sample in scrape(tmp_path, 0) if "certificate" in sample[1]]
 
 
-def test_daemon_starts_without_importing_prometheus_client_or_wsproto() -> None:
-    code = "import sys, agent.daemon; print({'prometheus_client', 'wsproto'} & set(sys.modules))"
+def test_daemon_starts_without_importing_prometheus_client() -> None:
+    code = "import sys, agent.daemon; print({'prometheus_client'} & set(sys.modules))"
 
     assert subprocess.check_output([sys.executable, "-c", code], text=True) == "set()\n"
 

@@ -1,8 +1,6 @@
 """Every change that gives a service another image verifies and pins it; no other change does."""
 
 import asyncio
-import subprocess
-import sys
 
 import pytest
 from msgspec.structs import replace
@@ -287,10 +285,3 @@ async def test_policy_changes_and_failed_checks_are_events(web):
     assert [f"{update.event.Type} {update.event.Action}" for update in updates] == [
         "trust update", "service create", "service untrusted", "service update", "trust remove",
     ]  # fmt: skip
-
-
-@pytest.mark.parametrize("process", ["manager.wiring", "agent.daemon, agent.node_wiring"])
-def test_process_without_a_policy_imports_neither_verifier_nor_registry_client(process):
-    unused = {"skep.signatures.verifier", "skep.signatures.core.signers", "skep.registry.client"}
-    code = f"import sys, {process}; sys.exit(bool({unused} & sys.modules.keys()))"
-    assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import subprocess
-import sys
 from collections import Counter
 
 import pytest
@@ -296,13 +294,6 @@ def test_secret_that_returns_in_another_case_is_synced(cluster: Cluster) -> None
     cluster.wait(INTERVAL_S)
 
     assert cluster.view.secrets.find(name="copy").spec.Data == b"2"
-
-
-def test_manager_starts_without_the_loop_the_client_and_the_signing_library() -> None:
-    lazy = {"skep.vault.client", "joserfc"}
-    code = f"import sys, manager.wiring; sys.exit(any(name in sys.modules for name in {lazy}))"
-
-    assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
 
 
 def test_countdown_brings_the_next_read_forward(cluster: Cluster) -> None:
