@@ -10,7 +10,8 @@ ROOT = Path(__file__).parents[3]
 PACKAGES = {path.parent.name for path in ROOT.glob("*/__init__.py")} - {"bench", "tests"}
 
 # In backticks: the end of a Python file's path, or a folder's path from the root.
-SOURCE_PATH = re.compile(rf"`([\w/]+\.py|(?:{'|'.join(PACKAGES)})/(?:\w+/)+)`")
+# A name with capitals, such as FEATURE/routes.py, is a pattern.
+SOURCE_PATH = re.compile(rf"`([a-z0-9_/]+\.py|(?:{'|'.join(PACKAGES)})/(?:\w+/)+)`")
 
 
 def list_files(folders: set[str], pattern: str) -> list[Path]:

@@ -198,8 +198,8 @@ control.CacheOptions Exports Imports ExportRefDeprecated: engine/builder/buildki
 control.CacheOptions ImportRefsDeprecated ExportAttrsDeprecated: engine/builder/buildkit/solver
 control.CacheOptionsEntry Type Attrs: engine/builder/buildkit/solver
 control.Exporter Type Attrs: engine/builder/buildkit/solver
-control.PruneRequest filter all keepDuration reservedSpace: engine/builder/buildkit/usage
-control.PruneRequest maxUsedSpace minFreeSpace: engine/builder/buildkit/usage
+control.PruneRequest filter all keepDuration reservedSpace: engine/builder/buildkit/control_service
+control.PruneRequest maxUsedSpace minFreeSpace: engine/builder/buildkit/control_service
 control.DiskUsageRequest filter: engine/builder/buildkit/control_service
 control.BuildHistoryRequest ActiveOnly Ref EarlyExit: engine/builder/buildkit/history_records
 control.BuildHistoryRequest Limit: engine/builder/buildkit/history_records
