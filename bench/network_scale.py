@@ -19,7 +19,7 @@ from bench.scale.managers import read_memory_bytes
 from manager.allocator.loop import AllocateLoop
 from manager.dispatcher.overlay_messages import split_update
 from manager.dispatcher.overlays import OverlayLoop
-from manager.networks.create import add_network, new_ingress_network
+from manager.networks.operations import add_network, new_ingress_network
 from manager.state.core.transaction import Transaction
 from manager.state.objects.network import Network
 from manager.state.objects.service import Service

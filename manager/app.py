@@ -9,7 +9,6 @@ from typing import Any
 from fastapi import APIRouter, FastAPI, Request
 from fastapi.middleware import Middleware
 
-from manager.access import audit_routes
 from manager.access import routes as access_routes
 from manager.access.logins import routes as logins
 from manager.access.oidc import routes as providers
@@ -38,7 +37,6 @@ from manager.server.app import create_app
 from manager.services import routes as services
 from manager.services.revisions import retry_rollout
 from manager.stacks import routes as stacks
-from manager.swarm import cluster_routes
 from manager.swarm import routes as swarm
 from manager.tasks import routes as tasks
 from manager.trust import routes as trust
@@ -60,9 +58,7 @@ ROUTERS = (
     networks.router,
     version_routes.router,
     swarm.router,
-    cluster_routes.router,
     access_routes.router,
-    audit_routes.router,
     autoscalers.router,
     claims.router,
     events.router,

@@ -13,7 +13,7 @@ import msgspec
 from msgspec.structs import replace
 
 from manager.raft.leadership import ApiRequest, ApiResponse, LeaderClient
-from manager.raft.outcomes import NotDone, OutcomeUnknown
+from manager.raft.proposals import NotDone, OutcomeUnknown
 from manager.state.objects.node import Node
 from protos.skep.v1.tunnel_pb2 import RequestHead
 from protos.tunnel import StreamBroken, TunnelStream

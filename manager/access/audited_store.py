@@ -10,7 +10,7 @@ from typing import Final, TypeVar
 import structlog
 
 from manager.access.core.audit_states import describe_writes
-from manager.raft.outcomes import OutcomeUnknown
+from manager.raft.proposals import OutcomeUnknown
 from manager.state.core.command import Difference
 from manager.state.core.entry import Change
 from manager.state.core.query import View

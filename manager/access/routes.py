@@ -1,4 +1,4 @@
-"""Routes of the access policy. Not in Docker's API."""
+"""Routes of the access policy and of `skep audit`. Not in Docker's API."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from typing import Annotated
 
 from fastapi import APIRouter, Depends, Request
 
+from manager.access import audit
 from manager.access.policy import (
     add_grant,
     apply_policy,
@@ -17,14 +18,17 @@ from manager.access.policy import (
 )
 from manager.access.propagation import AccessEnv
 from manager.access.store import FORCE_QUERY
-from manager.routing.dependencies import Query, body, get_cluster_env
+from manager.routing.dependencies import Cluster, LocalApi, Query, body, get_cluster_env
+from skep.api.audit.recorder import SEARCH_PARAMETERS, AuditRecorder
+from skep.api.audit.search import parse_query
 from skep.api.http import auth_routes
-from skep.api.http.bodies import JsonResponse
+from skep.api.http.bodies import JsonResponse, while_connected
 from skep.api.http.enforcer import PolicyEnforcer
 from skep.api.http.openapi import describe
 from skep.api.http.principals import annotate, get_rights
 from skep.api.types.access import AccessPolicy, Grant
 from skep.api.types.access_status import AccessChange, ScopeStatus
+from skep.api.types.audit import AuditPage
 
 Env = Annotated[AccessEnv, Depends(get_cluster_env)]
 
@@ -33,6 +37,8 @@ for route in auth_routes.router.routes:  # daemons serve them too
     router.get(route.path, openapi_extra=dict(route.openapi_extra or {}))(route.endpoint)
 
 _APPLY_QUERY = {**FORCE_QUERY, "dry-run": (bool, "Only return the changes and warnings.")}
+
+_PARAMETERS = {**SEARCH_PARAMETERS, "node": (str, "Search only this node. Repeatable.")}
 
 
 @router.get("/cluster/access", openapi_extra=describe(AccessPolicy))
@@ -106,3 +112,27 @@ def _annotate_grant(request: Request, grant: Grant) -> None:
         scope_name=grant.Scope,
         entitlements=list(map(str, grant.Entitlements)),
     )
+
+
+@router.get("/cluster/audit", openapi_extra=describe(AuditPage, query=_PARAMETERS))
+async def get_cluster_audit(
+    request: Request, arguments: Query, cluster: Cluster, call_locally: LocalApi
+) -> JsonResponse:
+    """Search the audit logs of all managers and nodes. Warnings name those that did not respond."""
+    query = audit.restrict_query(parse_query(arguments), get_rights(request.scope))
+    env = audit.AuditSearchEnv(
+        node_id=cluster.node_id,
+        nodes=list(cluster.store.view().nodes),
+        call_locally=call_locally,
+        managers=request.app.state.manager_client,
+        open_stream=request.app.state.open_stream,
+    )
+    search = audit.search_cluster(env, query, arguments.texts("node"))
+    return JsonResponse(await while_connected(request, search))
+
+
+@router.get("/skep/audit", openapi_extra=describe(AuditPage, query=SEARCH_PARAMETERS))
+async def get_local_audit(request: Request, arguments: Query) -> JsonResponse:
+    """Search the audit log of this manager."""
+    recorder: AuditRecorder = request.app.state.audit
+    return JsonResponse(await recorder.search(arguments))

@@ -8,7 +8,7 @@ from typing import Final
 
 from manager.access.feed import AccessFeed
 from manager.caller import caller
-from manager.raft.outcomes import NotLeader
+from manager.raft.proposals import NotLeader
 from protos.skep.v1 import access_pb2 as wire
 from skep.api.access.documents import AccessUpdate
 from skep.transport.server import ServerCall

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from manager.access.targets import find_owner
-from manager.raft.outcomes import NotDone, OutcomeUnknown
+from manager.raft.proposals import NotDone, OutcomeUnknown
 from manager.state.core.errors import LaggedBehind
 from manager.state.core.query import View
 from manager.state.core.tables import ACCESS_SETTINGS, CREDENTIALS, USERS

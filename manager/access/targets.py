@@ -12,8 +12,7 @@ from manager.state.core.query import View
 from manager.state.core.tables import CONFIGS, NETWORKS, NODES, SECRETS, Table
 from manager.state.objects.owners import get_owner
 from manager.state.objects.task import Task
-from manager.state.queries.secret_names import get_original_name
-from manager.state.queries.secret_versions import list_versions
+from manager.state.queries.secret_versions import get_original_name, list_versions
 from manager.state.refs import resolve, resolve_service, resolve_task
 from manager.tunnel.core.references import require_exec_task, require_task
 from skep.api.access.request import AccessRequest, OwnedObject

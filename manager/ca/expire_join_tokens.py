@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.ca.core.token_expiry import find_next_change_ns, get_ttl_ns, renew_tokens
+from manager.ca.core.tokens import find_next_change_ns, get_ttl_ns, renew_tokens
 from manager.ca.issuer import Issuer
 from manager.loops.controller import NEVER, run_controller
 from manager.state.core.apply import StoreEvent
@@ -26,7 +26,7 @@ _MAX_SLEEP_S: Final = 60.0
 
 
 class JoinTokenLoop:
-    """Applies `ca/core/token_expiry.py` whenever a token is due, or the cluster changes."""
+    """Applies `ca/core/tokens.py` whenever a token is due, or the cluster changes."""
 
     def __init__(self, store: ReplicatedStore, clock: Clock, issuer: Issuer) -> None:
         self._store = store

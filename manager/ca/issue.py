@@ -1,4 +1,4 @@
-"""Issue and renew the certificates of nodes, and look up a node's last certificate."""
+"""Sign, issue and renew the certificates of nodes, and look up a node's last certificate."""
 
 from __future__ import annotations
 
@@ -6,27 +6,56 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
+from manager.ca.core.signer import find_external_cas, get_signer, trusted_roots
 from manager.ca.core.tokens import verify_join_token
 from manager.ca.issuer import ExternalIssuer, Issuer
-from manager.ca.sign import roots_pem, sign
 from manager.nodes.core.validate import check_availability
 from manager.routing.env import ClusterEnv
 from manager.state.core.query import View
+from manager.state.core.swarm_spec import DEFAULT_CERT_EXPIRY_NS
 from manager.state.core.tables import request_key
 from manager.state.core.transaction import Transaction
-from manager.state.objects.cluster import Cluster
+from manager.state.objects.cluster import Cluster, RootCA
 from manager.state.objects.node import IssuanceState, Node, NodeCertificate
 from manager.state.refs import get_cluster
 from manager.unlock.interface import Autolock
 from skep.api.errors import Forbidden
 from skep.api.ids import new_object_id
 from skep.api.types.nodes import NodeAvailability, NodeRole, NodeSpec
+from skep.api.types.swarm import CAConfig
 from skep.pki.certificates import CertificateRole, Identity, verify_csr
 
 CERTIFICATE_ROLES = {
     NodeRole.MANAGER: CertificateRole.MANAGER,
     NodeRole.WORKER: CertificateRole.WORKER,
 }
+
+
+async def sign(
+    issuer: Issuer,
+    external_issuer: ExternalIssuer,
+    root: RootCA,
+    config: CAConfig,
+    csr: bytes,
+    identity: Identity,
+) -> bytes:
+    """Sign a CSR for the given identity; return the PEM chain.
+
+    Uses the external CAs configured for the signing root, if any, and otherwise the root's key.
+    Errors:  BadSigningRequest; ExternalIssuerFailed.
+    """
+    signer = get_signer(root)
+    external_cas = find_external_cas(signer.certificate, config.ExternalCAs, root.certificate)
+    if external_cas or not signer.key:
+        chain = await external_issuer.issue(external_cas, signer.certificate, csr, identity)
+        return chain + signer.cross_signed.encode()
+    validity_ns = config.NodeCertExpiry or DEFAULT_CERT_EXPIRY_NS
+    return issuer.issue(signer, csr, identity, validity_ns)
+
+
+def roots_pem(root: RootCA) -> bytes:
+    """Return the trusted root certificates in PEM, with the signing root last."""
+    return "".join(trusted_roots(root)).encode()
 
 
 class NotOwnCertificate(Forbidden):

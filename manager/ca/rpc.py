@@ -10,8 +10,8 @@ from manager.ca.issue import (
     admit_node,
     get_certificate_status,
     renew_certificate,
+    roots_pem,
 )
-from manager.ca.sign import roots_pem
 from manager.caller import caller
 from manager.raft.leadership import Leadership
 from manager.state.queries.compatibility import is_withheld

@@ -25,7 +25,7 @@ from manager.overload.core.cluster_size import (
     get_reconnect_window_s,
 )
 from manager.overload.monitor import LoadMonitor
-from manager.raft.outcomes import NotLeader
+from manager.raft.proposals import NotLeader
 from manager.reporting.stats_store import StatsStore
 from manager.rollouts.analysis.core.connections import ConnectionReports
 from manager.state.core.apply import StoreEvent

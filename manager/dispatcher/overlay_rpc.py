@@ -9,7 +9,7 @@ from manager.caller import caller
 from manager.dispatcher.attachments import AttachmentRequest, attach, prune_attachments
 from manager.dispatcher.overlay_messages import split_update
 from manager.dispatcher.overlays import OverlayLoop
-from manager.raft.outcomes import NotLeader
+from manager.raft.proposals import NotLeader
 from manager.rollouts.analysis.core.reports import GatewayReports
 from manager.state.queries.cluster_network import network_to_api
 from manager.state.replicated_store import ReplicatedStore

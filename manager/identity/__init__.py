@@ -1,9 +1,9 @@
 """Workload identity: short-lived JWTs for tasks and for the leader, and the keys that sign them.
 
-    core/claims.py     a token's claims           vault.py    checks a key with Vault
-    core/audiences.py  which tokens a task gets   keys.py     issue tokens; list and rotate keys
-    core/keyring.py    a key's states             loop.py     rotate on schedule
-    core/documents.py  JWKS and OIDC discovery    signing.py  cryptography, in threads
+    core/claims.py     a task's tokens and claims   keys.py   issue tokens; list and rotate keys
+    core/keyring.py    a key's states               loop.py   rotate on schedule
+    core/documents.py  JWKS and OIDC discovery      vault.py  checks a key with Vault
+    signing.py         cryptography, in threads
 
 Invariants:
 - A key is published before it signs, and until its last token has expired.

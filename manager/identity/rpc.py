@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable
 import msgspec
 
 from manager.caller import caller
-from manager.identity.core.audiences import authorize_token, has_leased_secret
-from manager.identity.core.vault_settings import load_settings
+from manager.identity.core.claims import authorize_token, has_leased_secret
+from manager.identity.core.settings import load_settings
 from manager.identity.keys import issue_token
 from manager.state.replicated_store import ReplicatedStore
 from protos.skep.v1.identity_pb2 import IssueTokenRequest, IssueTokenResponse

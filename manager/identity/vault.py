@@ -12,7 +12,7 @@ from typing import Final
 
 from manager.gateway.core.ca_labels import get_swarm_labels
 from manager.identity.core.claims import TokenRequest
-from manager.identity.core.vault_settings import load_settings
+from manager.identity.core.settings import load_settings
 from manager.identity.keys import issue_token
 from manager.state.core.query import View
 from manager.state.objects.signing_key import SigningKey

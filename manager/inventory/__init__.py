@@ -2,8 +2,7 @@
 
     reports.py          stores a node's report; core/changes.py has its transactions and limits
     core/mounts.py      lists the volumes in which a task keeps data on its node
-    core/locations.py   finds the nodes that have a volume
-    core/preference.py  orders these nodes for the scheduler
+    core/locations.py   finds the nodes that have a volume, and orders them for the scheduler
 
 `orchestrator/data_loss/` warns of the volumes that a task may leave behind.
 

@@ -42,8 +42,7 @@ from manager.state.core.tables import (
     STACK_REVISIONS,
     Table,
 )
-from manager.state.queries.secret_names import is_older_version
-from manager.state.queries.secret_versions import T
+from manager.state.queries.secret_versions import T, is_older_version
 from manager.state.replicated_store import ReplicatedStore
 from manager.tunnel.tunnels import OpenStream
 from skep.process.clock import Clock

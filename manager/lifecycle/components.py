@@ -15,7 +15,7 @@ from manager.leader.run_loops import TermLoops, run_leader_loops
 from manager.lifecycle.gc_tuning import collect_after_terms
 from manager.overload.monitor import LoadMonitor
 from manager.raft.node import RaftNode
-from manager.raft.proposer import Proposer
+from manager.raft.proposals import Proposer
 from manager.raft.storage.interface import RaftStorage
 from manager.routing.local_call import serve_local
 from manager.server.listeners import serve_grpc

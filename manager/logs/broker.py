@@ -19,7 +19,7 @@ from manager.logs.core.merge import Source
 from manager.logs.core.selection import LogSelector
 from manager.logs.subscription import LogChunk, ReaderStalled, Subscription
 from manager.loops.controller import NEVER, run_controller
-from manager.raft.outcomes import NotLeader
+from manager.raft.proposals import NotLeader
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action
 from manager.state.core.query import View

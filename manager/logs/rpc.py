@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from manager.caller import caller
 from manager.logs.broker import LogBroker, PublishedLogs
 from manager.logs.core.selection import LogSelector
-from manager.raft.outcomes import NotLeader
+from manager.raft.proposals import NotLeader
 from manager.tunnel.broker import NodeBroker
 from manager.tunnel.core.orders import DialMessage, Order
 from protos.log_options import (

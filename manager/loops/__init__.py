@@ -14,8 +14,7 @@ Invariants:
 - `run_controller` does not debounce. Changes that arrive during a reconciliation are processed
   together.
 - The cost of a change follows its size: a loop enqueues the affected slots, nodes or services, and
-works
-  in time slices. So does a new leader, which has to read everything once.
+  works in time slices. So does a new leader, which has to read everything once.
 - Under load, the dispatcher serves nodes at a limited rate, so that a message carries many tasks.
 - After a service is reconciled, it cools down for four times as long as that took
   (`delay_queue.py`), so that no service can monopolise the CPU.

@@ -15,11 +15,11 @@ from manager.dispatcher.core.member_names import get_primary_names
 from manager.routing.env import ClusterEnv
 from manager.state.core.query import View
 from manager.state.core.tables import NETWORKS
+from manager.state.listing import select_rows
 from manager.state.objects.network import Network as StoredNetwork
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from manager.state.paging import select_rows
 from manager.state.refs import resolve
 from skep.api.addresses import Subnet, get_ip_version
 from skep.api.errors import SkepError

@@ -9,9 +9,8 @@ from msgspec import UNSET
 from msgspec.structs import replace
 from starlette.responses import Response
 
-from manager.networks.create import create_network
+from manager.networks.operations import create_network, remove_network
 from manager.networks.queries import inspect_network, list_networks
-from manager.networks.remove import remove_network
 from manager.routing.dependencies import Cluster, Query, body
 from skep.api.access.request import OwnedObject
 from skep.api.access.unrestricted import UNRESTRICTED

@@ -7,11 +7,9 @@ from typing import Annotated
 from fastapi import APIRouter
 from starlette.responses import Response
 
+from manager.nodes.operations import remove_node, update_node
 from manager.nodes.queries import inspect_node, list_nodes
-from manager.nodes.remove import remove_node
-from manager.nodes.update import update_node
-from manager.orchestrator.drain import plan
-from manager.orchestrator.drain.operations import drain_node, inspect_drain
+from manager.orchestrator.drain.operations import drain_node, inspect_drain, plan_drain
 from manager.routing.dependencies import Cluster, Query, body
 from manager.routing.object_version import parse_object_version
 from skep.api.http.bodies import EmptyResponse, JsonResponse
@@ -73,4 +71,4 @@ async def get_drain_plan(ref: str, env: Cluster, query: Query) -> JsonResponse:
     `deadline` is in nanoseconds from now.
     """
     request = DrainRequest(Deadline=query.integer("deadline") if "deadline" in query else None)
-    return JsonResponse(await plan.plan_drain(env, [ref, *query.texts("with")], request))
+    return JsonResponse(await plan_drain(env, [ref, *query.texts("with")], request))

@@ -9,12 +9,15 @@ from manager.orchestrator.claims.core.labels import is_stateful
 from manager.orchestrator.claims.core.placement import pin_to_claim
 from manager.orchestrator.core.anchors import find_anchors
 from manager.orchestrator.core.blocked_update import explain_blocked_update
-from manager.orchestrator.core.dependencies import find_wait
+from manager.orchestrator.core.dependencies import (
+    find_unrecorded_release,
+    find_wait,
+    list_unstarted_versions,
+)
 from manager.orchestrator.core.draft import slot_order
 from manager.orchestrator.core.immediate import is_rushed
 from manager.orchestrator.core.omitted_slots import OmittedSlots, SlotKey
 from manager.orchestrator.core.overlap import starts_first_by_default, with_safe_order
-from manager.orchestrator.core.releases import find_unrecorded_release, list_unstarted_versions
 from manager.orchestrator.core.slots import is_global
 from manager.orchestrator.core.view import ServiceView
 from manager.orchestrator.drain.core.lifecycle import is_moving_tasks

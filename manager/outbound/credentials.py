@@ -19,7 +19,7 @@ from cryptography import x509
 from msgspec import Struct
 
 from manager.state.core.query import View
-from manager.state.queries.secret_names import find_secret
+from manager.state.queries.secret_versions import find_secret
 from skep.api.errors import InvalidArgument
 from skep.api.labels.value_types import URL_PATTERN
 

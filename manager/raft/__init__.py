@@ -8,7 +8,7 @@
       one fsync per batch;                 a few entries at a time
       then its responses are sent             └─► snapshots.py: save a snapshot, compact the log
 
-The member table (member_table.py) holds each member's node id and address.
+The member table (members.py) holds each member's node id and address.
 
 Invariants:
 - Nothing is acknowledged before its fsync.

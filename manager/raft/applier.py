@@ -16,7 +16,7 @@ from manager.raft.core.messages import (
     SnapshotMeta,
     decode_conf_change,
 )
-from manager.raft.member_table import MemberTable
+from manager.raft.members import MemberTable
 from manager.raft.proposals import PendingProposals
 
 _BATCH_SIZE = 32

@@ -20,7 +20,7 @@ from manager.raft.core.messages import (
     decode_conf_change,
     encode_conf_change,
 )
-from manager.raft.member_table import (
+from manager.raft.members import (
     MemberAddress,
     MemberTable,
     decode_member_table,

@@ -11,7 +11,7 @@ import structlog
 from manager.raft.applier import Applier
 from manager.raft.core.messages import Message, MessageKind, SnapshotMeta
 from manager.raft.core.raft import Raft
-from manager.raft.member_table import MemberTable
+from manager.raft.members import MemberTable
 from manager.raft.storage.interface import RaftStorage, StoredSnapshot
 from manager.raft.transport.interface import MemberRemoved, RaftTransport, WrongMember
 from skep.api.errors import Conflict, Forbidden, InvalidArgument

@@ -13,10 +13,8 @@ from manager.raft.core.raft import Raft
 from manager.raft.core.status import PeerStatus, ProgressState
 from manager.raft.inbound import PeerReceiver
 from manager.raft.leader_tracker import LeaderTracker
-from manager.raft.member_table import MemberAddress, MemberTable, encode_members
-from manager.raft.members import RaftMember
-from manager.raft.outcomes import NotDone, NotLeader, OutcomeUnknown
-from manager.raft.proposals import PendingProposals
+from manager.raft.members import MemberAddress, MemberTable, RaftMember, encode_members
+from manager.raft.proposals import NotDone, NotLeader, OutcomeUnknown, PendingProposals
 from manager.raft.settings import ConsensusSettings
 from skep.api.cluster_errors import QuorumLoss
 from skep.api.errors import Conflict, NotFound, Unavailable

@@ -19,13 +19,11 @@ from manager.raft.core.status import RaftRole
 from manager.raft.driver import RaftDriver
 from manager.raft.inbound import PeerReceiver
 from manager.raft.leader_tracker import LeaderState, LeaderTracker
-from manager.raft.link_history import LinkHistory
 from manager.raft.log_cache import LogCache
-from manager.raft.member_status import ConsensusStatus
-from manager.raft.member_table import MemberAddress, MemberTable, decode_member_table
+from manager.raft.member_status import ConsensusStatus, LinkHistory
+from manager.raft.members import MemberAddress, MemberTable, decode_member_table
 from manager.raft.membership import MembershipManager
-from manager.raft.outcomes import NotDone, NotLeader
-from manager.raft.proposals import PendingProposals
+from manager.raft.proposals import NotDone, NotLeader, PendingProposals
 from manager.raft.settings import ConsensusSettings, compute_timing
 from manager.raft.snapshots import SnapshotManager
 from manager.raft.storage.interface import RaftStorage, StoredLog, StoredSnapshot

@@ -1,15 +1,65 @@
-"""Track this member's pending proposals, and report each outcome to the waiting caller."""
+"""Proposals of Raft entries: the store's interface, and the outcome for each waiting caller.
+
+A write that fails during a leader change either had no effect, or has an unknown outcome.
+"""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Coroutine, Sequence
+from typing import Protocol
 
 from manager.raft.core.messages import Entry, EntryId, SnapshotMeta
 from manager.raft.core.proposals import ProposalOutcome, ProposalTracker
-from manager.raft.outcomes import NotDone, OutcomeUnknown
+from skep.api.errors import Unavailable
 
 _Waiter = asyncio.Future[None]
+
+
+class Proposer(Protocol):
+    """Commits entries, and confirms that the local state is current."""
+
+    async def propose(self, data: bytes) -> int:
+        """Propose an entry; return its log index once it is committed and applied locally.
+
+        Errors:  NotDone (including NotLeader) if it will never be committed; OutcomeUnknown.
+        """
+        ...
+
+    async def read_barrier(self) -> None:
+        """Wait until the local state includes everything committed before the call.
+
+        Errors:  Unavailable if there is no leader for a few seconds.
+        """
+        ...
+
+
+class NotDone(Unavailable):
+    """The write definitely had no effect, and is safe to retry."""
+
+
+class NotLeader(NotDone):
+    """The manager that received the write is not the leader."""
+
+    def __init__(self) -> None:
+        super().__init__("this manager is not the leader")
+
+
+class Unreachable(NotDone):
+    """The leader could not be reached; nothing was sent."""
+
+    def __init__(self, address: str) -> None:
+        super().__init__(f"the leader at {address} cannot be reached")
+
+
+class OutcomeUnknown(Unavailable):
+    """The leader was lost during the request: the write may or may not take effect."""
+
+    def __init__(self) -> None:
+        super().__init__(
+            "the leader was lost while it worked on this request: it is unknown whether the "
+            "change was made; look before you try again"
+        )
 
 
 class Superseded(NotDone):

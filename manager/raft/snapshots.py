@@ -12,7 +12,7 @@ import structlog
 
 from manager.raft.core.messages import EntryId, SnapshotMeta
 from manager.raft.log_cache import LogCache
-from manager.raft.member_table import MemberTable, encode_member_table
+from manager.raft.members import MemberTable, encode_member_table
 from manager.raft.settings import ConsensusSettings
 from manager.raft.storage.interface import RaftStorage, StoredSnapshot
 from skep.process.time_slice import wait_for_turn

@@ -10,8 +10,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 
-from manager.raft.core.memory_log import MemoryLog
 from manager.raft.core.messages import Entry, HardState, Message, Snapshot, SnapshotMeta
+from manager.raft.core.storage import MemoryLog
 from manager.raft.storage.interface import RaftStorage, StoredSnapshot, WriteBatch
 
 Deliver = Callable[[Message], None]

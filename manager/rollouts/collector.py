@@ -20,8 +20,8 @@ from manager.rollouts.analysis.core.reports import GatewayReports
 from manager.rollouts.analysis.core.requests import RequestAnalyzer
 from manager.rollouts.analysis.core.results import CheckResult, CheckResultCache, CheckState
 from manager.rollouts.core.history import find_result
-from manager.rollouts.core.http_split import current_period
 from manager.rollouts.core.machine import Verdict, needs_smoke_test
+from manager.rollouts.core.traffic import current_period
 from manager.rollouts.series.core.recorder import SeriesRecorder
 from manager.state.core.query import View
 from manager.state.objects.rollout import Rollout

@@ -10,11 +10,11 @@ from msgspec.structs import replace
 
 from manager.loops.controller import NEVER, run_controller
 from manager.loops.delay_queue import DelayQueue
+from manager.orchestrator.core.canaries import list_rollout_nodes
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.draft import get_slot_key
 from manager.orchestrator.core.enforcer import CONSTRAINTS_NOT_MET
 from manager.orchestrator.core.replicated import get_replicas
-from manager.orchestrator.core.rollout_nodes import list_rollout_nodes
 from manager.orchestrator.loop import is_equivalent_for_tasks
 from manager.rollouts.analysis.core.reports import GatewayReports
 from manager.rollouts.core.changes import split_canary_and_stable, store_rollout

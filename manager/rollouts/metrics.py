@@ -16,7 +16,7 @@ from manager.rollouts.analysis.core.results import CheckState
 from manager.rollouts.collector import RolloutCollector, RolloutMetrics, get_rollout_metrics
 from manager.state.core.query import View
 from manager.state.objects.rollout import Rollout, RolloutState
-from manager.state.queries.rollout_reasons import is_halted
+from manager.state.queries.rollouts import is_halted
 from skep.api.types.rollouts import RolloutSide
 
 _Sample = tuple[str, tuple[str, ...], float | None]

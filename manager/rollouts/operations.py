@@ -18,8 +18,7 @@ from manager.rollouts.env import RolloutsEnv
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import Rollout, RolloutState
-from manager.state.queries.rollout_reasons import is_halted
-from manager.state.queries.rollouts import describe, is_latest_update
+from manager.state.queries.rollouts import describe, is_halted, is_latest_update
 from manager.state.queries.task_state import keeps_running
 from manager.state.refs import resolve_service
 from skep.api.errors import Conflict, NotFound

@@ -7,7 +7,7 @@ from functools import partial
 import structlog
 
 from manager.loops.controller import NEVER, isolate, run_controller
-from manager.runs.core.cleanup import clean_up
+from manager.runs.core.one_off import clean_up
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View
 from manager.state.core.tables import TASKS

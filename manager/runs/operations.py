@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from manager.orchestrator.core.task_version import with_wire_version
+from manager.orchestrator.core.new_task import with_wire_version
 from manager.routing.env import ClusterEnv
 from manager.runs.core.job import describe_run, require_run, start_run
 from manager.runs.core.one_off import build_one_off, check_node, check_request, describe_task

@@ -9,7 +9,7 @@ from itertools import chain, islice
 import structlog
 from msgspec.structs import replace
 
-from manager.inventory.core.preference import list_data_nodes
+from manager.inventory.core.locations import list_data_nodes
 from manager.loops.controller import NEVER, run_controller
 from manager.scheduler.core.constraint import is_met
 from manager.scheduler.core.cut_off import CutOffNodes

@@ -2,14 +2,14 @@
 
     routes.py  operations.py  update.py   Docker's API: create, list, inspect, update, remove
     version_routes.py                     the routes that Skep adds
-    rotate.py  rollback.py  dry_run.py    change the current version, or plan that
+    rotate.py  rollback.py                change the current version, or plan that
     queries.py                            history, usage and progress
     distribute.py                         gives a new version to the services
     kinds.py                              the differences between secrets and configs
     sources.py  complete_spec.py          the table of sources; asks one for a spec's value
     findings.py  metrics.py               `skep status`; gauges
     retention_loop.py                     removes older versions
-    core/  expiry/                        decisions about versions and reloads; their expiry
+    core/                                 decisions about versions, their expiry, and reloads
     generate/  vault/  drivers/           one folder for each source
 
 Invariants:

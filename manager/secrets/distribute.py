@@ -17,10 +17,10 @@ from manager.orchestrator.core.dirty import differs_beyond_versions
 from manager.orchestrator.core.spec_versions import next_spec_version, with_new_spec
 from manager.orchestrator.core.updater import has_unfinished_update, is_update_paused
 from manager.rollouts.core.changes import record_service_change
+from manager.secrets.core.expiry import describe_expired
 from manager.secrets.core.label_references import check_new_version, find_label_referrers
 from manager.secrets.core.usage import list_services_using
 from manager.secrets.core.variables import check_variable_values
-from manager.secrets.expiry.core.expiry import describe_expired
 from manager.state.core.query import Rows
 from manager.state.core.secret_references import secret_and_config_ids, with_versions
 from manager.state.core.transaction import Transaction

@@ -8,15 +8,15 @@ from functools import partial
 from msgspec import Struct
 
 from manager.reporting.finding import FindingCheck, FindingSubject, join_names
+from manager.secrets.core.expiry import Expiry, get_expiry
 from manager.secrets.core.sync_problems import check_synced_secrets
 from manager.secrets.core.usage import iter_certificate_uses
-from manager.secrets.expiry.core.expiry import Expiry, get_expiry
 from manager.secrets.sources import get_renewal_ns, iter_source_checks
 from manager.state.core.query import View
 from manager.state.core.secret_references import secret_and_config_ids
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
-from manager.state.queries.secret_names import get_kind_name, get_original_name, is_older_version
+from manager.state.queries.secret_versions import get_kind_name, get_original_name, is_older_version
 from manager.state.queries.specs_in_use import task_specs_in_use
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level

@@ -16,8 +16,7 @@ from manager.secrets.sources import check_source_labels, find_source
 from manager.state.core.tables import CONFIGS, SECRETS, Table
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
-from manager.state.queries.secret_names import check_version_label
-from manager.state.queries.secret_versions import T
+from manager.state.queries.secret_versions import T, check_version_label
 from skep.api.types.configs import Config as ApiConfig
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.objects import ClusterObject, ObjectVersion

@@ -7,8 +7,11 @@ from manager.secrets.core.sync_problems import find_problem
 from manager.secrets.findings import list_expiring_versions, list_visible_versions
 from manager.secrets.sources import find_source, get_renewal_ns
 from manager.state.core.query import View
-from manager.state.queries.secret_names import get_kind_name, is_older_version
-from manager.state.queries.secret_versions import get_current_since_ns
+from manager.state.queries.secret_versions import (
+    get_current_since_ns,
+    get_kind_name,
+    is_older_version,
+)
 
 _LABELS = ("kind", "name")
 

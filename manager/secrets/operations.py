@@ -16,20 +16,18 @@ from manager.gateway.core.certificate_admission import list_services_using_certi
 from manager.routing.env import ClusterEnv
 from manager.secrets.complete_spec import complete_spec
 from manager.secrets.core.label_references import find_label_referrers
-from manager.secrets.core.takeover import check_older_versions
+from manager.secrets.core.validate import check_older_versions
 from manager.secrets.core.versions import create_first_version, remove_version
 from manager.secrets.distribute import check_gateway_tls_use
 from manager.secrets.kinds import SecretOrConfigKind, Spec, check_changed_labels
 from manager.state.core.secret_references import secret_and_config_ids
 from manager.state.core.transaction import Transaction
-from manager.state.object_filters import NameFilters
+from manager.state.listing import NameFilters, select_rows
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
-from manager.state.paging import select_rows
 from manager.state.queries.compatibility import get_level
-from manager.state.queries.secret_names import VERSION_OF_LABEL
-from manager.state.queries.secret_versions import T, list_older_versions
+from manager.state.queries.secret_versions import VERSION_OF_LABEL, T, list_older_versions
 from manager.state.queries.specs_in_use import task_specs_in_use
 from manager.state.queries.stacks import list_referring_revisions
 from manager.state.refs import resolve

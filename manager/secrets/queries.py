@@ -8,15 +8,19 @@ from typing import Final
 from msgspec.structs import replace
 
 from manager.routing.env import ClusterEnv
+from manager.secrets.core.expiry import get_expiry
 from manager.secrets.core.progress import assess_rotation
-from manager.secrets.core.retention import list_retaining_referrers
 from manager.secrets.core.sync_problems import describe_current_problem
 from manager.secrets.core.usage import collect_label_uses, list_users, list_uses
-from manager.secrets.expiry.core.expiry import get_expiry
+from manager.secrets.core.versions import list_retaining_referrers
 from manager.secrets.kinds import SecretOrConfigKind
 from manager.state.core.query import View
-from manager.state.queries.secret_names import get_original_name, is_older_version
-from manager.state.queries.secret_versions import T, list_versions
+from manager.state.queries.secret_versions import (
+    T,
+    get_original_name,
+    is_older_version,
+    list_versions,
+)
 from manager.state.refs import resolve
 from skep.api.types.contents import HistoryEntry, RotationStatus, VersionUse
 from skep.process.times import to_api_time

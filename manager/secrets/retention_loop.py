@@ -9,8 +9,7 @@ import structlog
 
 from manager.loops.controller import RETRY_S, isolate, run_controller
 from manager.loops.delay_queue import DelayQueue
-from manager.secrets.core.retention import split_surplus
-from manager.secrets.core.versions import RECORDS_SCHEMA, remove_version
+from manager.secrets.core.versions import RECORDS_SCHEMA, remove_version, split_surplus
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action
 from manager.state.core.query import View
@@ -28,8 +27,7 @@ from manager.state.core.watch import WatchFilter
 from manager.state.objects.cluster import Cluster
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
-from manager.state.queries.secret_names import VERSION_OF_LABEL, get_original_name
-from manager.state.queries.secret_versions import T
+from manager.state.queries.secret_versions import VERSION_OF_LABEL, T, get_original_name
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.labels.table.secrets import KEEP_VERSIONS
 from skep.process.clock import Clock

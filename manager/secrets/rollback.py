@@ -11,16 +11,21 @@ from typing import Final
 from msgspec.structs import replace
 
 from manager.routing.env import ClusterEnv
+from manager.secrets.core.expiry import inherit_labels
 from manager.secrets.core.versions import make_current
 from manager.secrets.distribute import distribute_version
-from manager.secrets.expiry.core.label import inherit_labels
 from manager.secrets.kinds import SecretOrConfigKind
 from manager.secrets.rotate import resolve_newest
 from manager.secrets.sources import find_source
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
-from manager.state.queries.secret_names import VERSION_OF_LABEL, get_original_name, is_older_version
-from manager.state.queries.secret_versions import T, list_versions
+from manager.state.queries.secret_versions import (
+    VERSION_OF_LABEL,
+    T,
+    get_original_name,
+    is_older_version,
+    list_versions,
+)
 from skep.api.access.principal import Principal
 from skep.api.errors import Conflict, NotFound
 from skep.api.types.contents import Cause, RotateResponse

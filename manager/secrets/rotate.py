@@ -1,4 +1,7 @@
-"""Rotate a secret or config: store a new version under the same name, and update its services."""
+"""Rotate a secret or config: store a new version under the same name, and update its services.
+
+A dry run does the same on a draft of the state, and reports the effects.
+"""
 
 from __future__ import annotations
 
@@ -7,23 +10,33 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
+from manager.orchestrator.core.reload_planning import is_reload
+from manager.orchestrator.core.reload_progress import list_notified_ids
 from manager.routing.env import ClusterEnv
+from manager.secrets.core.expiry import has_date, inherit_labels
+from manager.secrets.core.usage import is_active
 from manager.secrets.core.versions import make_current
 from manager.secrets.distribute import distribute_version
-from manager.secrets.expiry.core.label import has_date, inherit_labels
 from manager.secrets.kinds import SecretOrConfigKind
 from manager.secrets.sources import Rotation, find_source
 from manager.state.core.query import Rows
+from manager.state.core.tables import ROLLOUTS, SERVICES
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
-from manager.state.queries.secret_names import VERSION_OF_LABEL, get_original_name
-from manager.state.queries.secret_versions import T
+from manager.state.objects.service import Service
+from manager.state.queries.secret_versions import (
+    VERSION_OF_LABEL,
+    T,
+    get_original_name,
+    list_older_versions,
+)
 from manager.state.refs import resolve
 from skep.api.access.principal import Principal
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.ids import new_object_id
+from skep.api.labels.change_mode import get_change_signal
 from skep.api.labels.table.secrets import EXPIRES
-from skep.api.types.contents import Cause, RotateResponse
+from skep.api.types.contents import Cause, PlannedUpdate, RotateResponse, RotationPlan, UpdateAction
 
 
 async def rotate_secret_or_config(
@@ -152,3 +165,57 @@ async def _choose_value(
 
 def _has_data(version: T, data: bytes) -> bool:
     return bool(data) and hmac.compare_digest(data, version.spec.Data)
+
+
+async def plan_rotation(
+    env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str, data: bytes | None, expires: str = ""
+) -> RotationPlan:
+    """Return the effects of a rotation, and change nothing. Errors: those of the rotation."""
+    rotate = await prepare_rotation(env, kind, ref, data, "", expires=expires)
+
+    def change(tx: Transaction) -> RotationPlan:
+        response = rotate(tx)
+        rows = tx.rows(kind.table)
+        older_ids = {v.id for v in list_older_versions(rows, rows.require(response.ID).spec.Name)}
+        updates: dict[str, PlannedUpdate] = {
+            name: PlannedUpdate(Service=name, Action=UpdateAction.REREAD)
+            for name in response.Services
+        }
+        rollout_ids = {new.id for table, _, new in tx.changes() if table is ROLLOUTS and new}
+        for table, before, after in tx.changes():
+            if table is SERVICES and isinstance(before, Service) and isinstance(after, Service):
+                action = _choose_action(before, after)
+                is_later = action is UpdateAction.NEXT_RUN
+                updates[after.spec.Name] = PlannedUpdate(
+                    Service=after.spec.Name,
+                    Action=action,
+                    Tasks=0 if is_later else _count_tasks(tx, after, older_ids),
+                    Strategy=_get_strategy(tx, after) if after.id in rollout_ids else "",
+                )
+        return RotationPlan(
+            Version=response.Version,
+            Unchanged=response.Unchanged,
+            Updates=[*updates.values()],
+            Warnings=response.Warnings,
+        )
+
+    return await env.store.dry_run(change)
+
+
+def _choose_action(before: Service, after: Service) -> UpdateAction:
+    if is_reload(before.spec, after.spec):
+        return UpdateAction.SIGNAL if get_change_signal(after.spec.Labels) else UpdateAction.SWITCH
+    return UpdateAction.RESTART if after.job is None else UpdateAction.NEXT_RUN
+
+
+def _count_tasks(tx: Transaction, service: Service, older_ids: set[str]) -> int:
+    """Return the number of tasks that would be replaced or notified."""
+    tasks = tx.tasks.by(service=service.id)
+    return sum(is_active(t) and not older_ids.isdisjoint(list_notified_ids(t)) for t in tasks)
+
+
+def _get_strategy(tx: Transaction, service: Service) -> str:
+    rollout = tx.rollouts.require(service.id)
+    if rollout.is_finished:
+        return ""
+    return "blue-green" if rollout.is_blue_green else "canary"

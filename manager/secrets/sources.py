@@ -24,7 +24,7 @@ from manager.secrets.generate.loop import RenewalLoop, fetch_random_value
 from manager.secrets.vault import sync
 from manager.secrets.vault.core import groups as sync_groups
 from manager.secrets.vault.core.leases import check_leased_secret
-from manager.secrets.vault.core.status import check_unstable_secrets
+from manager.secrets.vault.core.problems import check_unstable_secrets
 from manager.secrets.vault.loop import SyncLoop
 from manager.secrets.vault.reader import VaultReader
 from manager.state.core.query import View

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from manager.routing.env import ClusterEnv
 from manager.secrets.complete_spec import complete_spec, keeps_value
-from manager.secrets.core.takeover import check_relabelling
+from manager.secrets.core.validate import check_relabelling
 from manager.secrets.core.versions import make_current
 from manager.secrets.distribute import distribute_version
 from manager.secrets.kinds import SECRET, SecretOrConfigKind, Spec, check_changed_labels
@@ -17,7 +17,7 @@ from manager.secrets.rotate import rotate_secret_or_config
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
 from manager.state.queries.compatibility import get_level
-from manager.state.queries.secret_names import VERSION_OF_LABEL, is_older_version
+from manager.state.queries.secret_versions import VERSION_OF_LABEL, is_older_version
 from manager.state.refs import resolve
 from skep.api.access.principal import Principal
 from skep.api.access.unrestricted import UNRESTRICTED

@@ -8,10 +8,10 @@ from typing import Annotated, Any
 from fastapi import APIRouter, Request
 
 from manager.routing.dependencies import Cluster, body
-from manager.secrets.dry_run import plan_rotation
 from manager.secrets.kinds import CONFIG, SECRET, SecretOrConfigKind
 from manager.secrets.queries import inspect_rotation, list_all_usage, list_history, list_usage
 from manager.secrets.rollback import roll_back_secret_or_config
+from manager.secrets.rotate import plan_rotation
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
 from skep.api.http.principals import get_principal

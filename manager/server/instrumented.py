@@ -6,8 +6,7 @@ import time
 from collections.abc import Callable
 
 from manager.raft.core.messages import EntryId
-from manager.raft.outcomes import OutcomeUnknown
-from manager.raft.proposer import Proposer
+from manager.raft.proposals import OutcomeUnknown, Proposer
 from manager.raft.storage.interface import RaftStorage, StoredSnapshot, WriteBatch
 
 Observe = Callable[[float], None]

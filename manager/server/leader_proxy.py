@@ -11,7 +11,7 @@ from starlette.requests import Request
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from manager.raft.leadership import ApiRequest, ApiResponse, LeaderClient, Leadership
-from manager.raft.outcomes import NotDone, NotLeader, OutcomeUnknown
+from manager.raft.proposals import NotDone, NotLeader, OutcomeUnknown
 from manager.routing.local_call import FORWARDED_KEY, IS_STALE_KEY, serve_local
 from skep.api.access.control import PageNotFound
 from skep.api.access.operation import Operation, Server

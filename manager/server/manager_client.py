@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from manager.raft.core.managers import RaftMember
 from manager.raft.leadership import ApiRequest, ApiResponse
 from manager.raft.member_status import RaftMemberStatus
-from manager.raft.outcomes import NotDone, OutcomeUnknown, Unreachable
+from manager.raft.proposals import NotDone, OutcomeUnknown, Unreachable
 from manager.server.membership_rpc import from_wire
 from manager.state.core.state import FIRST_SCHEMA
 from protos.skep.v1.control_pb2 import Header, HttpRequest, StatusRequest, StatusResponse

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from manager.raft.core.managers import RaftMember
-from manager.raft.member_table import MemberAddress
+from manager.raft.members import MemberAddress
 from manager.raft.membership import MembershipManager
 from manager.raft.rpc import caller_node_id
 from manager.state.core.state import FIRST_SCHEMA

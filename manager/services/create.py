@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from manager.allocator.core.port_addresses import list_address_warnings, list_ingress_warnings
+from manager.allocator.core.ports import list_address_warnings, list_ingress_warnings
 from manager.autoscale.core.count import describe_ignored_count
 from manager.gateway.core.certificate_admission import check_certificate
-from manager.orchestrator.claims.core.warnings import list_create_warnings
+from manager.orchestrator.claims.core.admission import list_create_warnings
 from manager.orchestrator.core.cron_schedule import parse_schedule
 from manager.orchestrator.core.dependencies import check_cycles
 from manager.orchestrator.core.spec_versions import keep_count
-from manager.secrets.expiry.core.expiry import describe_expired_references
+from manager.secrets.core.expiry import describe_expired_references
 from manager.services.core.services import check_service_spec
 from manager.services.references import (
     check_content_rights,

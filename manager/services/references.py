@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from msgspec.structs import astuple, replace
 
 from manager.access.admission.core import references
-from manager.access.core.sockets import check_socket_grant
+from manager.access.core.findings import check_socket_grant
 from manager.allocator.core.ports import get_port_key
 from manager.gateway.core.admission import check_hosts
 from manager.routing.env import ClusterEnv
@@ -24,7 +24,7 @@ from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from manager.state.queries.cluster_network import find_network
 from manager.state.queries.mounts import list_mounts
-from manager.state.queries.secret_names import get_original_name
+from manager.state.queries.secret_versions import get_original_name
 from manager.state.queries.specs_in_use import find_endpoint_users, specs_in_use
 from manager.state.refs import resolve
 from skep.api.access.unrestricted import UNRESTRICTED

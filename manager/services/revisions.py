@@ -27,9 +27,8 @@ from manager.services.update import (
 from manager.state.core.query import View
 from manager.state.core.secret_references import with_versions
 from manager.state.core.transaction import Transaction
-from manager.state.objects.revision import Revision
 from manager.state.objects.rollout import Rollout, RolloutState
-from manager.state.objects.service import Service
+from manager.state.objects.service import Revision, Service
 from manager.state.queries.revisions import record_revision, revisions_of
 from manager.state.queries.rollouts import active_rollout, as_revision, with_revision_labels
 from manager.state.queries.secret_versions import find_newest_versions

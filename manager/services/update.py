@@ -7,7 +7,7 @@ from enum import StrEnum
 
 from msgspec.structs import replace
 
-from manager.allocator.core.port_addresses import list_address_warnings, list_ingress_warnings
+from manager.allocator.core.ports import list_address_warnings, list_ingress_warnings
 from manager.allocator.core.vips import is_on_ingress
 from manager.autoscale.core.count import is_count_change, resolve_count, without_count
 from manager.gateway.core.admission import admit_route_change
@@ -17,7 +17,7 @@ from manager.gateway.core.warnings import (
     iter_gateway_warnings,
     iter_outage_warnings,
 )
-from manager.orchestrator.claims.core.warnings import list_update_warnings
+from manager.orchestrator.claims.core.admission import list_update_warnings
 from manager.orchestrator.core.blocked_update import explain_blocked_update
 from manager.orchestrator.core.cron_schedule import run_if_forced
 from manager.orchestrator.core.dependencies import check_cycles
@@ -38,7 +38,7 @@ from manager.rollouts.core.admission import admit_rollout
 from manager.rollouts.core.changes import abort, record_service_change
 from manager.rollouts.env import RolloutsEnv
 from manager.routing.env import ClusterEnv
-from manager.secrets.expiry.core.expiry import describe_expired_references
+from manager.secrets.core.expiry import describe_expired_references
 from manager.services.core.services import check_service_spec
 from manager.services.references import (
     check_content_rights,

@@ -1,7 +1,7 @@
 """Stacks: plan, deploy and roll back a group of services, networks, secrets and configs as one.
 
     deploy.py        the operations: plan and deploy; rollback.py has the same for rollbacks
-    forecast.py      try the scheduler on their tasks; homes.py and downtime.py add hazards
+    forecast.py      try the scheduler on their tasks, and predict downtime; homes.py adds hazards
     apply.py         write a stack's spec, or an earlier snapshot, into a transaction
     services.py      ... its services
     contents.py      ... its secrets and configs

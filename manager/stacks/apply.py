@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Iterable
 from msgspec.structs import replace
 
 from manager.gateway.core.admission import GatewayPortTaken, HostTaken
-from manager.networks.create import add_network, parse_network_request
+from manager.networks.operations import add_network, parse_network_request
 from manager.secrets.kinds import CONFIG, SECRET
 from manager.stacks.changeset import Changeset
 from manager.stacks.contents import check_new_contents, get_kind, put_content, restore_content
@@ -24,7 +24,7 @@ from manager.state.objects.network import Network
 from manager.state.objects.secret import Secret
 from manager.state.objects.stack import SavedService, StackSnapshot
 from manager.state.queries.compatibility import get_level
-from manager.state.queries.secret_names import get_original_name, is_older_version
+from manager.state.queries.secret_versions import get_original_name, is_older_version
 from manager.state.queries.stacks import list_services
 from manager.upgrades.core.features import HOTFIXES, STACK_DEFAULTS, FeatureUnavailable
 from skep.api.errors import Conflict

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from manager.secrets.complete_spec import keeps_value
 from manager.secrets.core.label_references import check_new_version
-from manager.secrets.core.takeover import check_older_versions
+from manager.secrets.core.validate import check_older_versions
 from manager.secrets.core.versions import make_current
 from manager.secrets.distribute import check_gateway_tls_use
 from manager.secrets.kinds import CONFIG, SECRET, SecretOrConfigKind, Spec, check_changed_labels
@@ -20,10 +20,10 @@ from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.objects.stack import SavedContent
 from manager.state.queries.compatibility import get_level
-from manager.state.queries.secret_names import get_original_name
 from manager.state.queries.secret_versions import (
     find_newest_versions,
     get_current_since_ns,
+    get_original_name,
     list_older_versions,
 )
 from skep.api.errors import Conflict

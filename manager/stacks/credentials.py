@@ -11,9 +11,9 @@ from manager.secrets.core.env_changes import (
     list_changed_variables,
     list_reverted_credentials,
 )
-from manager.secrets.core.old_values import find_replaced_number
+from manager.secrets.core.expiry import inherit_labels
 from manager.secrets.core.usage import list_services_using
-from manager.secrets.expiry.core.label import inherit_labels
+from manager.secrets.core.versions import find_replaced_number
 from manager.secrets.sources import find_source
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.hotfix import is_undone_value
@@ -23,11 +23,11 @@ from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from manager.state.objects.stack import SavedContent, SavedService, StackRevision, StackSnapshot
 from manager.state.queries.image_registry import get_registry
-from manager.state.queries.secret_names import get_original_name
 from manager.state.queries.secret_versions import (
     find_newest_versions,
     get_current_since_ns,
     get_number,
+    get_original_name,
     list_older_versions,
 )
 from manager.state.queries.stacks import find_latest

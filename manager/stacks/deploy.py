@@ -12,7 +12,7 @@ import msgspec
 from msgspec.structs import replace
 
 from manager.access.admission.core.references import check_new_contents
-from manager.access.core.redaction import hide_service_names
+from manager.access.core.view import hide_service_names
 from manager.rollouts.collector import RolloutCollector
 from manager.rollouts.env import RolloutsEnv
 from manager.secrets.complete_spec import complete_spec, move_options_to_labels
@@ -20,10 +20,9 @@ from manager.secrets.sources import find_source
 from manager.stacks.apply import apply_spec
 from manager.stacks.changeset import Changeset, describe_fault
 from manager.stacks.core.admission import check_deadline, check_stack_spec
-from manager.stacks.core.history import find_matching
+from manager.stacks.core.history import check_notes, find_matching, record_notes
 from manager.stacks.core.hotfix import find_in_progress, list_running_jobs
 from manager.stacks.core.members import take_snapshot
-from manager.stacks.core.notes import check_notes, record_notes
 from manager.stacks.credentials import keep_deployed_secrets
 from manager.stacks.forecast import forecast_changes
 from manager.stacks.images import StackImages, check_request_images

@@ -1,17 +1,44 @@
-"""Predict the effect of a deploy or a rollback on the tasks of its services."""
+"""Predict the effect of a deploy or a rollback on tasks, and the downtime that it causes."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Mapping
+from typing import Final
+
 from msgspec.structs import replace
 
+from manager.orchestrator.core.blocked_update import explain_lack_of_room
+from manager.orchestrator.core.defaults import UpdateSettings, get_service_policy
+from manager.orchestrator.core.dependencies import find_service, parse_dependencies
+from manager.orchestrator.core.immediate import is_immediate
+from manager.orchestrator.core.overlap import (
+    explain_conflict,
+    explain_no_overlap,
+    find_exclusive_source,
+    starts_first_by_default,
+    takes_traffic,
+    with_safe_order,
+)
+from manager.orchestrator.core.wanted_slots import count_wanted_tasks
 from manager.orchestrator.data_loss.core.hazards import list_data_hazards
+from manager.orchestrator.drain.core import budget
 from manager.stacks.changeset import Changeset
+from manager.stacks.core.ended import has_ended_server, list_completed_tasks
 from manager.stacks.core.trial import forecast_tasks
-from manager.stacks.downtime import list_downtime_hazards, list_outage_hazards
+from manager.state.core.transaction import Transaction
+from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.mounts import list_mounts
+from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.stacks import list_services
+from manager.state.queries.targets import is_target
 from manager.state.queries.task_state import is_active
+from skep.api.types.hazards import Hazard, HazardKind
+from skep.api.types.services import UpdateState
 from skep.api.types.stacks import StackChange, StackDefaults, TaskForecast
+
+_START_FIRST: Final = "`order: start-first` under `deploy.{config}`"
+_IF_SHARED: Final = "only if two tasks may write there at once (never for a database)"
 
 
 def forecast_changes(changeset: Changeset) -> list[StackChange]:
@@ -44,3 +71,98 @@ def _try_scheduler(changeset: Changeset) -> dict[str, TaskForecast]:
             tasks = "1 task" if count == 1 else f"{count} tasks"
             changeset.faults.append(f"service {name}: {tasks} would find no node: {reason}")
     return forecasts
+
+
+def list_downtime_hazards(
+    changeset: Changeset, forecasts: Mapping[str, TaskForecast]
+) -> Iterator[Hazard]:
+    """Yield a hazard for each service whose running tasks all stop before a new one starts."""
+    tx = changeset.tx
+    services = list_services(tx, changeset.stack)
+    needed_ids = {
+        target.id
+        for service in services
+        for dependency in parse_dependencies(service.spec)
+        if (target := find_service(tx, service.spec, dependency.name)) is not None
+    }
+    for service in services:
+        forecast = forecasts.get(service.spec.Name)
+        if forecast is None or not forecast.Replaced or service.job is not None:
+            continue
+        has_clients = takes_traffic(service.spec) or service.id in needed_ids
+        if not has_clients or active_rollout(tx, service.id) is not None:
+            continue
+        if (gap := _explain_gap(changeset, service, forecast)) is not None:
+            yield Hazard(
+                Kind=HazardKind.DOWNTIME.value,
+                Object=f"service {service.spec.Name}",
+                Message=f"requests fail until its new task runs: the old one stops first, {gap[0]}",
+                Remedy=gap[1],
+            )
+
+
+def list_outage_hazards(changeset: Changeset) -> Iterator[Hazard]:
+    """Yield a hazard for each service that is down, and that the deploy does not change."""
+    tx = changeset.tx
+    changed_ids = {*changeset.pruned_ids, *(watched.id for watched in changeset.watched)}
+    for service in list_services(tx, changeset.stack):
+        if service.id in changed_ids or service.job is not None:
+            continue
+        is_up = any(map(is_target, tx.tasks.by(service=service.id)))
+        if is_up or not count_wanted_tasks(tx, service):
+            continue
+        is_done = list_completed_tasks(tx, service, tx.now_ns)
+        if not is_done or has_ended_server(tx, service, tx.now_ns):
+            yield Hazard(
+                Kind=HazardKind.DOWNTIME.value,
+                Object=f"service {service.spec.Name}",
+                Message="it has no healthy task now, and is neither changed nor waited for",
+                Remedy="`skep status` shows the cause",
+            )
+
+
+def _explain_gap(
+    changeset: Changeset, service: Service, forecast: TaskForecast
+) -> tuple[str, str] | None:
+    """Return why a service will have no running task for a while, and the remedy."""
+    tx, status = changeset.tx, service.update_status
+    service = with_safe_order(tx, service)
+    is_rollback = status is not None and status.State == UpdateState.ROLLBACK_STARTED
+    overlaps = starts_first_by_default(tx, service)
+    policy = get_service_policy(service, is_rollback=is_rollback, overlaps_by_default=overlaps)
+    if not _replaces_all(tx, service, forecast, policy):
+        return None
+    if policy.is_start_first:
+        cause = explain_lack_of_room(tx, service) if policy.may_stop_first else ""
+        return (f"because it {cause}", "add a node, or make room on one") if cause else None
+    start_first = _START_FIRST.format(config="rollback_config" if is_rollback else "update_config")
+    source = find_exclusive_source(tx, service)
+    if conflict := explain_conflict(tx, service) or (
+        source and f"it writes to the volume {source}"
+    ):
+        has_homes = changeset.defaults is StackDefaults.V0_4
+        remedy = "deploy when a short gap does no harm"
+        # A volume without a name, as an image's, has no definition that could take a label.
+        names = {mount.Source for mount in list_mounts(service.spec.TaskTemplate)}
+        if conflict.removeprefix("it writes to the volume ") in names and has_homes:
+            remedy += f"; {_IF_SHARED}, give the volume the label skep.volume=shared"
+        elif conflict.startswith("it writes") and not source:
+            remedy += f"; {_IF_SHARED}, add {start_first}"
+        elif "host port" in conflict:
+            remedy = "publish the port without `mode: host`, or run a task on each of several nodes"
+        return f"because {conflict}", remedy
+    remedy = f"if two of its tasks may run at once, add {start_first}"
+    reason = explain_no_overlap(tx, service)
+    if not reason and changeset.defaults is StackDefaults.V0_3:
+        return "by the stack's defaults", f"deploy with `--defaults 0.4.0`, or add {start_first}"
+    return f"because {reason or 'its rollback order is stop-first'}", remedy
+
+
+def _replaces_all(
+    tx: Transaction, service: Service, forecast: TaskForecast, policy: UpdateSettings
+) -> bool:
+    """Return whether one batch takes all tasks that serve now."""
+    serving_count = sum(map(is_target, tx.tasks.by(service=service.id)))
+    limit = None if is_immediate(service) else budget.get_budget(service.spec)
+    batch_size = min(policy.parallelism or forecast.Replaced, forecast.Replaced)
+    return 0 < serving_count <= (batch_size if limit is None else min(batch_size, max(limit, 1)))

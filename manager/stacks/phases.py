@@ -29,8 +29,7 @@ from manager.state.core.query import Rows
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.stack import DeployStep, StackRevision, StackSnapshot, WatchedService
-from manager.state.queries.secret_names import get_original_name
-from manager.state.queries.secret_versions import T, get_current_since_ns
+from manager.state.queries.secret_versions import T, get_current_since_ns, get_original_name
 from manager.state.queries.stacks import list_services
 from manager.trust.core.checks import get_image, record_check
 from skep.api.labels.table.services import Condition

@@ -6,22 +6,23 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from manager.access.core.redaction import hide_service_names
+from manager.access.core.view import hide_service_names
 from manager.orchestrator.core.immediate import make_immediate
 from manager.stacks.apply import apply_snapshot
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.admission import check_deadline
 from manager.stacks.core.ended import iter_rerun_hazards
-from manager.stacks.core.history import find_matching
-from manager.stacks.core.machine import fail
-from manager.stacks.core.members import take_snapshot
-from manager.stacks.core.notes import check_notes, record_notes
-from manager.stacks.core.rollbacks import (
+from manager.stacks.core.history import (
     ROLLBACK_SUMMARY,
+    check_notes,
+    find_matching,
     iter_removals,
     list_predecessors,
+    record_notes,
     reword_contents,
 )
+from manager.stacks.core.machine import fail
+from manager.stacks.core.members import take_snapshot
 from manager.stacks.credentials import keep_deployed_secrets
 from manager.stacks.deploy import StackRefused, check_idle, commit_changes
 from manager.stacks.forecast import forecast_changes

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from manager.orchestrator.claims.core.writers import check_writers
+from manager.orchestrator.claims.core.admission import check_writers
 from manager.orchestrator.core.dependencies import meets_condition
 from manager.orchestrator.core.overlap import keep_unset_order
 from manager.orchestrator.core.spec_versions import keep_count, with_new_spec

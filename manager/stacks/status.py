@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from manager.routing.env import ClusterEnv
 from manager.services.core.spec_diff import diff_revisions
-from manager.services.render import compute_service_status
+from manager.services.queries import compute_service_status
 from manager.stacks.core.machine import advance
 from manager.stacks.core.progress import ServiceProgress, assess_deploy
 from manager.state.core.query import View

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from manager.access.admission import changes
 from manager.gateway.core.ca_labels import check_ca_labels
-from manager.networks.remove import delete_network
+from manager.networks.operations import delete_network
 from manager.secrets.core.versions import remove_version, retire_version
 from manager.secrets.operations import check_unused
 from manager.services.remove import delete_service
@@ -29,7 +29,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.objects.stack import StackRevision, StackSnapshot
-from manager.state.queries.secret_names import get_original_name, is_older_version
+from manager.state.queries.secret_versions import get_original_name, is_older_version
 from manager.state.queries.stacks import find_latest, list_referring_revisions, list_services
 from skep.api.errors import SkepError
 from skep.api.ids import new_object_id

@@ -13,10 +13,10 @@ from msgspec.structs import replace
 from manager.allocator.core.host_networks import choose_default_pools
 from manager.ca.core.signer import get_signer
 from manager.ca.external_issuer import CfsslIssuer, ExternalIssuerFailed
+from manager.ca.issue import roots_pem, sign
 from manager.ca.issuer import ExternalIssuer, Issuer
-from manager.ca.sign import roots_pem, sign
-from manager.networks.create import add_network, new_ingress_network
-from manager.raft.member_table import MemberAddress
+from manager.networks.operations import add_network, new_ingress_network
+from manager.raft.members import MemberAddress
 from manager.startup.join import fetch_unlock_key
 from manager.startup.options import InitConfig, ManagerOptions
 from manager.state.core.codec import FieldReader

@@ -7,8 +7,7 @@ from typing import TypeVar
 
 import structlog
 
-from manager.raft.member_table import MemberAddress
-from manager.raft.members import RaftMember
+from manager.raft.members import MemberAddress, RaftMember
 from manager.server.membership_client import MembershipClient
 from protos.skep.v1.ca_pb2 import GetUnlockKeyRequest
 from skep.api.errors import Expired, Unavailable

@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 
-from manager.raft.outcomes import NotDone
+from manager.raft.proposals import NotDone
 from manager.state.core.entry import Change, EntryBuilder, EntryFull
 from manager.state.core.errors import ChangeTooSlow
 from manager.state.core.transaction import Transaction

@@ -11,7 +11,7 @@ from pathlib import Path
 import structlog
 
 from manager.raft.bootstrap import bootstrap_cluster, bootstrap_from_snapshot, force_new_cluster
-from manager.raft.member_table import MemberAddress
+from manager.raft.members import MemberAddress
 from manager.raft.storage.cipher import KeyringCipher
 from manager.raft.storage.interface import StoredLog
 from manager.raft.storage.keys import Keys

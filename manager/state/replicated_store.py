@@ -19,8 +19,7 @@ from threading import RLock
 from types import TracebackType
 from typing import Any, Final, TypeVar
 
-from manager.raft.outcomes import NotDone, OutcomeUnknown
-from manager.raft.proposer import Proposer
+from manager.raft.proposals import NotDone, OutcomeUnknown, Proposer
 from manager.state.batch_queue import BatchQueue, ChangeBatch
 from manager.state.core.apply import ApplyResult, StoreEvent, apply
 from manager.state.core.codec import FieldReader

@@ -11,7 +11,7 @@ from manager.ca.change import create_root_ca, without_signing_key
 from manager.ca.issuer import Issuer
 from manager.inventory.core.changes import forget_node
 from manager.nodes.core.validate import check_availability
-from manager.nodes.remove import latest_expiry_ns
+from manager.nodes.operations import latest_expiry_ns
 from manager.state.core.swarm_spec import DEFAULTS, merge_spec
 from manager.state.core.transaction import Transaction
 from manager.state.objects.cluster import Cluster

@@ -11,9 +11,8 @@ from manager.orchestrator.core.dirty import is_stale
 from manager.orchestrator.core.replicated import get_replicas
 from manager.state.core.query import View
 from manager.state.core.tables import NODES, TASKS
-from manager.state.object_filters import has_labels, has_prefix, parse_label_filters
+from manager.state.listing import get_id, has_labels, has_prefix, iter_rows, parse_label_filters
 from manager.state.objects.task import Task
-from manager.state.paging import get_id, iter_rows
 from manager.state.queries.node_status import is_up
 from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.task_state import keeps_running

@@ -6,8 +6,8 @@ from msgspec.structs import replace
 
 from manager.allocator.core.networks import is_address_visible
 from manager.orchestrator.core.anchors import find_anchors
+from manager.orchestrator.core.blocked_update import get_blocked_reason
 from manager.orchestrator.core.reload_progress import get_reload_error
-from manager.orchestrator.core.update_reasons import get_blocked_reason
 from manager.secrets.core.sync_problems import describe_task_problem
 from manager.state.core.query import View
 from manager.state.core.tables import slot_key

@@ -11,7 +11,7 @@ from typing import Final
 from msgspec import Struct
 
 from manager.loops.controller import wait_for_object
-from manager.raft.outcomes import NotDone
+from manager.raft.proposals import NotDone
 from manager.routing.env import ClusterEnv
 from manager.state.core.tables import CLUSTERS
 from manager.state.core.transaction import Transaction

@@ -9,7 +9,7 @@ import structlog
 from google.protobuf.message import DecodeError
 
 from manager.caller import caller
-from manager.raft.outcomes import NotLeader
+from manager.raft.proposals import NotLeader
 from manager.tunnel.broker import NodeBroker
 from manager.tunnel.core.orders import DialMessage
 from manager.tunnel.tunnels import Tunnels

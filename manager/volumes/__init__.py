@@ -2,9 +2,8 @@
 
     core/spec.py          validate a new volume, or an update
     core/placement.py     choose and reserve a task's volumes, or explain why it waits
-    core/publications.py  the state machine of a publication
+    core/publications.py  the state machine of a publication, and what its node receives
     core/calls.py         choose and record the calls to the plugin's controller
-    core/assignments.py   describe a node's publications to that node
     loop.py, plugin.py    make the calls, on the leader
     rpc.py                send nodes their publications, and store their reports
     operations.py         create, list, inspect, update and remove

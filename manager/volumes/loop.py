@@ -20,8 +20,7 @@ from manager.state.core.watch import WatchFilter
 from manager.state.objects.volume import CsiCall, Volume
 from manager.state.replicated_store import ReplicatedStore
 from manager.volumes.core import calls
-from manager.volumes.core.assignments import read_secrets
-from manager.volumes.core.publications import abandon
+from manager.volumes.core.publications import abandon, read_secrets
 from skep.api.errors import SkepError
 from skep.api.ids import new_object_id
 from skep.process.backoff import Backoff

@@ -14,8 +14,7 @@ from manager.state.core.tables import TASKS, VOLUMES
 from manager.state.core.transaction import Transaction
 from manager.state.core.watch import WatchFilter
 from manager.state.replicated_store import ReplicatedStore
-from manager.volumes.core.assignments import list_assigned_volumes
-from manager.volumes.core.publications import apply_report
+from manager.volumes.core.publications import apply_report, list_assigned_volumes
 from protos.skep.v1.dispatcher_pb2 import ApiValue, VolumesReportResponse, VolumesWatchRequest
 from skep.api.errors import InvalidArgument
 from skep.api.types.cluster_volumes import AssignedVolume, VolumeReport

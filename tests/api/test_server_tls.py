@@ -20,7 +20,7 @@ import pytest
 from fastapi import Request
 from structlog.testing import capture_logs
 
-from manager.access.logins.authority import create_authority, sign_certificate
+from manager.access.logins.certificates import create_authority, sign_certificate
 from skep.api.access.control import AccessControl
 from skep.api.access.credentials import compute_credential_id
 from skep.api.access.failures import BURST

@@ -22,7 +22,7 @@ import msgspec
 import uvloop
 
 from manager.raft.bootstrap import bootstrap_cluster, force_new_cluster
-from manager.raft.member_table import MemberAddress
+from manager.raft.members import MemberAddress
 from manager.raft.node import RaftNode
 from manager.raft.rpc import RaftService
 from manager.raft.settings import ConsensusSettings

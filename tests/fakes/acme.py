@@ -15,7 +15,7 @@ from manager.gateway.certificate_loop import CertificateLoop
 from manager.gateway.core.orders import AcmeError, OrderProgress, OrderStatus, RenewalInfo
 from manager.gateway.core.routes import build_route
 from manager.gateway.core.status import build_gateway_status
-from manager.networks.create import add_network, new_ingress_network
+from manager.networks.operations import add_network, new_ingress_network
 from manager.secrets.kinds import SECRET
 from manager.secrets.operations import create_object
 from manager.state.objects.certificate import Certificate, certificate_id

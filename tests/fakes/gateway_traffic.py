@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from math import log, sqrt
 from random import Random
 
-from manager.rollouts.core.http_split import current_period
+from manager.rollouts.core.traffic import current_period
 from manager.state.objects.rollout import Rollout
 from skep.api.types.gateway import (
     LATENCY_BOUNDS_MS,

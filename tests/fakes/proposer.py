@@ -6,7 +6,7 @@ import asyncio
 from collections import deque
 from collections.abc import Callable
 
-from manager.raft.outcomes import NotDone, NotLeader, OutcomeUnknown
+from manager.raft.proposals import NotDone, NotLeader, OutcomeUnknown
 
 
 class FakeProposer:

@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager, suppress
 
 from manager.raft.bootstrap import bootstrap_cluster
 from manager.raft.core.messages import Message
-from manager.raft.member_table import MemberAddress
+from manager.raft.members import MemberAddress
 from manager.raft.node import RaftNode
 from manager.raft.settings import ConsensusSettings
 from manager.raft.transport.interface import (

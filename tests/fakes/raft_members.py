@@ -8,7 +8,6 @@ from typing import Any
 
 from manager.raft.core.config import MemberConfig
 from manager.raft.core.errors import MessageRefused
-from manager.raft.core.memory_log import MemoryLog
 from manager.raft.core.messages import (
     ConfState,
     Entry,
@@ -23,6 +22,7 @@ from manager.raft.core.messages import (
 from manager.raft.core.raft import Raft
 from manager.raft.core.ready import Ready
 from manager.raft.core.status import MemberStatus, RaftRole
+from manager.raft.core.storage import MemoryLog
 
 
 def make_member(

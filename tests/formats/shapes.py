@@ -24,7 +24,7 @@ from engine.containers.record import ContainerRecord
 from engine.images.record import ImageRecord, LayerRecord
 from engine.networks.record import NetworkRecord, SandboxRecord
 from engine.volumes.record import VolumeRecord
-from manager.raft.member_table import MemberTable
+from manager.raft.members import MemberTable
 from manager.raft.storage.record_codec import SnapshotRecord, StateRecord
 from manager.state.core.tables import TABLES
 from manager.unlock.core.unlock_file import UnlockFile

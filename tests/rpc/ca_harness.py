@@ -18,10 +18,10 @@ from agent.adapters.ca_client import GrpcCaClient
 from agent.adapters.certificate_files import DiskCertificates
 from agent.swarm.certificates import NodeCertificates
 from manager.ca.core.signer import trusted_roots
+from manager.ca.issue import sign
 from manager.ca.leader_client import GrpcLeaderCA
 from manager.ca.rotate_ca import RootRotationLoop
 from manager.ca.rpc import CAService
-from manager.ca.sign import sign
 from manager.server.rpc_auth import AuthInterceptor
 from manager.server.tls import ServerTLS
 from manager.state.core.tables import CLUSTERS, NODES

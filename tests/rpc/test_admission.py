@@ -2,7 +2,7 @@
 
 import pytest
 
-from manager.raft.outcomes import OutcomeUnknown
+from manager.raft.proposals import OutcomeUnknown
 from skep.api.swarm_errors import InvalidJoinToken
 from skep.pki.certificates import CertificateRole
 from skep.pki.channels import open_channel

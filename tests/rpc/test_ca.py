@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from msgspec.structs import replace
 
 from manager.ca.issue import NotAMember, NotOwnCertificate
-from manager.nodes.remove import remove_node
+from manager.nodes.operations import remove_node
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
 from protos.errors import translate_rpc_errors

@@ -12,7 +12,7 @@ import pytest_asyncio
 from msgspec.structs import replace
 
 from manager.ca.local_issuer import LocalIssuer
-from manager.nodes.remove import remove_node
+from manager.nodes.operations import remove_node
 from skep.api.swarm_errors import FingerprintMismatch
 from skep.api.types.swarm import CAConfig
 from skep.pki.handshake_errors import CertificateRejected, UntrustedManager, diagnose_handshake

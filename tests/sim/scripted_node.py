@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from manager.raft.core.config import MemberConfig
-from manager.raft.core.memory_log import MemoryLog
 from manager.raft.core.messages import (
     ConfState,
     Entry,
@@ -15,6 +14,7 @@ from manager.raft.core.messages import (
     decode_conf_change,
 )
 from manager.raft.core.raft import Raft
+from manager.raft.core.storage import MemoryLog
 
 
 class AppliedLog(MemoryLog):

@@ -11,7 +11,7 @@ from unittest import mock
 
 from msgspec.structs import replace
 
-from manager.networks.create import add_network, new_ingress_network
+from manager.networks.operations import add_network, new_ingress_network
 from manager.routing.env import ClusterEnv
 from manager.state.core.query import View
 from manager.state.core.tables import TABLES

@@ -9,7 +9,7 @@ from manager.state.core.query import View
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from manager.state.queries.rollout_reasons import GATE
+from manager.state.queries.rollouts import GATE
 from skep.api.labels.secret_variables import parse_variables
 from skep.api.types.tasks import LEASE_ENDING, TaskSpec, TaskState
 from tests.stateful.cluster import NODES, Cluster

@@ -18,9 +18,8 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 from msgspec.structs import replace
 
 from manager.gateway.core.admission import HostTaken
-from manager.networks.create import create_network
-from manager.networks.remove import remove_network
-from manager.nodes.update import update_node
+from manager.networks.operations import create_network, remove_network
+from manager.nodes.operations import update_node
 from manager.orchestrator.claims.operations import ClaimInUse, release_claim
 from manager.orchestrator.drain.operations import drain_node
 from manager.rollouts.core.machine import RolloutCommand

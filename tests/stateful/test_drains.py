@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from manager.nodes.operations import update_node
 from manager.nodes.queries import inspect_node
-from manager.nodes.update import update_node
 from manager.orchestrator.drain.operations import drain_node, inspect_drain
 from manager.services.create import create_service
 from manager.services.update import update_service

@@ -9,7 +9,7 @@ import pytest
 
 from agent.volumes import node_volumes
 from agent.volumes.core.steps import build_report
-from manager.nodes.remove import remove_node
+from manager.nodes.operations import remove_node
 from manager.orchestrator.core.actions import RejectTask
 from manager.orchestrator.core.apply_actions import apply_action
 from manager.services.remove import remove_service

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from bench.fuzz.target import Shape, Target
+from manager.secrets.core.expiry import find_earliest_validity
 from manager.secrets.core.validate import CONFIG_LIMIT_BYTES
-from manager.secrets.expiry.core.certificates import find_earliest_validity
 
 _BEGIN = b"-----BEGIN CERTIFICATE-----"
 

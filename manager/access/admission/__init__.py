@@ -4,11 +4,9 @@
     core/review.py         the transaction under review, and the user's rights
     core/owners.py         choose, keep and store owners; the names of new objects
     core/services.py       the rule for services and one-off tasks
-    core/fields.py         ... the entitlements of their fields
-    core/labels.py         ... and of Skep's labels
+    core/fields.py         ... the entitlements of their fields and labels
     core/references.py     ... their secrets, configs, networks and other services
     core/names.py          ... their DNS names on shared networks, and the names of their volumes
-    core/placeholders.py   ... the values that a template can yield
     core/hidden_values.py  ... the values that an operator sends back as `(hidden)`
     core/secrets_and_configs.py  the rule for these two kinds
     core/networks.py       the rule for networks

@@ -17,10 +17,10 @@ from manager.scheduler.core.scopes import may_run_on
 from manager.state.core.transaction import Transaction
 from manager.state.objects.claim import Claim
 from manager.state.objects.owners import get_owner
-from manager.state.objects.revision import Revision
 from manager.state.objects.rollout import Rollout
+from manager.state.objects.secret import SyncProblem
+from manager.state.objects.service import Revision
 from manager.state.objects.stack import StackRevision
-from manager.state.objects.sync_problem import SyncProblem
 from manager.state.objects.task import Task
 from manager.state.queries.scopes import get_access_policy
 from skep.api.access.grants import GrantIndex

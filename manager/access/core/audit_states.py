@@ -24,12 +24,11 @@ from manager.state.objects.meta import StoredObject
 from manager.state.objects.network import Network
 from manager.state.objects.node import Node
 from manager.state.objects.owners import get_owner
-from manager.state.objects.revision import Revision
 from manager.state.objects.secret import Secret
-from manager.state.objects.service import Service
+from manager.state.objects.service import Revision, Service
 from manager.state.objects.volume import Volume
 from manager.state.queries.scopes import get_access_policy
-from manager.state.queries.secret_names import VERSION_OF_LABEL, get_original_name
+from manager.state.queries.secret_versions import VERSION_OF_LABEL, get_original_name
 from skep.api.access.request import ObjectChange, ObjectState
 from skep.api.access.scopes import ScopeIndex
 from skep.api.audit.core.change import compare_states, name_entitlements, name_references

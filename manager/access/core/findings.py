@@ -1,17 +1,27 @@
-"""Warnings, findings and events about the access policy."""
+"""Warnings, findings and events about the access policy, and about sockets that it omits."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 
 from manager.reporting.finding import FindingSubject, join_names
 from manager.reporting.object_events import ObjectEvent
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
 from manager.state.objects.access import AccessSettings
+from manager.state.objects.owners import get_owner
+from manager.state.objects.service import Service
 from manager.state.queries.scopes import get_access_policy
 from manager.trust.core.checks import list_older_nodes
+from skep.api.access.roles import ALL, BUILT_IN_ROLES
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels import limited_socket
+from skep.api.labels.table.privileges import SOCKET_ROLE, SOCKET_SCOPE, SOCKETS
+from skep.api.types.access import AccessPolicy
 from skep.api.types.overview import Finding, FindingLevel
+from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import NAMESPACE_LABEL
 
 
 def check_access(view: View) -> Iterator[Finding]:
@@ -46,3 +56,52 @@ def to_access_event(event: StoreEvent) -> ObjectEvent | None:
         return None
     action = "remove" if settings.policy is None else "update"
     return ObjectEvent("access", action, settings.id, {"name": "policy"})
+
+
+def check_socket_grant(tx: Transaction, spec: ServiceSpec, stored: Service | None) -> None:
+    """Reject new labels for a socket that would have no rights. Errors: InvalidSpec."""
+    labels = _select(spec.Labels)
+    if not labels or (stored is not None and _select(stored.spec.Labels) == labels):
+        return
+    policy = get_access_policy(tx)
+    stack = (stored.owner if stored else "") or spec.Labels.get(NAMESPACE_LABEL, "")
+    # Under a policy, a new service without the label may still get its creator's stack.
+    is_stack_known = bool(stack) or stored is not None or policy is None
+    _check(spec.Labels, policy, stack if is_stack_known else None)
+
+
+def check_socket(view: View, service: Service) -> Iterator[Finding]:
+    """Report a service whose socket has no rights."""
+    try:
+        _check(service.spec.Labels, get_access_policy(view), get_owner(service))
+    except InvalidSpec as error:
+        yield FindingSubject("service", service.spec.Name).report(
+            FindingLevel.ERROR,
+            "socket-without-rights",
+            f"its socket has no rights: {error.reason}",
+            "skep access show",
+        )
+
+
+def _check(labels: Mapping[str, str], policy: AccessPolicy | None, stack: str | None) -> None:
+    socket = limited_socket.parse_socket(labels)
+    if socket is None:
+        return
+    roles = [*BUILT_IN_ROLES, *(policy.Roles if policy else ())]
+    if all(role.Name != socket.role for role in roles):
+        names = ", ".join(role.Name for role in BUILT_IN_ROLES)
+        raise SOCKET_ROLE.error(f"there is no role {socket.role}: the built-in ones are {names}")
+    scopes = policy.Scopes if policy else []
+    if socket.scope:
+        if socket.scope != ALL and all(scope.Name != socket.scope for scope in scopes):
+            raise SOCKET_SCOPE.error(f"no access policy has the scope {socket.scope}")
+    elif stack == "":
+        raise SOCKET_SCOPE.error(limited_socket.NO_OWN_SCOPE)
+    elif stack and policy and all(stack not in scope.stacks for scope in scopes):
+        raise SOCKET_SCOPE.error(
+            f"the stack {stack} is in no scope: add it to one, name a scope, or write *",
+        )
+
+
+def _select(labels: Mapping[str, str]) -> dict[str, str]:
+    return {key: value for key, value in labels.items() if key.startswith(SOCKETS.prefix)}

@@ -7,6 +7,7 @@ reads `unfiltered`.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import cached_property, partial
 from typing import Any, Final, Generic
@@ -33,8 +34,10 @@ from manager.state.core.tables import (
     T,
     Table,
 )
+from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner
-from manager.state.queries.secret_names import VERSION_OF_LABEL
+from manager.state.queries.secret_versions import VERSION_OF_LABEL
+from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.types.access import AccessScope
 
@@ -53,6 +56,8 @@ _SERVICE_PART_KINDS: Final = frozenset({TASKS.kind, REVISIONS.kind})
 _FILTERED_KINDS: Final = _OWNED_KINDS | _SERVICE_PART_KINDS | {ROLLOUTS.kind, STACK_REVISIONS.kind}
 _MAX_CHECKED_IDS: Final = 64
 """Up to this many candidates are checked one by one, which saves listing the visible objects."""
+
+_NAMED_SERVICE: Final = re.compile(r"service '([^']+)'(?: \(\w+\))?")
 
 
 def list_shared_names(scope: AccessScope, kind: str) -> list[str]:
@@ -192,3 +197,14 @@ class _VisibleSource(Generic[T]):
 
     def size(self) -> int:
         return len(self._visible_ids)
+
+
+def hide_service_names(message: str, state: View | Transaction, rights: Rights) -> str:
+    """Return an error message that names no service which the user may not list."""
+
+    def hide(match: re.Match[str]) -> str:
+        service = state.services.find(name=match[1])
+        is_visible = service is None or rights.allows("list", "service", get_owner(service))
+        return match[0] if is_visible else "a service of another scope"
+
+    return _NAMED_SERVICE.sub(hide, message)

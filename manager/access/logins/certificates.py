@@ -1,13 +1,22 @@
-"""Log a user in: sign a request, and store the certificate's digest as a credential."""
+"""Log a user in: sign a request, and store the certificate's digest as a credential.
+
+Users' certificates have their own CA, which port 2377 does not trust.
+A certificate holds only a name. Its rights come from the stored credential with its digest.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from datetime import UTC, datetime, timedelta
 from functools import partial
+from typing import Final
 
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from msgspec.structs import replace
 
-from manager.access.logins.authority import create_authority, sign_certificate
 from manager.access.logins.core.credentials import (
     Login,
     add_credential,
@@ -20,11 +29,53 @@ from manager.access.propagation import AccessEnv, wait_for_nodes
 from manager.state.core.transaction import Transaction
 from manager.state.objects.access import ACCESS_SETTINGS_ID
 from manager.state.queries.scopes import get_access_policy
-from skep.api.access.credentials import compute_credential_id
+from skep.api.access.credentials import AUTHORITY_NAME, compute_credential_id
 from skep.api.errors import Conflict
 from skep.api.types.access import CredentialKind
 from skep.api.types.logins import CertificateRequest, LoginResponse, TokenLoginRequest
-from skep.pki.certificates import to_der, to_pem, verify_csr
+from skep.pki.certificates import build_key_usage, create_builder, to_der, to_pem, verify_csr
+from skep.pki.keys import key_from_pem, key_to_pem, new_key
+
+_BACKDATE: Final = timedelta(hours=1)  # for nodes whose clocks are behind the leader's
+_AUTHORITY_VALIDITY: Final = timedelta(days=20 * 365)
+_MAX_NAME_BYTES: Final = 64  # RFC 5280's limit for a common name
+
+
+def create_authority(now_s: int) -> tuple[str, str]:
+    """Return the certificate and the key of a new CA, in PEM."""
+    key, name, now = new_key(), _to_name(AUTHORITY_NAME), datetime.fromtimestamp(now_s, UTC)
+    certificate = (
+        create_builder(name, key.public_key(), now - _BACKDATE, now + _AUTHORITY_VALIDITY)
+        .issuer_name(name)
+        .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
+        .add_extension(build_key_usage(can_sign_certificates=True), critical=True)
+        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
+        .sign(key, hashes.SHA256())
+    )
+    return to_pem(certificate).decode(), key_to_pem(key).decode()
+
+
+def sign_certificate(
+    authority_key: str, key: ec.EllipticCurvePublicKey, user: str, now_s: int, expires_s: int
+) -> x509.Certificate:
+    """Return a client certificate for a user's key."""
+    signer = key_from_pem(authority_key.encode())
+    not_before = datetime.fromtimestamp(now_s, UTC) - _BACKDATE
+    signer_id = x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key())
+    return (
+        create_builder(_to_name(user), key, not_before, datetime.fromtimestamp(expires_s, UTC))
+        .issuer_name(_to_name(AUTHORITY_NAME))
+        .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
+        .add_extension(build_key_usage(can_sign_certificates=False), critical=True)
+        .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH]), critical=False)
+        .add_extension(signer_id, critical=False)
+        .sign(signer, hashes.SHA256())
+    )
+
+
+def _to_name(text: str) -> x509.Name:
+    common_name = text.encode()[:_MAX_NAME_BYTES].decode(errors="ignore")
+    return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
 
 
 async def log_in_with_token(env: AccessEnv, request: TokenLoginRequest) -> LoginResponse:

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from manager.allocator.core.port_addresses import map_port_subnets
+from manager.allocator.core.ports import map_port_subnets
 from manager.allocator.core.vips import get_network_attachments, group_vip_addresses
 from manager.dispatcher.core.member_names import get_primary_names, has_slot_names, list_dns_names
 from manager.gateway.core.routes import build_route

@@ -3,17 +3,26 @@
 A network has two feeds. Every node on it reads the feed of its tasks and services. The other feed
 has the *node members*: the nodes' ingress sandboxes and HTTP gateways. They only ever talk to
 tasks, so a node needs the node members of other nodes only once it has a task on the network.
-The exception is its few probe partners (probe_partners.py).
+The exception is its few probe partners.
 
 A rollout's canary weight is sent to nodes here, as target weights. During a rollout, any change
 reads the whole service with its canary and stable sides, because all weights may change together.
+
+The *probe partners* of a node are the nodes that it probes even without tasks.
+A tunnel carries frames only between members that both nodes know. So partners get each other's
+addresses on the ingress network, and a closed port shows right after a join. Nodes form a ring in
+the order of their ids, which makes the relation mutual, and limits a change to a few nodes.
 """
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from itertools import chain, islice
+from typing import Final
+
+from msgspec.structs import replace
 
 from manager.allocator.core.network_keys import is_encrypted
 from manager.dispatcher.core.network_members import (
@@ -24,7 +33,6 @@ from manager.dispatcher.core.network_members import (
 )
 from manager.dispatcher.core.overlay_feed import CurrentValues, Feed
 from manager.dispatcher.core.overlays import DirtySet
-from manager.dispatcher.core.probe_partners import PartnerRing
 from manager.rollouts.core.traffic import side_ids, split_side_id
 from manager.state.core.node_local import NODE_LOCAL_NETWORKS
 from manager.state.core.query import View
@@ -35,8 +43,45 @@ from manager.state.queries.node_status import is_up
 from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.targets import is_member, is_target_of
 from skep.api.node_networks import is_node_local
+from skep.api.types.overlay import Member, probe_partner_id
+
+_PARTNERS_PER_SIDE: Final = 2
 
 _TASKS_PER_STEP = 100
+
+
+class PartnerRing:
+    """The nodes that are up, each with its member on the ingress network."""
+
+    def __init__(self) -> None:
+        self._node_ids: list[str] = []
+        self._members: dict[str, Member] = {}
+
+    def list_partners(self, node_id: str) -> tuple[Member, ...]:
+        """Return the members to send to a node, under ids that mark them as partners."""
+        return tuple(self._members[id_] for id_ in self._list_neighbours(node_id))
+
+    def put(self, node_id: str, member: Member | None) -> set[str]:
+        """Add, change or remove a node; return the nodes whose partners may have changed."""
+        partner = member and replace(member, id=probe_partner_id(node_id))
+        if partner == self._members.get(node_id):
+            return set()
+        affected = {node_id, *self._list_neighbours(node_id)}
+        position = bisect_left(self._node_ids, node_id)
+        if self._members.pop(node_id, None) is not None:
+            del self._node_ids[position]
+        if partner is not None:
+            self._members[node_id] = partner
+            self._node_ids.insert(position, node_id)
+        return affected.union(self._list_neighbours(node_id))
+
+    def _list_neighbours(self, node_id: str) -> list[str]:
+        if node_id not in self._members:
+            return []
+        ids = self._node_ids
+        position = bisect_left(ids, node_id)
+        offsets = range(-_PARTNERS_PER_SIDE, _PARTNERS_PER_SIDE + 1)
+        return sorted({ids[(position + offset) % len(ids)] for offset in offsets} - {node_id})
 
 
 class NetworkFeeds:

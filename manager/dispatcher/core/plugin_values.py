@@ -18,7 +18,7 @@ from manager.state.core.query import View
 from manager.state.core.secret_references import with_versions
 from manager.state.objects.secret import Secret
 from manager.state.objects.task import Task
-from manager.state.queries.secret_names import get_original_name
+from manager.state.queries.secret_versions import get_original_name
 from skep.api.labels.change_mode import is_reloadable
 from skep.api.types.assignments import AssignedSecret
 from skep.api.types.secrets import SecretSpec

@@ -17,8 +17,7 @@ from manager.gateway.core.pem import CertificateBundle, KeyMismatch, UnusablePem
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import NO_DATA_REASON, Secret
-from manager.state.queries.secret_names import find_secret
-from manager.state.queries.secret_versions import list_versions
+from manager.state.queries.secret_versions import find_secret, list_versions
 from skep.api.labels.certificate import CertificateSettings
 from skep.api.types.services import ServiceSpec
 from skep.process.times import SECOND_NS, to_api_time

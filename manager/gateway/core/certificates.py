@@ -28,7 +28,7 @@ from manager.state.objects.certificate import (
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from manager.state.queries.node_status import is_live
-from manager.state.queries.secret_names import get_original_name
+from manager.state.queries.secret_versions import get_original_name
 from skep.api.labels.certificate import (
     CertificateSettings,
     get_certificate_settings,

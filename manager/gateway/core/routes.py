@@ -9,8 +9,7 @@ from msgspec.structs import replace
 from manager.allocator.core.gateway_networks import publishes_port, select_host_route_network
 from manager.gateway.core.certificates import with_certificates
 from manager.rollouts.core.changes import split_canary_and_stable
-from manager.rollouts.core.http_split import build_split
-from manager.rollouts.core.traffic import effective_share
+from manager.rollouts.core.traffic import build_split, effective_share
 from manager.state.core.query import View
 from manager.state.objects.network import Network
 from manager.state.objects.service import Service

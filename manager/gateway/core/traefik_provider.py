@@ -25,8 +25,7 @@ from manager.gateway.core.traefik_options import (
     translate,
 )
 from manager.rollouts.core.changes import split_canary_and_stable
-from manager.rollouts.core.http_split import build_split
-from manager.rollouts.core.traffic import compute_target_weights
+from manager.rollouts.core.traffic import build_split, compute_target_weights
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task

@@ -1,4 +1,4 @@
-"""The claims of identity tokens.
+"""Decide which identity tokens a node gets for a task, and build their claims.
 
 Vault inserts claims into the paths of its policies, so no claim may contain `/`, `*` or `+`. It
 keeps one entity for each `sub`, so `sub` names a service and not each of its tasks.
@@ -9,18 +9,25 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Final
 
 from msgspec import Struct
 
 from manager.identity.core.settings import get_issuer
+from manager.state.core.query import View
+from manager.state.core.secret_references import secret_and_config_ids
 from manager.state.objects.cluster import Cluster
 from manager.state.objects.task import Task
-from skep.api.errors import InvalidArgument
-from skep.api.labels.identity_token import LOGIN_LIFETIME_S
+from manager.state.queries.task_state import is_terminal
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.errors import Forbidden, InvalidArgument
+from skep.api.labels.identity_token import LOGIN_LIFETIME_S, VAULT_AUDIENCE, parse_token_settings
 from skep.api.labels.table.privileges import SYNC_AUDIENCE
 from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.tasks import TaskState
 from skep.process.times import SECOND_NS
+from skep.vault.core.sources import is_leased
 
 NO_STACK: Final = "_"
 """The claim `stack` outside a stack. No stack has this name."""
@@ -28,6 +35,57 @@ NO_STACK: Final = "_"
 CLOCK_SKEW_S: Final = 60
 
 _SAFE_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,252}")
+
+
+class TokenRefused(Forbidden):
+    """The node may not have this token."""
+
+
+def authorize_token(
+    view: View, node_id: str, task_id: str, audience: str, lifetime_s: int
+) -> TokenRequest:
+    """Return the token that a node requests; a lifetime of 0 selects the maximum.
+
+    Errors:  TokenRefused, InvalidArgument.
+    """
+    task, node = view.tasks.get(task_id), view.nodes.get(node_id)
+    if task is None or node is None or task.node_id != node_id or not _is_live(task):
+        raise TokenRefused(f"task {json.dumps(task_id[:64])} is not a live task of this node")
+    max_lifetime_s = list_audiences(view, task).get(audience)
+    if max_lifetime_s is None:
+        raise TokenRefused(
+            f"task {task.id} does not ask for tokens with the audience {json.dumps(audience[:64])}"
+        )
+    lifetime_s = min(lifetime_s or max_lifetime_s, max_lifetime_s)
+    service = view.services.get(task.service_id)
+    subject = describe_task(task, service.owner if service else "", node.description.Hostname)
+    return TokenRequest(subject, audience, lifetime_s)
+
+
+def list_audiences(view: View, task: Task) -> dict[str, int]:
+    """Map each audience that a task asks for to the longest lifetime of its tokens, in seconds."""
+    audiences = {}
+    with suppress(InvalidSpec):  # older releases did not validate the labels
+        if settings := parse_token_settings(task.service_labels):
+            audiences[settings.audience] = settings.lifetime_s
+    if has_leased_secret(view, task):
+        audiences.setdefault(VAULT_AUDIENCE, LOGIN_LIFETIME_S)
+    return audiences
+
+
+def has_leased_secret(view: View, task: Task) -> bool:
+    """Return whether a task's node logs in to Vault for it."""
+    secrets = map(view.secrets.get, secret_and_config_ids(task.spec))
+    return any(secret is not None and is_leased(secret.spec) for secret in secrets)
+
+
+def _is_live(task: Task) -> bool:
+    """Return whether a task should run. A node cannot prolong that by withholding its status."""
+    return (
+        bool(task.service_id)
+        and task.desired_state <= TaskState.COMPLETE
+        and not is_terminal(task.status.State)
+    )
 
 
 class TokenRequest(Struct, frozen=True):

@@ -1,4 +1,4 @@
-"""The life cycle of signing keys.
+"""The life cycle of signing keys, with its events and findings.
 
                a day later, if Vault           the next key          its last token
                accepts the key                 is activated          has expired
@@ -18,16 +18,28 @@ from msgspec.structs import replace
 
 from manager.identity.core.claims import CLOCK_SKEW_S
 from manager.identity.core.settings import get_rotation_ns, is_configured
+from manager.reporting.finding import FindingSubject
+from manager.reporting.object_events import ObjectEvent
+from manager.state.core.apply import StoreEvent
+from manager.state.core.command import Action
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.signing_key import SigningKey
 from skep.api.errors import Conflict
 from skep.api.labels.identity_token import MAX_LIFETIME_S
+from skep.api.types.identity import SigningKeyState
 from skep.api.types.identity import SigningKeyState as State
+from skep.api.types.overview import Finding, FindingLevel
 from skep.process.times import DAY_NS, SECOND_NS
 
 _RETENTION_NS: Final = (MAX_LIFETIME_S + CLOCK_SKEW_S) * SECOND_NS
 _MAX_KEYS: Final = 10
+
+_ACTIONS: Final = {
+    SigningKeyState.PENDING: "publish",
+    SigningKeyState.ACTIVE: "activate",
+    SigningKeyState.RETIRED: "retire",
+}
 
 
 class KeyAction(Enum):
@@ -126,3 +138,26 @@ def rotate_keys(tx: Transaction, new_key: SigningKey, *, is_now: bool, is_revoki
         )
     if is_now:
         activate_key(tx, next_key.id)
+
+
+def to_key_event(event: StoreEvent) -> ObjectEvent:
+    """Return the event for a change of a signing key."""
+    key = event.object
+    attributes = {"name": key.id}
+    if event.action is Action.REMOVE:
+        action = "remove"
+    elif key.hold_reason:
+        action, attributes["error"] = "hold", key.hold_reason
+    else:
+        action = _ACTIONS[key.state]
+    return ObjectEvent("signing-key", action, key.id, attributes)
+
+
+def check_signing_keys(view: View) -> Iterator[Finding]:
+    """Report a rotation that waits, since its key would lock the cluster out of Vault."""
+    for key in view.signing_keys:
+        if key.hold_reason:
+            message = f"the next signing key is not in use yet: {key.hold_reason}"
+            yield FindingSubject("cluster").report(
+                FindingLevel.WARNING, "key-rotation-held", message, "skep identity keys"
+            )

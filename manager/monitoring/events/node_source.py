@@ -9,9 +9,8 @@ from http import HTTPStatus
 
 import msgspec
 
-from manager.monitoring.events.core.containers import convert_batch
 from manager.monitoring.events.core.filters import StreamQuery
-from manager.monitoring.events.core.updates import GapAction, Update, build_gap
+from manager.monitoring.events.core.updates import GapAction, Update, build_gap, convert_batch
 from manager.monitoring.events.env import EventsEnv
 from manager.state.objects.node import Node
 from protos.skep.v1.tunnel_pb2 import RequestHead

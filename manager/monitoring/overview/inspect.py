@@ -11,8 +11,7 @@ from msgspec.structs import replace
 
 from manager.autoscale.status import list_autoscalers
 from manager.monitoring.env import MonitoringEnv
-from manager.monitoring.overview.core.cluster import Voter
-from manager.monitoring.overview.core.manager_links import ManagerLink
+from manager.monitoring.overview.core.cluster import ManagerLink, Voter
 from manager.monitoring.overview.core.overview import Observations, build_overview
 from manager.relay.cut_off import explain_cut_off
 from manager.routing.env import ManagerEnv

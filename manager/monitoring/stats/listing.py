@@ -21,7 +21,7 @@ from manager.monitoring.stats.core.sums import TaskSum, sample_running_tasks
 from manager.reporting.stats_series import SeriesTable
 from manager.state.core.query import View
 from manager.state.core.tables import ID_BUCKET_CHARACTERS, NODES
-from manager.state.object_filters import NameFilters
+from manager.state.listing import NameFilters
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task

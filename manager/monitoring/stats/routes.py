@@ -19,7 +19,7 @@ from manager.monitoring.stats.listing import (
     scan_services,
     scan_tasks,
 )
-from manager.raft.outcomes import NotLeader
+from manager.raft.proposals import NotLeader
 from manager.reporting.metrics import MEDIA_TYPE
 from manager.routing.dependencies import Manager, Query, get_cluster_env
 from manager.routing.local_call import FORWARDED_KEY

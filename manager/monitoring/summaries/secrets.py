@@ -9,6 +9,7 @@ from functools import partial
 from manager.monitoring.summaries.steps import render_page, select_by_name
 from manager.reporting.search import SummaryQuery
 from manager.routing.env import ClusterEnv
+from manager.secrets.core.expiry import get_expiry
 from manager.secrets.core.label_references import SWARM_REFERRER
 from manager.secrets.core.usage import (
     LabelUses,
@@ -16,15 +17,19 @@ from manager.secrets.core.usage import (
     list_services_using,
     list_sides,
 )
-from manager.secrets.expiry.core.expiry import get_expiry
 from manager.secrets.sources import find_source
 from manager.state.core.query import View
 from manager.state.core.secret_references import secret_and_config_ids
 from manager.state.core.tables import SECRETS
 from manager.state.objects.owners import get_owner
 from manager.state.objects.secret import Secret
-from manager.state.queries.secret_names import get_original_name, is_older_version
-from manager.state.queries.secret_versions import get_current_since_ns, get_number, list_versions
+from manager.state.queries.secret_versions import (
+    get_current_since_ns,
+    get_number,
+    get_original_name,
+    is_older_version,
+    list_versions,
+)
 from manager.state.refs import resolve
 from skep.api.types.summaries import SecretSummary, SummaryPage
 from skep.process.times import to_api_time

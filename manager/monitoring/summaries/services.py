@@ -14,8 +14,7 @@ from manager.state.core.query import View
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.queries.revisions import revisions_of
-from manager.state.queries.rollout_reasons import is_halted
-from manager.state.queries.rollouts import is_latest_update
+from manager.state.queries.rollouts import is_halted, is_latest_update
 from manager.state.queries.stacks import find_latest, list_services
 from manager.state.refs import resolve_service
 from manager.tasks.core.index import TaskIndex

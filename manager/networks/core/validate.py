@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from ipaddress import IPv4Network, IPv6Network, ip_address
 
-from manager.allocator.core.networks import has_default_ipam
-from manager.allocator.core.vnis import LAST_VNI, VNI_OPTION, parse_vnis
+from manager.allocator.core.networks import LAST_VNI, VNI_OPTION, has_default_ipam, parse_vnis
 from manager.state.core.names import check_dns_name
 from manager.state.core.node_local import NODE_LOCAL_DRIVERS, PREDEFINED_LABEL
 from manager.state.core.storable import check_storable

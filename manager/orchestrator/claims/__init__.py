@@ -2,12 +2,11 @@
 
     core/mounts.py       lists the mounts that hold data; core/labels.py reads `skep.stateful`
     core/homes.py        finds a slot's claims, and its sharers; `has_home` says if data is safe
-    core/choice.py       chooses the first home of data; core/dependency_homes.py proposes some
+    core/choice.py       chooses the first home of data
     core/binding.py      creates and completes claims, in the transactions that change their tasks
     core/placement.py    pins a pending task to its home, and explains a wait
-    core/writers.py      refuses a database's second replica, and warns of others
-    core/admission.py    checks the labels
-    core/hazards.py      predicts data left behind, for plans; core/warnings.py for other clients
+    core/admission.py    checks the labels, refuses a database's second replica, and warns
+    core/hazards.py      predicts data left behind, for plans
     core/adoption.py     finds data that exists, for adopt.py and for manager/stacks/homes.py
     scheduler_hooks.py   gives the scheduler the steps of placement.py and binding.py
     operations.py        lists, moves and releases claims

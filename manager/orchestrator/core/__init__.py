@@ -4,10 +4,10 @@
     replicated.py  global_.py  jobs.py     fill the slots of each mode; restart.py replaces failures
     updater.py  dirty.py  overlap.py       rolling updates: which tasks, and in which order
     handover.py  immediate.py              when an old task stops; rollbacks that do not wait
-    canaries.py  global_canaries.py        the tasks of a rollout, in place of the updater
+    canaries.py                            the tasks of a rollout, in place of the updater
     reload_planning.py                     gives a task new secrets, in place of its replacement
     failover.py  anchors.py                tasks that still serve on a down node
-    dependencies.py  releases.py           `skep.depends_on`
+    dependencies.py                        `skep.depends_on`
     apply_actions.py                       writes a plan into a transaction
 
 Invariants:

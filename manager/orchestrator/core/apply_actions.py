@@ -24,11 +24,11 @@ from manager.orchestrator.core.actions import (
     SetUpdateStatus,
     SetWaitReason,
 )
+from manager.orchestrator.core.dependencies import with_started_release
 from manager.orchestrator.core.kept_secrets import find_rollback_spec
-from manager.orchestrator.core.releases import with_started_release
+from manager.orchestrator.core.new_task import with_wire_version
 from manager.orchestrator.core.reload_progress import request_reload
 from manager.orchestrator.core.spec_versions import keep_count
-from manager.orchestrator.core.task_version import with_wire_version
 from manager.state.core.transaction import Transaction
 from manager.state.objects.task import Task
 from manager.state.queries.revisions import delete_revisions, record_revision

@@ -1,4 +1,6 @@
-"""Detect updates that cannot complete.
+"""Detect updates that cannot complete, and write and read why an update waits.
+
+The reason is in the update's message, which Docker's CLI prints.
 
 A start-first update is *blocked* if the old tasks occupy all nodes. An update is *stranded* if it
 has moved all tasks to nodes which the other nodes cannot reach.
@@ -10,10 +12,10 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from manager.orchestrator.core.canaries import build_sample_task, list_rollout_nodes
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.dirty import needs_update
 from manager.orchestrator.core.draft import ServiceDraft, get_slot_key
-from manager.orchestrator.core.rollout_nodes import build_sample_task, list_rollout_nodes
 from manager.scheduler.core.node_info import NodeInfo
 from manager.scheduler.core.pipeline import FilterPipeline
 from manager.scheduler.core.requirements import Requirements, build_requirements, host_ports
@@ -27,11 +29,14 @@ from manager.state.queries.mounts import list_cluster_mounts
 from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.task_state import is_active_on_node
 from manager.volumes.core import placement
-from skep.api.types.services import UpdateState
+from skep.api.types.services import UpdateState, UpdateStatus
 from skep.process.times import SECOND_NS
 
 _BLOCKED = "start-first cannot start a new task while the old task"
 STRANDED_REASON: Final = "all new tasks are on nodes that are cut off from their networks"
+
+_BLOCKED_SEPARATOR: Final = "; blocked: "
+_WAITING_SEPARATOR: Final = "; old tasks keep running: "
 
 
 def explain_blocked_update(view: View | Transaction, service: Service) -> str:
@@ -146,3 +151,29 @@ def _describe_conflict(requirements: Requirements, info: NodeInfo) -> str:
     if 0 < requirements.max_replicas <= info.by_service.get(requirements.service_id, 0):
         return f"counts towards --replicas-max-per-node {requirements.max_replicas}"
     return "holds its reserved resources"
+
+
+def format_blocked_reason(reason: str) -> str:
+    """Return the end of the message of an update that cannot proceed."""
+    return _BLOCKED_SEPARATOR + reason
+
+
+def format_wait_reason(slot_name: str, reason: str) -> str:
+    """Return the end of the message of an update whose new task cannot start yet."""
+    return f"{_WAITING_SEPARATOR}{slot_name}: {reason}"
+
+
+def get_blocked_reason(status: UpdateStatus | None) -> str:
+    """Return why an update cannot proceed, according to its status; "" if it can."""
+    return "" if status is None else status.Message.partition(_BLOCKED_SEPARATOR)[2]
+
+
+def get_wait_reason(status: UpdateStatus | None) -> str:
+    """Return why a new task of an update waits, according to its status; "" if none waits."""
+    return "" if status is None else status.Message.partition(_WAITING_SEPARATOR)[2]
+
+
+def remove_reason(status: UpdateStatus) -> UpdateStatus:
+    """Return a status whose message has no reason."""
+    message = status.Message.partition(_BLOCKED_SEPARATOR)[0].partition(_WAITING_SEPARATOR)[0]
+    return replace(status, Message=message)

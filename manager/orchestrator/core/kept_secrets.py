@@ -14,7 +14,7 @@ from manager.state.core.query import View
 from manager.state.core.secret_references import with_versions
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
-from manager.state.queries.secret_names import get_original_name
+from manager.state.queries.secret_versions import get_original_name
 from skep.api.labels.tasks import has_same_tasks
 from skep.api.types.secrets import SecretReference
 from skep.api.types.services import ServiceSpec, UpdateState

@@ -1,17 +1,31 @@
-"""Build a new task from the spec of its service."""
+"""Build a new task from the spec of its service, and mark it if it needs a newer node."""
 
 from __future__ import annotations
 
+from collections.abc import Callable, Mapping
+from typing import Final
+
+from msgspec.structs import replace
+
 from manager.orchestrator.core.view import ServiceView
+from manager.state.core.transaction import Transaction
 from manager.state.objects.meta import Meta
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from skep.api.labels.tasks import WIRE_VERSION_LABEL
 from skep.api.labels.traefik import get_direct_task_port
+from skep.api.node_networks import NETWORK_DRIVERS_LABEL, is_node_local
 from skep.api.types.cluster_networks import Endpoint, EndpointSpec
+from skep.api.types.secrets import SecretSpec
 from skep.api.types.tasks import READY_PORT_LABEL, TaskState, TaskStatus
 from skep.process.times import to_api_time
+from skep.vault.core.sources import is_leased
 
 NO_ENDPOINT = EndpointSpec()
+
+_SECRET_KINDS: Final[Mapping[Callable[[SecretSpec], bool], int]] = {is_leased: 2}
+"""Tests for the kinds of secrets that older nodes cannot use, with the wire version they need."""
+_NODE_LOCAL_NETWORK_VERSION: Final = 2
 
 
 def new_task(
@@ -47,3 +61,32 @@ def new_task(
         log_driver=spec.TaskTemplate.LogDriver or view.log_driver,
         job_iteration=service.job.iteration if service.job is not None else None,
     )
+
+
+def with_wire_version(tx: Transaction, task: Task) -> Task:
+    """Return a task with the wire version that its secrets and networks need, for the scheduler.
+
+    It also gets the names of its network drivers.
+    """
+    container = task.spec.ContainerSpec
+    if container is None or not (container.Secrets or task.spec.Networks):
+        return task
+    versions = [
+        version
+        for reference in container.Secrets
+        if (secret := tx.secrets.get(reference.SecretID)) is not None
+        for is_kind, version in _SECRET_KINDS.items()
+        if is_kind(secret.spec)
+    ]
+    networks = (tx.networks.get(config.Target) for config in task.spec.Networks)
+    drivers = {
+        network.driver_state.Name for network in networks if network and is_node_local(network.spec)
+    }
+    if drivers:
+        versions.append(_NODE_LOCAL_NETWORK_VERSION)
+    if not versions:
+        return task
+    labels = {**task.service_labels, WIRE_VERSION_LABEL: str(max(versions))}
+    if drivers:
+        labels[NETWORK_DRIVERS_LABEL] = " ".join(sorted(drivers))
+    return replace(task, service_labels=labels)

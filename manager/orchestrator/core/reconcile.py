@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from manager.orchestrator.core.actions import DeleteService, ReconcilePlan, RecordRelease
-from manager.orchestrator.core.canaries import roll_out
+from manager.orchestrator.core.canaries import restore_global, roll_out, roll_out_global
 from manager.orchestrator.core.draft import ServiceDraft
 from manager.orchestrator.core.duplicates import stop_duplicates
 from manager.orchestrator.core.ending_leases import replace_ending_tasks
 from manager.orchestrator.core.global_ import add_global_tasks, stop_ineligible_tasks
-from manager.orchestrator.core.global_canaries import restore_global, roll_out_global
 from manager.orchestrator.core.handover import hand_over
 from manager.orchestrator.core.jobs import (
     reconcile_global_job,

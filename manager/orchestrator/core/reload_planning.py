@@ -1,16 +1,79 @@
-"""Plan reloads in the batches in which the orchestrator would replace tasks."""
+"""Decide whether a change reaches a task by a reload, and plan the reloads.
+
+They run in the batches in which the orchestrator would replace the tasks.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
+from msgspec.structs import replace
+
 from manager.orchestrator.core.defaults import UpdateSettings
+from manager.orchestrator.core.dirty import needs_update
 from manager.orchestrator.core.draft import ServiceDraft
-from manager.orchestrator.core.reload_eligibility import may_reload
 from manager.orchestrator.core.reload_progress import get_ready_ns, has_reload_failed, is_reloading
+from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_up
 from skep.api.labels.change_mode import is_reloadable
-from skep.api.types.tasks import TaskState
+from skep.api.labels.secret_variables import list_variable_ids
+from skep.api.labels.tasks import has_same_tasks
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.tasks import UNHEALTHY, TaskSpec, TaskState
+
+
+def is_reload(old: ServiceSpec, new: ServiceSpec) -> bool:
+    """Return whether a change of a service's spec lets its running tasks stay, by reloads."""
+    template = _with_new_references(old.TaskTemplate, new.TaskTemplate, old.Labels)
+    return template is not None and has_same_tasks(replace(old, TaskTemplate=template), new)
+
+
+def may_reload(service: Service, task: Task, node: Node | None) -> bool:
+    """Return whether a reload would bring a task up to date.
+
+    A task that is still starting is replaced instead: it may have read the old files, and may not
+    handle the signal yet.
+    """
+    if task.status.State is not TaskState.RUNNING or task.status.Err == UNHEALTHY:
+        return False
+    spec = _with_new_references(task.spec, service.spec.TaskTemplate, task.service_labels)
+    return (
+        spec is not None
+        and is_up(node)
+        and not needs_update(service, replace(task, spec=spec, reload=None), node)
+    )
+
+
+def _with_new_references(
+    old: TaskSpec, new: TaskSpec, labels: Mapping[str, str]
+) -> TaskSpec | None:
+    """Return `old` with the secrets and configs of `new`; None unless a reload can do that.
+
+    The references must differ, the targets must not, and no variable may get another value.
+    """
+    before, after = old.ContainerSpec, new.ContainerSpec
+    if not is_reloadable(labels) or before is None or after is None:
+        return None
+    if (before.Secrets, before.Configs) == (after.Secrets, after.Configs):
+        return None
+    old_ids, new_ids = _index_by_target(before), _index_by_target(after)
+    if old_ids.keys() != new_ids.keys():
+        return None
+    replaced_ids = {id_ for target, id_ in old_ids.items() if id_ != new_ids[target]}
+    if not replaced_ids.isdisjoint(list_variable_ids(old, labels)):
+        return None
+    return replace(old, ContainerSpec=replace(before, Secrets=after.Secrets, Configs=after.Configs))
+
+
+def _index_by_target(container: ContainerSpec) -> dict[tuple[str, object], str]:
+    """Return the ids by kind and target. A target is a file's name, owner and mode."""
+    return {
+        **{("secret", r.File or r.SecretID): r.SecretID for r in container.Secrets},
+        **{("config", r.File or r.ConfigID): r.ConfigID for r in container.Configs},
+    }
 
 
 def try_reload(draft: ServiceDraft, tasks: list[Task], version: Service) -> bool:

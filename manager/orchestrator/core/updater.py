@@ -20,7 +20,12 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from manager.orchestrator.core.actions import RollBack, SetUpdateStatus
-from manager.orchestrator.core.blocked_update import explain_stranded
+from manager.orchestrator.core.blocked_update import (
+    explain_stranded,
+    format_blocked_reason,
+    format_wait_reason,
+    remove_reason,
+)
 from manager.orchestrator.core.completion import has_completed
 from manager.orchestrator.core.defaults import UpdateSettings, get_service_policy
 from manager.orchestrator.core.dirty import needs_update
@@ -42,11 +47,6 @@ from manager.orchestrator.core.reload_progress import (
     is_reloading,
 )
 from manager.orchestrator.core.restart import is_finished
-from manager.orchestrator.core.update_reasons import (
-    format_blocked_reason,
-    format_wait_reason,
-    remove_reason,
-)
 from manager.orchestrator.drain.core import budget
 from manager.orchestrator.drain.core.lifecycle import is_healthy, is_moving_tasks
 from manager.state.objects.service import Service

@@ -2,7 +2,7 @@
 
 `operations.py` starts a drain, and `loop.py` advances it through the states of `core/lifecycle.py`.
 The orchestrator moves the tasks (`core/moves.py`), in the order of `../core/overlap.py`, and
-within each service's budget (`core/budget.py`). `plan.py` predicts a drain, by running that same
+within each service's budget (`core/budget.py`). `operations.py` predicts a drain by running that
 code on a draft of the state (`rehearsal.py`).
 
 Invariants:

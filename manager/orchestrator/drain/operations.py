@@ -1,17 +1,31 @@
-"""Start and inspect the drain of a node."""
+"""Start and inspect the drain of a node, and plan its hazards and moves (see rehearsal.py)."""
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import Iterator, Sequence
 from typing import Final
 
+from manager.orchestrator.claims.core.placement import pin_to_claim
+from manager.orchestrator.core.overlap import explain_stop_first
+from manager.orchestrator.data_loss.core.exposure import get_node_name, is_live
+from manager.orchestrator.data_loss.core.hazards import predict_idle_moves, predict_moves
 from manager.orchestrator.drain.core.lifecycle import request_drain
 from manager.orchestrator.drain.core.status import describe_drain
+from manager.orchestrator.drain.rehearsal import Outcome, rehearse_drain
 from manager.routing.env import ClusterEnv
-from manager.state.core.tables import NODES
+from manager.state.core.query import View
+from manager.state.core.tables import NODES, slot_key
 from manager.state.core.transaction import Transaction
+from manager.state.objects.task import Task
+from manager.state.queries.compatibility import is_withheld
 from manager.state.refs import resolve
+from skep.api.compatibility import DRAIN_ORDER
 from skep.api.errors import InvalidArgument
+from skep.api.types.drain_plans import DrainAction, DrainMove, DrainPlan
+from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.nodes import DrainRequest, DrainStatus
+from skep.api.types.tasks import TaskState
 from skep.process.times import DAY_NS
 
 _MAX_DEADLINE_NS: Final = 7 * DAY_NS
@@ -43,3 +57,131 @@ def check_request(request: DrainRequest) -> None:
     """Reject a deadline that is out of range. Errors: InvalidArgument."""
     if request.Deadline is not None and not 0 <= request.Deadline <= _MAX_DEADLINE_NS:
         raise InvalidArgument("the deadline of a drain must be between 0 and 7 days from now")
+
+
+async def plan_drain(env: ClusterEnv, refs: Sequence[str], request: DrainRequest) -> DrainPlan:
+    """Return the effects of draining these nodes together, and change nothing.
+
+    Errors:  NoSuchNode, AmbiguousRef, InvalidArgument.
+    """
+    check_request(request)
+    view = env.store.view()
+    node_ids = [*dict.fromkeys(resolve(NODES, view.nodes, ref).id for ref in refs)]
+    return await asyncio.to_thread(build_plan, view, node_ids, request, env.store.now_ns())
+
+
+def build_plan(
+    view: View, node_ids: Sequence[str], request: DrainRequest, now_ns: int
+) -> DrainPlan:
+    """Return the plan for the tasks that a view shows."""
+    outcome = rehearse_drain(view, node_ids, request, now_ns)
+    tasks = [task for node_id in node_ids for task in view.tasks.by(node=node_id)]
+    leaving = [task for task in tasks if task.service_id and is_live(task)]
+    leaving.sort(key=lambda task: (_get_round(outcome, task), task.service_name, task.slot))
+    rounds = dict.fromkeys(_get_round(outcome, task) for task in leaving)
+    steps = {number: step for step, number in enumerate(rounds, 1)}
+    successors = {task.id: _find_successor(outcome.view, task) for task in leaving}
+    moves = [
+        _describe_move(view, outcome, task, successors[task.id], steps[_get_round(outcome, task)])
+        for task in leaving
+    ]
+    placed = [task for task in successors.values() if task is not None and task.node_id]
+    return DrainPlan(
+        Hazards=[
+            *predict_moves(view, placed),
+            *predict_idle_moves(outcome.view, tasks),
+            *_iter_downtimes(leaving, moves),
+        ],
+        Moves=moves,
+    )
+
+
+def _get_round(outcome: Outcome, task: Task) -> float:
+    stop = outcome.stops.get(task.id)
+    return float("inf") if stop is None else stop.round
+
+
+def _find_successor(after: View, task: Task) -> Task | None:
+    if task.one_off is not None:
+        return None
+    slot = after.tasks.by(slot=slot_key(task.service_id, task.slot))
+    others = (t for t in slot if t.id != task.id and t.desired_state <= TaskState.COMPLETE)
+    return max(others, key=lambda other: other.meta.created_ns, default=None)
+
+
+def _describe_move(
+    view: View, outcome: Outcome, task: Task, successor: Task | None, step: int
+) -> DrainMove:
+    action, reason = _choose_action(view, outcome, task, successor)
+    stop = outcome.stops.get(task.id)
+    return DrainMove(
+        Step=step,
+        ID=task.id,
+        Name=task.slot_name if task.slot else task.service_name,
+        From=get_node_name(view, task.node_id),
+        To=get_node_name(view, successor.node_id) if successor and successor.node_id else "",
+        Action=action,
+        Reason=reason,
+        IsForced=stop is not None and stop.is_after_deadline,
+    )
+
+
+def _choose_action(
+    view: View, outcome: Outcome, task: Task, successor: Task | None
+) -> tuple[DrainAction, str]:
+    stop, service = outcome.stops.get(task.id), view.services.get(task.service_id)
+    if stop is None:
+        return DrainAction.UNKNOWN, "the plan does not reach this far"
+    if outcome.view.tasks.require(task.id).status.State is TaskState.COMPLETE:
+        kind = "one-off task" if task.one_off else "job"
+        return DrainAction.FINISH, f"the {kind} may finish until the deadline"
+    if successor is None or service is None:
+        return DrainAction.STOP, "" if task.slot else "its service is global"
+    if not successor.node_id:
+        has_claim = bool(pin_to_claim(outcome.view, successor).node_id)
+        reason = successor.status.Err.partition(": use `")[0]  # the hazard has the remedies
+        return DrainAction.WAIT if has_claim else DrainAction.NO_NODE, reason
+    if stop.was_replaced:
+        return DrainAction.START_FIRST, ""
+    needs_label = is_withheld(view, DRAIN_ORDER)
+    return DrainAction.STOP_FIRST, explain_stop_first(
+        service.spec, task.spec, needs_label=needs_label
+    )
+
+
+def _iter_downtimes(tasks: Sequence[Task], moves: Sequence[DrainMove]) -> Iterator[Hazard]:
+    """Yield a hazard for each service and cause: waits, then missing nodes, then forced stops."""
+    groups: dict[tuple[int, str], list[DrainMove]] = {}
+    causes = (DrainAction.WAIT, DrainAction.NO_NODE)
+    for task, move in zip(tasks, moves, strict=True):
+        if move.Action in causes or move.IsForced:
+            rank = causes.index(move.Action) if move.Action in causes else len(causes)
+            groups.setdefault((rank, task.service_name), []).append(move)
+    for (_, service_name), group in sorted(groups.items()):
+        message, remedy = _describe_downtime(group[0])
+        others = f" and {len(group) - 1} more" if len(group) > 1 else ""
+        yield Hazard(
+            Kind=HazardKind.DOWNTIME,
+            Object=f"service {service_name}",
+            Message=f"{group[0].Name}{others} {message}",
+            Remedy=remedy,
+        )
+
+
+def _describe_downtime(move: DrainMove) -> tuple[str, str]:
+    when = " from the deadline on" if move.IsForced else ""
+    if move.Action == DrainAction.WAIT:
+        return (
+            f"will be down{when}: it {move.Reason}",
+            f"afterwards run `skep node activate {move.From}`; or copy the data to NODE, and run "
+            "`skep claim move CLAIM NODE` for its claims in `skep claim ls`",
+        )
+    if move.Action == DrainAction.NO_NODE:
+        return (
+            f"will be down{when}: {move.Reason}",
+            "first add or activate a node that suits it, or change its constraints or reservations",
+        )
+    return (
+        "will be stopped at the deadline, whatever the service's budget",
+        "give the drain a later `--deadline`, or raise `skep.max-unavailable`",
+    )

@@ -10,10 +10,10 @@ from collections.abc import Collection, Iterable
 
 from msgspec.structs import replace
 
+from manager.orchestrator.core.canaries import list_rollout_nodes
 from manager.orchestrator.core.dirty import SideClassifier, differs_beyond_versions, is_dirty
 from manager.orchestrator.core.kept_secrets import keeps_secrets, with_rotations_of
-from manager.orchestrator.core.reload_eligibility import is_reload
-from manager.orchestrator.core.rollout_nodes import list_rollout_nodes
+from manager.orchestrator.core.reload_planning import is_reload
 from manager.rollouts.core.history import with_result
 from manager.rollouts.core.machine import Verdict, apply_analysis
 from manager.rollouts.core.policy import RolloutPolicy, parse_rollout_policy
@@ -29,8 +29,13 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.compatibility import is_withheld
 from manager.state.queries.revisions import get_revision, record_revision, revisions_of
-from manager.state.queries.rollout_reasons import is_halted
-from manager.state.queries.rollouts import active_rollout, as_revision, describe, stable_service
+from manager.state.queries.rollouts import (
+    active_rollout,
+    as_revision,
+    describe,
+    is_halted,
+    stable_service,
+)
 from manager.state.queries.secret_versions import describe_older_versions
 from skep.api.compatibility import ROLLOUT_STATES
 from skep.api.labels.table.rollouts import Strategy

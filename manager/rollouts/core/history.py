@@ -8,8 +8,8 @@ from msgspec.structs import replace
 
 from manager.state.core.additions import FIELDS
 from manager.state.core.transaction import Transaction
-from manager.state.objects.revision import Revision
 from manager.state.objects.rollout import Rollout
+from manager.state.objects.service import Revision
 from manager.state.queries.revisions import revisions_of
 from skep.api.types.rollouts import RolloutCheck, RolloutResult, RolloutSide
 from skep.process.times import to_api_time

@@ -19,7 +19,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from manager.state.objects.rollout import FULL_SHARE, Rollout, RolloutState
-from manager.state.queries import rollout_reasons
+from manager.state.queries import rollouts
 from manager.state.queries.rollouts import desired_canaries, is_kept_for_inspection
 from skep.api.errors import Conflict
 from skep.process.printable import sanitize_line
@@ -92,7 +92,7 @@ def advance(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout,
         return _resume_if_enough_requests(rollout, counts.requests, now_ns)
     if rollout.state is RolloutState.BAKING:
         return _advance_baking(rollout, counts, now_ns)
-    if not desired_canaries(rollout, counts.replicas) or rollout_reasons.awaits_capacity(rollout):
+    if not desired_canaries(rollout, counts.replicas) or rollouts.awaits_capacity(rollout):
         return _wait_for_replicas(rollout, counts, now_ns)
     return (_advance_starting if rollout.state is RolloutState.STARTING else _advance_holding)(
         rollout, counts, now_ns
@@ -103,7 +103,7 @@ def _resume_if_enough_requests(
     rollout: Rollout, verdict: Verdict, now_ns: int
 ) -> tuple[Rollout, int]:
     """With `resume=auto`, end a pause for too few requests once enough have arrived."""
-    if not rollout_reasons.lacks_requests(rollout) or not _auto_resumes(rollout):
+    if not rollouts.lacks_requests(rollout) or not _auto_resumes(rollout):
         return rollout, 0
     if verdict.inconclusive or verdict.is_pending:
         return rollout, now_ns + _REQUESTS_POLL_NS
@@ -120,9 +120,9 @@ def _wait_for_replicas(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tup
         return _enter_state(
             rollout, RolloutState.STARTING, now_ns
         ), now_ns  # the deadline counts from now
-    if rollout_reasons.awaits_capacity(rollout):
+    if rollouts.awaits_capacity(rollout):
         return rollout, 0
-    reason = rollout_reasons.NO_NODES if rollout.is_global else rollout_reasons.NO_REPLICAS
+    reason = rollouts.NO_NODES if rollout.is_global else rollouts.NO_REPLICAS
     return _enter_state(rollout, RolloutState.STARTING, now_ns, reason=reason), 0
 
 
@@ -151,9 +151,7 @@ def needs_smoke_test(rollout: Rollout) -> bool:
 def _advance_starting(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
     if counts.ready >= desired_canaries(rollout, counts.replicas):
         step = rollout.steps[rollout.step]
-        reason = (
-            rollout_reasons.SMOKE_TEST if needs_smoke_test(rollout) and not step.hold_ns else ""
-        )
+        reason = rollouts.SMOKE_TEST if needs_smoke_test(rollout) and not step.hold_ns else ""
         holding = _enter_state(
             rollout, RolloutState.HOLDING, now_ns, share=step.share, reason=reason
         )
@@ -199,10 +197,10 @@ def apply_analysis(rollout: Rollout, verdict: Verdict, now_ns: int) -> Rollout:
 
 
 def _apply_analysis_while_paused(rollout: Rollout, verdict: Verdict, now_ns: int) -> Rollout:
-    if rollout_reasons.is_planned_pause(rollout):
-        reason = rollout_reasons.pause_reason_with_note(rollout, verdict.inconclusive)
+    if rollouts.is_planned_pause(rollout):
+        reason = rollouts.pause_reason_with_note(rollout, verdict.inconclusive)
         return rollout if reason == rollout.reason else replace(rollout, reason=reason)
-    should_resume = _auto_resumes(rollout) and not rollout_reasons.lacks_requests(rollout)
+    should_resume = _auto_resumes(rollout) and not rollouts.lacks_requests(rollout)
     # Restart the step, as `resume` does: the period without data was not evaluated.
     return (
         _enter_state(rollout, RolloutState.STARTING, now_ns)
@@ -261,7 +259,7 @@ def _advance_holding(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple
 
 def has_step_elapsed(rollout: Rollout, now_ns: int) -> bool:
     """Return whether a timed step, or the bake time, has elapsed."""
-    if rollout_reasons.lacks_requests(rollout):
+    if rollouts.lacks_requests(rollout):
         return True
     step = rollout.steps[rollout.step]
     is_timed = (
@@ -281,15 +279,13 @@ def _wait_for_requests(
     if verdict.is_pending:
         return rollout, now_ns + _REQUESTS_POLL_NS
     if verdict.inconclusive and now_ns >= _end_ns(rollout) + rollout.deadline_ns:
-        reason = f"{rollout_reasons.TOO_FEW_REQUESTS} {verdict.inconclusive}"
+        reason = f"{rollouts.TOO_FEW_REQUESTS} {verdict.inconclusive}"
         return _enter_state(rollout, RolloutState.PAUSED, now_ns, reason=reason), 0
     if verdict.inconclusive:
-        reason = f"{rollout_reasons.WAITING_FOR_REQUESTS} {verdict.inconclusive}"
+        reason = f"{rollouts.WAITING_FOR_REQUESTS} {verdict.inconclusive}"
         waiting = rollout if reason == rollout.reason else replace(rollout, reason=reason)
         return waiting, now_ns + _REQUESTS_POLL_NS
-    if rollout.reason.startswith(rollout_reasons.WAITING_FOR_REQUESTS) and _awaits_analysis(
-        rollout
-    ):
+    if rollout.reason.startswith(rollouts.WAITING_FOR_REQUESTS) and _awaits_analysis(rollout):
         return replace(rollout, reason=""), 0
     return None
 
@@ -304,11 +300,7 @@ def _wait_for_smoke_test(rollout: Rollout, now_ns: int) -> tuple[Rollout, int]:
 def _gate_reason(rollout: Rollout) -> str:
     analysis = rollout.analysis
     has_checks = analysis is not None and bool(analysis.checks or analysis.webhook)
-    return (
-        f"{rollout_reasons.GATE}; its checks have no result yet"
-        if has_checks
-        else rollout_reasons.GATE
-    )
+    return f"{rollouts.GATE}; its checks have no result yet" if has_checks else rollouts.GATE
 
 
 def apply_command(rollout: Rollout, command: RolloutCommand, now_ns: int) -> Rollout:
@@ -320,9 +312,7 @@ def apply_command(rollout: Rollout, command: RolloutCommand, now_ns: int) -> Rol
                 rollout, RolloutState.ABORTED, now_ns, share=0, reason="aborted by hand"
             )
         case RolloutCommand.PAUSE if state in (RolloutState.STARTING, RolloutState.HOLDING):
-            return _enter_state(
-                rollout, RolloutState.PAUSED, now_ns, reason=rollout_reasons.MANUAL_PAUSE
-            )
+            return _enter_state(rollout, RolloutState.PAUSED, now_ns, reason=rollouts.MANUAL_PAUSE)
         case RolloutCommand.RESUME if state is RolloutState.PAUSED:
             return replace(
                 _enter_state(rollout, RolloutState.STARTING, now_ns),
@@ -343,7 +333,7 @@ def apply_command(rollout: Rollout, command: RolloutCommand, now_ns: int) -> Rol
             state is RolloutState.PAUSED and rollout.share == FULL_SHARE
         ):
             return _enter_state(rollout, RolloutState.COMPLETED, now_ns)
-        case RolloutCommand.COMPLETE if rollout_reasons.awaits_capacity(rollout):
+        case RolloutCommand.COMPLETE if rollouts.awaits_capacity(rollout):
             return _enter_state(rollout, RolloutState.COMPLETED, now_ns)
         case _:
             raise InvalidTransition(command, state)

@@ -6,23 +6,38 @@ Each service has its own asyncio task, so that a slow webhook does not delay oth
 from __future__ import annotations
 
 import asyncio
+from functools import partial
+from traceback import format_tb
+from typing import Final
 
 import structlog
 
 from manager.loops.controller import NEVER, run_controller
+from manager.outbound.credentials import read_credentials
 from manager.outbound.metrics_provider import MetricsProvider
-from manager.rollouts.notifications.sender import NotificationSender
+from manager.rollouts.notifications.core import labels
+from manager.rollouts.notifications.core.messages import choose_format, render
+from manager.rollouts.notifications.core.queue import finish_notification
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View
 from manager.state.core.tables import ROLLOUTS
 from manager.state.core.watch import WatchFilter
+from manager.state.objects.rollout import Notification
 from manager.state.replicated_store import ReplicatedStore
-from skep.api.errors import Unavailable
+from skep.api.errors import SkepError, Unavailable
+from skep.api.labels.table.rollouts import NOTIFY, NOTIFY_FORMAT, NOTIFY_SECRET
+from skep.api.types.rollouts import RolloutResult
+from skep.process.backoff import Backoff
 from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 
 _RETRY_S = 5.0
+
+MAX_ATTEMPTS: Final = 8
+_BACKOFF: Final = Backoff(initial_s=1.0, max_s=60.0)
+_METRICS_POLLS: Final = 10
+_METRICS_POLL_S: Final = 0.1
 
 
 class NotificationLoop:
@@ -76,3 +91,92 @@ class NotificationLoop:
                 log.exception("rollout.notification_failed", service_id=service_id)
                 await self._clock.sleep(_RETRY_S)
         self._sending_ids.discard(service_id)
+
+
+class NotificationSender:
+    """Drains the notification queue of one service's rollout."""
+
+    def __init__(
+        self, store: ReplicatedStore, clock: Clock, http: MetricsProvider, service_id: str
+    ) -> None:
+        self._store = store
+        self._clock = clock
+        self._http = http
+        self._service_id = service_id
+
+    async def run(self) -> None:
+        """Send until the queue is empty. Errors: Unavailable if leadership is lost."""
+        while queue := self._read_queue():
+            await self._wait_for_metrics(queue[0])
+            error = await self._deliver(queue[0])
+            await self._store.update(
+                partial(
+                    finish_notification, service_id=self._service_id, sent=queue[0], error=error
+                )
+            )
+
+    def _read_queue(self) -> list[Notification]:
+        rollout = self._store.view().rollouts.get(self._service_id)
+        return [] if rollout is None else rollout.notifications
+
+    def _find_result(self, notification: Notification) -> RolloutResult | None:
+        """Return the rollout's result for a final notification, once its metrics are stored."""
+        rollout = self._store.view().rollouts.get(self._service_id)
+        results = rollout.history if rollout is not None and notification.state.is_final else []
+        return next(
+            (r for r in results if r.NewRevision == notification.canary and (r.Sides or r.Checks)),
+            None,
+        )
+
+    async def _wait_for_metrics(self, notification: Notification) -> None:
+        """Wait briefly for the final metrics, which the leader stores just after a rollout ends."""
+        for _ in range(_METRICS_POLLS):
+            if not notification.state.is_final or self._find_result(notification) is not None:
+                return
+            await self._clock.sleep(_METRICS_POLL_S)
+
+    async def _deliver(self, notification: Notification) -> str:
+        """Send a notification with retries; return the last error, or "" on success."""
+        event_log = log.bind(service_id=self._service_id, state=notification.state.value)
+        for attempt in range(1, MAX_ATTEMPTS + 1):
+            try:
+                await self._send(notification)
+            except SkepError as error:
+                reason = error.message
+                if not isinstance(error, Unavailable) or attempt == MAX_ATTEMPTS:
+                    break
+                event_log.info("rollout.notification_delayed", attempt=attempt, reason=reason)
+                await self._clock.sleep(_BACKOFF.delay_s(attempt, random=0))
+            except Exception as error:  # one notification must not block the queue
+                # The error's text may contain the URL, which is often a credential.
+                event_log.error(
+                    "rollout.notification_broke", traceback=format_tb(error.__traceback__)
+                )
+                reason = f"internal error: {type(error).__name__}"
+                break
+            else:
+                return ""
+        return reason
+
+    async def _send(self, notification: Notification) -> None:
+        """Make one attempt. Labels are read each time, so that retries pick up corrections."""
+        view = self._store.view()
+        service = view.services.get(self._service_id)
+        notify_labels = None if service is None else labels.find_webhook_labels(view, service)
+        if service is None or notify_labels is None:
+            return
+        # Older releases did not validate the labels.
+        address, secret = NOTIFY.parse(notify_labels), NOTIFY_SECRET.parse(notify_labels)
+        format_name = (
+            NOTIFY_FORMAT.parse(notify_labels) if NOTIFY_FORMAT.is_set(notify_labels) else ""
+        )
+        parse = partial(labels.parse_webhook_secret, labels=notify_labels)
+        credentials = read_credentials(view, notify_labels, secret, parse)
+        address = credentials.url or address
+        body = render(
+            choose_format(format_name, address),
+            service,
+            notification,
+            self._find_result(notification),
+        )
+        await self._http.notify(address, body, credentials)

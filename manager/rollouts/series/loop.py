@@ -8,7 +8,7 @@ from functools import partial
 from typing import Final
 
 from manager.loops.controller import NEVER, run_controller
-from manager.rollouts.analysis.core.request_counts import RolloutRequestCounts
+from manager.rollouts.analysis.core.requests import RolloutRequestCounts
 from manager.rollouts.collector import RolloutCollector
 from manager.rollouts.core.changes import split_canary_and_stable
 from manager.rollouts.series.core.intervals import Traffic

@@ -16,7 +16,7 @@ from manager.rollouts.notifications.core.labels import parse_webhook_secret
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import NO_DATA_REASON, Secret
-from manager.state.queries.secret_names import find_secret
+from manager.state.queries.secret_versions import find_secret
 from manager.volumes.core.spec import check_volume_secret
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.registry import LABELS

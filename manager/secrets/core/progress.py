@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Final
 
+from manager.orchestrator.core.blocked_update import get_blocked_reason
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.dependencies import find_wait
 from manager.orchestrator.core.reload_progress import (
@@ -16,7 +17,6 @@ from manager.orchestrator.core.reload_progress import (
     is_reloading,
     list_notified_ids,
 )
-from manager.orchestrator.core.update_reasons import get_blocked_reason
 from manager.orchestrator.core.updater import is_update_paused, is_updating
 from manager.orchestrator.core.wanted_slots import count_wanted_tasks
 from manager.orchestrator.drain.core.lifecycle import is_healthy
@@ -27,8 +27,7 @@ from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_up
-from manager.state.queries.rollout_reasons import is_halted
-from manager.state.queries.rollouts import active_rollout, describe, stable_service
+from manager.state.queries.rollouts import active_rollout, describe, is_halted, stable_service
 from skep.api.types.contents import RotationState, ServiceRotation
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.tasks import TaskState

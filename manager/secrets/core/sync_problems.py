@@ -16,9 +16,8 @@ from manager.state.core.command import Action
 from manager.state.core.query import View
 from manager.state.core.secret_references import secret_and_config_ids
 from manager.state.objects.config import Config
-from manager.state.objects.secret import Secret
-from manager.state.objects.sync_problem import SyncProblem
-from manager.state.queries.secret_names import get_original_name, is_older_version
+from manager.state.objects.secret import Secret, SyncProblem
+from manager.state.queries.secret_versions import get_original_name, is_older_version
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 from skep.api.types.tasks import TaskSpec

@@ -18,8 +18,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.rollouts import active_rollout, stable_service
-from manager.state.queries.secret_names import get_original_name, is_older_version
-from manager.state.queries.secret_versions import T
+from manager.state.queries.secret_versions import T, get_original_name, is_older_version
 from skep.api.labels.certificate import get_certificate_settings
 from skep.api.labels.table.http import HTTP_CERTIFICATE
 from skep.api.types.contents import VersionUse

@@ -1,34 +1,53 @@
 """Write the versions of a secret or config: make one current, retire it, remove it.
 
 Numbers are stored once all managers can read them. Until then, `list_versions` derives them.
+
+A value that a rotation has replaced is recognized even after its version has been removed.
+A removed version leaves a digest with another version of its name. No route shows these digests:
+only a reader of the cluster's state, who has the secrets anyway, could test guesses against them.
+
+A version is *surplus* if its name has more versions than `skep.keep-versions` asks for. It is
+removed unless something needs it. The default count does not apply to versions that release 0.2
+created, since that release promised to keep them.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import hmac
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from msgspec.structs import replace
 
-from manager.secrets.core.old_values import merge_removed_values
+from manager.secrets.core.usage import collect_label_uses, is_active, list_services_using
 from manager.state.core.additions import FIELDS
-from manager.state.core.query import Rows
+from manager.state.core.query import Rows, View
 from manager.state.core.tables import Table
 from manager.state.core.transaction import Transaction
-from manager.state.objects.secret import Secret
-from manager.state.objects.version_record import VersionRecord
-from manager.state.queries.secret_names import (
+from manager.state.objects.secret import RemovedValue, Secret, VersionRecord
+from manager.state.queries.secret_versions import (
     VERSION_OF_LABEL,
+    T,
+    find_rolled_back,
     format_old_version_name,
+    get_last_number,
     get_original_name,
+    is_older_version,
+    list_versions,
 )
-from manager.state.queries.secret_versions import T, get_last_number, list_versions
+from skep.api.labels.table.secrets import KEEP_ALL, KEEP_VERSIONS
 from skep.api.types.contents import Cause
 
 RECORDS_SCHEMA: Final = FIELDS[Secret]["records"]
 _REMOVED_VALUES_SCHEMA: Final = FIELDS[Secret]["removed_values"]
 _MAX_RECORDS: Final = 10
 """The records that one object keeps, however often rollbacks return to it."""
+
+MAX_REMOVED_VALUES: Final = 50
+"""The digests that a name keeps of the values of stack files, and as many of other values."""
+_DIGEST_BYTES: Final = 16
+
+DEFAULT_KEEP_COUNT: Final = 10
 
 
 def make_current(
@@ -117,3 +136,91 @@ def _store_numbers(tx: Transaction, table: Table[T], name: str) -> int:
             if not rows.require(version.id).records:
                 rows.update(version)
     return get_last_number(versions)
+
+
+def find_replaced_number(rows: Rows[Secret], current: Secret, data: bytes) -> int:
+    """Return the number of the version before `current` that had this data, or 0.
+
+    A value that came after the current one, and that a rollback has taken back, does not count:
+    to deploy it again undoes no rotation.
+    """
+    versions = list_versions(rows, current.spec.Name)
+    origins = {v.id: (v.meta.created_ns, v.records[0].number) for v in versions}
+    matches = [origins[v.id] for v in versions if hmac.compare_digest(v.spec.Data, data)]
+    matches += [
+        (value.created_ns, value.number)
+        for version in versions
+        for value in version.removed_values
+        if hmac.compare_digest(value.digest, _compute_digest(value.salt, data))
+    ]
+    return max(matches)[1] if matches and max(matches) < origins[current.id] else 0
+
+
+def merge_removed_values(heir: Secret, removed: Secret) -> list[RemovedValue]:
+    """Return the digests that `heir` keeps once another version of its name is removed."""
+    values = [*heir.removed_values, *removed.removed_values]
+    if removed.spec.Driver is None and removed.spec.Data:  # no file has the value of a driver
+        record = removed.records[0]
+        value = RemovedValue(
+            number=record.number,
+            created_ns=removed.meta.created_ns,
+            salt=removed.id,
+            digest=_compute_digest(removed.id, removed.spec.Data),
+            is_rotated=record.cause is Cause.ROTATED,
+        )
+        values.append(value)
+    # Frequent rotations must not displace the first value, which a stack's file may have for years.
+    return [*_select_newest(values, is_rotated=False), *_select_newest(values, is_rotated=True)]
+
+
+def _select_newest(values: Sequence[RemovedValue], *, is_rotated: bool) -> list[RemovedValue]:
+    selected = [value for value in values if value.is_rotated is is_rotated]
+    return sorted(selected, key=lambda value: value.number)[-MAX_REMOVED_VALUES:]
+
+
+def _compute_digest(salt: str, data: bytes) -> bytes:
+    return hmac.digest(salt.encode(), data, "sha256")[:_DIGEST_BYTES]
+
+
+def split_surplus(view: View | Transaction, table: Table[T], name: str) -> tuple[list[T], list[T]]:
+    """Return a name's surplus versions, oldest first: the removable ones, and the needed ones."""
+    rows = view.rows(table)
+    versions = list_versions(rows, name)
+    surplus = [version for version in _list_surplus(view, versions) if is_older_version(version)]
+    if not surplus:
+        return [], []
+    needed_ids = {version.id for version in surplus if _is_needed(view, version.id)}
+    if surplus[-1] in versions[-2:]:
+        # A gateway serves the previous version of a certificate until its key is rotated too.
+        needed_ids.update(collect_label_uses(view))
+    newest = versions[-1]
+    # A sync recognizes the value that a rollback has left, and does not store it again.
+    has_source = isinstance(newest, Secret) and newest.spec.Driver is not None
+    if has_source and (rolled_back := find_rolled_back(rows, newest)):
+        needed_ids.add(rolled_back.id)
+    return (
+        [version for version in surplus if version.id not in needed_ids],
+        [version for version in surplus if version.id in needed_ids],
+    )
+
+
+def list_retaining_referrers(view: View | Transaction, version_id: str) -> list[str]:
+    """Return the services and stacks that have a version in a spec or in a revision."""
+    services = {service.spec.Name for service in list_services_using(view, [version_id])}
+    stacks = {f"stack {rev.stack}" for rev in view.stack_revisions.by(content=version_id)}
+    return [*sorted(services), *sorted(stacks)]
+
+
+def _list_surplus(view: View | Transaction, versions: list[T]) -> list[T]:
+    if not versions:
+        return []
+    label_sets = (versions[-1].spec.Labels, *(cluster.spec.Labels for cluster in view.clusters))
+    if labels := next(filter(KEEP_VERSIONS.is_set, label_sets), None):
+        # An older release may have stored an invalid value, which must not remove anything.
+        return versions[: -(KEEP_VERSIONS.find(labels) or KEEP_ALL)]
+    return [v for v in versions[:-DEFAULT_KEEP_COUNT] if v.records[0].cause is not Cause.UNKNOWN]
+
+
+def _is_needed(view: View | Transaction, version_id: str) -> bool:
+    has_tasks = any(map(is_active, view.tasks.by(content=version_id)))
+    return has_tasks or bool(list_retaining_referrers(view, version_id))

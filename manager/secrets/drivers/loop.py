@@ -14,12 +14,13 @@ from manager.dispatcher.core.plugin_values import ReuseScope, is_plugin_secret
 from manager.dispatcher.loop import DispatchLoop
 from manager.loops.controller import NEVER, run_controller
 from manager.secrets.core.validate import SECRET_LIMIT_BYTES
-from manager.secrets.drivers.core.problems import is_same_error, with_driver_error
 from manager.secrets.drivers.core.protocol import (
     CAPABILITY,
     GET_SECRET,
     DriverResponse,
     build_request,
+    is_same_error,
+    with_driver_error,
 )
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View

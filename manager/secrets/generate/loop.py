@@ -11,12 +11,16 @@ import structlog
 from msgspec.structs import replace
 
 from manager.loops.controller import NEVER, isolate, run_controller
+from manager.secrets.core.expiry import inherit_labels
 from manager.secrets.core.versions import make_current
 from manager.secrets.distribute import distribute_version
-from manager.secrets.expiry.core.label import inherit_labels
 from manager.secrets.generate.core.renewals import compute_renewal_ns, describe_obstacle
-from manager.secrets.generate.core.settings import is_generated, parse_settings
-from manager.secrets.generate.core.values import RandomBytes, generate_value
+from manager.secrets.generate.core.settings import (
+    RandomBytes,
+    generate_value,
+    is_generated,
+    parse_settings,
+)
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View
 from manager.state.core.tables import SECRETS

@@ -26,17 +26,17 @@ from manager.secrets.vault.core.problems import (
     Problems,
     describe_outage,
     describe_problems,
+    list_synced_secrets,
     select_changed,
     store_problems,
 )
 from manager.secrets.vault.core.reading import FieldSource, VaultReading
-from manager.secrets.vault.core.status import list_synced_secrets
 from manager.secrets.vault.sync import SyncOutdated, apply_plan, load_members
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View
 from manager.state.core.tables import SECRETS
 from manager.state.core.watch import WatchFilter
-from manager.state.queries.secret_names import get_original_name
+from manager.state.queries.secret_versions import get_original_name
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import InvalidSpec

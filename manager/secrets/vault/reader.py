@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from manager.identity.core.claims import build_sync_request
-from manager.identity.core.vault_settings import get_settings_inputs, load_settings
+from manager.identity.core.settings import get_settings_inputs, load_settings
 from manager.identity.keys import issue_token
 from manager.identity.vault import create_client
 from manager.secrets.vault.core.reading import VaultReading, to_reading

@@ -7,11 +7,11 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.raft.outcomes import NotLeader
+from manager.raft.proposals import NotLeader
 from manager.routing.env import ClusterEnv
+from manager.secrets.core.expiry import inherit_labels
 from manager.secrets.core.versions import make_current
 from manager.secrets.distribute import distribute_version
-from manager.secrets.expiry.core.label import inherit_labels
 from manager.secrets.vault.core.groups import (
     SyncGroup,
     find_members,

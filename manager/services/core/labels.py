@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import TypeAlias
 
-from manager.allocator.core.port_addresses import check_address_label
+from manager.allocator.core.ports import check_address_label
 from manager.autoscale.core.admission import check_autoscaling
 from manager.gateway.core.admission import check_http_labels
 from manager.orchestrator.claims.core.admission import check_stateful_service

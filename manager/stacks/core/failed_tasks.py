@@ -16,7 +16,7 @@ from manager.state.core.query import View
 from manager.state.objects.secret import Secret
 from manager.state.objects.stack import StackRevision
 from manager.state.objects.task import Task
-from manager.state.queries.secret_names import get_original_name
+from manager.state.queries.secret_versions import get_original_name
 from skep.api.types.stacks import DeployState, FailedTask, ServiceState
 from skep.api.types.tasks import TaskState
 from skep.process.printable import sanitize_line

@@ -1,22 +1,43 @@
-"""The revisions of a stack: find the deployed one, add a new one, and limit their number."""
+"""The revisions of a stack: find, add and limit them, their notes, and the target of a rollback."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from msgspec.structs import replace
 
 from manager.services.core.spec_diff import is_same_release
 from manager.stacks.core.members import with_network_names
-from manager.state.core.query import View
+from manager.state.core.query import Rows, View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, StackSnapshot
+from manager.state.queries.secret_versions import T, get_original_name, list_older_versions
 from manager.state.queries.stacks import find_latest, get_defaults, list_revisions, list_services
-from skep.api.types.stacks import DeployState, StackProject, StackSettings
+from manager.upgrades.core.features import REVISION_NOTES, FeatureUnavailable
+from skep.api.errors import InvalidArgument
+from skep.api.types.stacks import (
+    MAX_COMMIT_LENGTH,
+    MAX_MESSAGE_LENGTH,
+    DeployState,
+    FieldChange,
+    StackChange,
+    StackDefaults,
+    StackDeployRequest,
+    StackDeployResponse,
+    StackProject,
+    StackRollbackRequest,
+    StackSettings,
+)
 
 KEPT_REVISIONS: Final = 10
 """A stack keeps this many deployed revisions, and as many others."""
+
+ROLLBACK_SUMMARY: Final = "rollback to revision "
+"""The start of a rollback's summary. The number follows, also in the revisions of release 0.3.0."""
+
+_NOT_RECORDED: Final = "there is no new revision, so the message is not recorded"
 
 
 def get_settings(view: View | Transaction, stack: str) -> StackSettings:
@@ -72,3 +93,86 @@ def trim_history(tx: Transaction, stack: str) -> None:
     others = [revision for revision in revisions if revision.state is not DeployState.DEPLOYED]
     for revision in (*deployed[:-KEPT_REVISIONS], *others[:-KEPT_REVISIONS]):
         tx.stack_revisions.remove(revision.id)
+
+
+def list_predecessors(deployed: Sequence[StackRevision]) -> list[StackRevision]:
+    """Return the revisions before the newest one's release, oldest first.
+
+    A rollback stands for the revision that it has restored, so a second rollback goes further
+    back. With the defaults 0.3.0 it undoes the first, as scripts of that release expect.
+    """
+    if deployed[-1].defaults is StackDefaults.V0_3:
+        return [*deployed[:-1]]
+    number = deployed[-1].number
+    for revision in reversed(deployed):
+        restored = revision.summary.removeprefix(ROLLBACK_SUMMARY)
+        if revision.number == number and restored.isdecimal():
+            number = int(restored)
+    return [revision for revision in deployed if revision.number < number]
+
+
+def iter_removals(tx: Transaction, revision: StackRevision) -> Iterator[StackChange]:
+    """Yield a change for each name that a deploy has added, and that its rollback removes."""
+    for id_ in revision.created_ids:
+        if (service := tx.services.get(id_)) and not service.is_removed:
+            yield StackChange(Kind="service", Name=service.spec.Name, Action="remove")
+        elif network := tx.networks.get(id_):
+            yield StackChange(Kind="network", Name=network.spec.Name, Action="remove")
+        elif (secret := tx.secrets.get(id_)) and _is_only_version(tx.secrets, secret):
+            yield StackChange(Kind="secret", Name=secret.spec.Name, Action="remove")
+        elif (config := tx.configs.get(id_)) and _is_only_version(tx.configs, config):
+            yield StackChange(Kind="config", Name=config.spec.Name, Action="remove")
+
+
+def _is_only_version(rows: Rows[T], version: T) -> bool:
+    return not list_older_versions(rows, get_original_name(version))
+
+
+def reword_contents(changes: Sequence[StackChange], defaults: StackDefaults) -> list[StackChange]:
+    """Reword a rollback's changes, so that earlier content is not called "new content"."""
+
+    def reword(field: FieldChange) -> FieldChange:
+        is_content = (field.Old, field.New) == ("(old content)", "(new content)")
+        words = ("(present content)", "(content of that revision)")
+        return FieldChange(field.Path, *words) if is_content else field
+
+    if defaults is StackDefaults.V0_3:  # scripts may read these words
+        return [*changes]
+    return [replace(change, Fields=[*map(reword, change.Fields)]) for change in changes]
+
+
+def check_notes(message: str, *commits: str) -> None:
+    """Reject a long message, and a commit that is not one short word. Errors: InvalidArgument."""
+    if len(message) > MAX_MESSAGE_LENGTH:
+        raise InvalidArgument(
+            f"the message has {len(message)} characters: the limit is {MAX_MESSAGE_LENGTH}"
+        )
+    if any(len(c) > MAX_COMMIT_LENGTH or " " in c or not c.isprintable() for c in commits):
+        raise InvalidArgument(
+            f"invalid commit: use one word of at most {MAX_COMMIT_LENGTH} printable characters"
+        )
+
+
+def record_notes(
+    tx: Transaction,
+    stack: str,
+    response: StackDeployResponse,
+    request: StackDeployRequest | StackRollbackRequest,
+) -> StackDeployResponse:
+    """Store the notes of the revision that a request has started. Errors: FeatureUnavailable."""
+    message = request.Message
+    commit = request.Commit if isinstance(request, StackDeployRequest) else ""
+    if (message or commit) and tx.schema < REVISION_NOTES.schema:
+        raise FeatureUnavailable(REVISION_NOTES)
+    if response.IsUnchanged or response.IsAborted:
+        warnings = [_NOT_RECORDED] if message else []
+        return replace(response, Warnings=[*response.Warnings, *warnings])
+    *earlier, revision = list_revisions(tx, stack)
+    if isinstance(request, StackRollbackRequest):
+        target = revision.summary.removeprefix(ROLLBACK_SUMMARY)
+        commit = next((r.commit for r in earlier if str(r.number) == target), "")
+    elif not commit and revision.defaults is not StackDefaults.V0_3:
+        # A commit adds columns to the history, which the scripts of an older stack do not expect.
+        commit = request.CheckoutCommit
+    tx.stack_revisions.update(replace(revision, message=message, commit=commit))
+    return response

@@ -19,8 +19,11 @@ from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from manager.state.objects.stack import SavedContent, StackRevision, StackSnapshot, WatchedService
 from manager.state.queries.node_status import is_up
-from manager.state.queries.secret_names import get_original_name
-from manager.state.queries.secret_versions import find_newest_versions, get_current_since_ns
+from manager.state.queries.secret_versions import (
+    find_newest_versions,
+    get_current_since_ns,
+    get_original_name,
+)
 from manager.state.queries.stacks import find_latest
 from skep.api.labels.table.services import SCHEDULE
 from skep.api.types.stacks import DeployState

@@ -14,7 +14,7 @@ from manager.state.objects.network import Network
 from manager.state.objects.secret import Secret
 from manager.state.objects.stack import SavedContent, SavedService, StackSnapshot
 from manager.state.queries.rollouts import active_rollout, stable_service
-from manager.state.queries.secret_names import is_older_version
+from manager.state.queries.secret_versions import is_older_version
 from manager.state.queries.stacks import list_services
 from skep.api.types.cluster_networks import NetworkAttachmentConfig
 from skep.api.types.services import ServiceSpec

@@ -29,8 +29,7 @@ from manager.state.objects.stack import StackRevision, WatchedService
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_up
 from manager.state.queries.revisions import revisions_of
-from manager.state.queries.rollout_reasons import is_halted
-from manager.state.queries.rollouts import active_rollout, describe
+from manager.state.queries.rollouts import active_rollout, describe, is_halted
 from manager.state.queries.targets import is_target
 from skep.api.types.services import UpdateState
 from skep.api.types.stacks import NAMESPACE_LABEL, DeployState, ServiceState

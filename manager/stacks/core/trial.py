@@ -11,14 +11,14 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from manager.inventory.core.preference import list_data_nodes
+from manager.inventory.core.locations import list_data_nodes
 from manager.orchestrator.claims.core.placement import explain_pending, pin_to_claim
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.draft import slot_order
 from manager.orchestrator.core.new_task import new_task
 from manager.orchestrator.core.omitted_slots import SlotKey
 from manager.orchestrator.core.overlap import with_safe_order
-from manager.orchestrator.core.reload_eligibility import may_reload
+from manager.orchestrator.core.reload_planning import may_reload
 from manager.orchestrator.core.slots import is_global, list_eligible_node_ids
 from manager.orchestrator.core.view import ServiceView
 from manager.orchestrator.core.wanted_slots import count_wanted_tasks, group_slots, is_outdated

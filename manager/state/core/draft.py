@@ -9,9 +9,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any, Generic
 
-from manager.state.core.overlay import Overlay
 from manager.state.core.state import StoreState
-from manager.state.core.table_state import TableState
+from manager.state.core.table_state import Overlay, TableState
 from manager.state.core.tables import T, Table
 
 

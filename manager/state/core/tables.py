@@ -26,17 +26,14 @@ from manager.state.objects.cluster import Cluster
 from manager.state.objects.config import Config
 from manager.state.objects.meta import StoredObject
 from manager.state.objects.network import Network
-from manager.state.objects.node import Node, intern_description
-from manager.state.objects.node_volume import NodeVolume, VolumeInventory
+from manager.state.objects.node import Node, NodeVolume, VolumeInventory, intern_description
 from manager.state.objects.owners import get_owner
 from manager.state.objects.resource import Extension, Resource
-from manager.state.objects.revision import Revision
 from manager.state.objects.rollout import Rollout
-from manager.state.objects.secret import Secret
-from manager.state.objects.service import Service
+from manager.state.objects.secret import Secret, SyncProblem
+from manager.state.objects.service import Revision, Service
 from manager.state.objects.signing_key import SigningKey
 from manager.state.objects.stack import StackRevision
-from manager.state.objects.sync_problem import SyncProblem
 from manager.state.objects.task import Task, intern_status
 from manager.state.objects.volume import Volume
 from skep.api.cluster_errors import (

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec import field
 
 from manager.state.objects.meta import StoredObject
-from manager.state.objects.version_record import VersionRecord
+from manager.state.objects.secret import VersionRecord
 from skep.api.types.configs import ConfigSpec
 
 

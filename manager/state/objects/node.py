@@ -1,8 +1,9 @@
-"""Nodes: the user's spec, the agent's description, and the status set by the leader."""
+"""Nodes: the user's spec, the agent's description and volumes, and the status set by the leader."""
 
 from __future__ import annotations
 
 from enum import StrEnum
+from hashlib import sha256
 from typing import Any
 
 from msgspec import Struct, field, msgpack
@@ -12,6 +13,7 @@ from manager.state.objects.interner import Interner
 from manager.state.objects.meta import StoredObject
 from manager.state.objects.task import TaskNetwork
 from skep.api.types.host_networks import HostNetworks
+from skep.api.types.node_volumes import VolumeStorage
 from skep.api.types.nodes import DrainState, NodeDescription, NodeRole, NodeSpec, NodeStatus
 
 
@@ -102,3 +104,32 @@ class Node(StoredObject, frozen=True, kw_only=True):
     def display_name(self) -> str:
         """The node's hostname, or its id until it has registered."""
         return self.description.Hostname or self.id
+
+
+def node_volume_id(node_id: str, name: str) -> str:
+    """Return the id of a node's volume."""
+    return sha256(f"{node_id}/{name}".encode()).hexdigest()[:25]
+
+
+class NodeVolume(StoredObject, frozen=True, kw_only=True):
+    """A named volume on one node. `storage` is a `VolumeStorage`; `owner` is its stack, if any."""
+
+    node_id: str = ""
+    name: str = ""
+    driver: str = "local"
+    storage: str = VolumeStorage.LOCAL.value
+    created_at: str = ""
+    owner: str = ""
+
+
+class VolumeInventory(StoredObject, frozen=True, kw_only=True):
+    """A node's last report of its volumes; the id is the node's.
+
+    digest:          "" while a report is being stored.
+    is_complete:     the report had all of the node's named volumes.
+    engine_version:  the version that reported. After a downgrade, the node may report no more.
+    """
+
+    digest: str = ""
+    is_complete: bool = False
+    engine_version: str = ""

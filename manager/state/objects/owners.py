@@ -5,11 +5,10 @@ from __future__ import annotations
 from manager.state.objects.claim import Claim
 from manager.state.objects.config import Config
 from manager.state.objects.network import Network
-from manager.state.objects.node_volume import NodeVolume
-from manager.state.objects.secret import Secret
+from manager.state.objects.node import NodeVolume
+from manager.state.objects.secret import Secret, SyncProblem
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
-from manager.state.objects.sync_problem import SyncProblem
 from skep.api.types.stacks import NAMESPACE_LABEL
 
 

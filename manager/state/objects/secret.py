@@ -1,15 +1,44 @@
-"""Secrets. The managers send their data only to nodes that run a task which uses them."""
+"""Secrets, the records of their versions, and the reasons why synced ones do not follow Vault.
+
+The managers send a secret's data only to nodes that run a task which uses it.
+"""
 
 from __future__ import annotations
 
 from msgspec import Struct, field
 
 from manager.state.objects.meta import StoredObject
-from manager.state.objects.version_record import VersionRecord
+from skep.api.types.contents import Cause
 from skep.api.types.secrets import SecretSpec
 
 NO_DATA_REASON = "has a value for each task, which the managers never store"
 """Why a label cannot name a leased secret, or the secret of a driver."""
+
+
+class VersionRecord(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
+    """One line of a history. An object has several if rollbacks have made it current again.
+
+    restored_number: the number that the object had before, if it is not new.
+    """
+
+    number: int
+    created_ns: int
+    author: str = ""
+    cause: Cause = Cause.UNKNOWN
+    restored_number: int = 0
+
+
+class SyncProblem(StoredObject, frozen=True, kw_only=True):
+    """A problem of one secret or, without a secret's name, of all. It is removed when it ends.
+
+    is_rollback: nothing has failed, but a user has rolled back the value that Vault still has.
+    """
+
+    reason: str = ""
+    secret_id: str = ""
+    secret_name: str = ""
+    stack: str = ""
+    is_rollback: bool = False
 
 
 class RemovedValue(Struct, frozen=True, kw_only=True, gc=False):

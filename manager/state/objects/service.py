@@ -1,4 +1,4 @@
-"""The stored service object: its current and previous spec, endpoint, update status and job run."""
+"""Services: their specs, endpoint, update status and job run, and their most recent revisions."""
 
 from __future__ import annotations
 
@@ -71,3 +71,18 @@ class Service(StoredObject, frozen=True, kw_only=True):
     """The `StartedAt` of the last rollback that was immediate."""
     started_releases: list[str] = field(default_factory=list)
     """The last releases that ran, if the service has dependencies: see releases.py."""
+
+
+class Revision(StoredObject, frozen=True, kw_only=True):
+    """The current spec of a service, or an earlier spec.
+
+    `number` counts the service's revisions from 1. Tasks of the revision have its `spec_version`.
+    `author` is the user that requested the change, "" if unknown.
+    """
+
+    service_id: str = ""
+    number: int = 0
+    spec_version: int = 0
+    spec: ServiceSpec = field(default_factory=ServiceSpec)
+    registry_auth: str = ""
+    author: str = ""

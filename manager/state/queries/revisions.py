@@ -8,8 +8,7 @@ from manager.state.core.additions import KINDS
 from manager.state.core.query import View
 from manager.state.core.tables import REVISIONS
 from manager.state.core.transaction import Transaction
-from manager.state.objects.revision import Revision
-from manager.state.objects.service import Service
+from manager.state.objects.service import Revision, Service
 from skep.api.labels.tasks import has_same_tasks
 
 MAX_REVISIONS: Final = 10

@@ -1,24 +1,35 @@
-"""Read a stored rollout: its stable side, its number of canary tasks, and its state as text."""
+"""Read a stored rollout: its stable side, its number of canary tasks, and its state as text.
+
+The reasons why a rollout waits are stored in `Rollout.reason`, and shown to users.
+A *gate* is a step that waits for manual promotion.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from math import ceil
+from typing import Final
 
 from msgspec.structs import replace
 
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
-from manager.state.objects.revision import Revision
 from manager.state.objects.rollout import FULL_SHARE, Rollout, RolloutState
-from manager.state.objects.service import Service
-from manager.state.queries import rollout_reasons
+from manager.state.objects.service import Revision, Service
 from manager.state.queries.revisions import get_revision
-from manager.state.queries.rollout_reasons import is_halted
 from skep.api.labels.table.rollouts import FULL_SET, MATCH_SHARE
 from skep.api.labels.tasks import with_task_labels
+from skep.process.printable import sanitize_line
 
 _STACK_IMAGE_LABEL = "com.docker.stack.image"
+
+GATE: Final = "waits to be promoted"
+MANUAL_PAUSE: Final = "paused by hand"
+NO_REPLICAS: Final = "the service has no replicas"
+WAITING_FOR_REQUESTS: Final = "waits until this step has had"
+TOO_FEW_REQUESTS: Final = "the deadline passed before this step had"
+NO_NODES: Final = "waits for nodes: too few are available for this step"
+SMOKE_TEST: Final = "waits for the smoke test"
 
 
 def active_rollout(view: View | Transaction, service_id: str) -> Rollout | None:
@@ -112,7 +123,7 @@ def desired_canaries(rollout: Rollout, replicas: int) -> int:
 
 def is_kept_for_inspection(rollout: Rollout) -> bool:
     """Return whether the canary has failed, and `on-fail=pause` keeps it without traffic."""
-    return rollout.pauses_on_failure and not rollout.share and rollout_reasons.is_halted(rollout)
+    return rollout.pauses_on_failure and not rollout.share and is_halted(rollout)
 
 
 def has_progressed(before: Rollout, after: Rollout) -> bool:
@@ -124,3 +135,34 @@ def _progress_key(rollout: Rollout) -> tuple[object, ...]:
     # Ignore the canary weight while a step starts: in a global service, it rises with each node.
     share = None if rollout.state is RolloutState.STARTING else rollout.share
     return rollout.canary, rollout.state, rollout.step, share, is_halted(rollout)
+
+
+def is_planned_pause(rollout: Rollout) -> bool:
+    """Return whether a rollout is paused at a gate or by a user."""
+    return rollout.state is RolloutState.PAUSED and rollout.reason.startswith((GATE, MANUAL_PAUSE))
+
+
+def is_paused_manually(rollout: Rollout) -> bool:
+    """Return whether a user has paused a rollout."""
+    return rollout.state is RolloutState.PAUSED and rollout.reason.startswith(MANUAL_PAUSE)
+
+
+def awaits_capacity(rollout: Rollout) -> bool:
+    """Return whether a rollout is waiting because it has no replicas or too few nodes."""
+    return rollout.reason in (NO_REPLICAS, NO_NODES)
+
+
+def is_halted(rollout: Rollout) -> bool:
+    """Return whether a rollout is paused by a failure or by missing data."""
+    return rollout.state is RolloutState.PAUSED and not is_planned_pause(rollout)
+
+
+def lacks_requests(rollout: Rollout) -> bool:
+    """Return whether a rollout is paused because its step had too few requests."""
+    return rollout.state is RolloutState.PAUSED and rollout.reason.startswith(TOO_FEW_REQUESTS)
+
+
+def pause_reason_with_note(rollout: Rollout, note: str) -> str:
+    """Return the reason of a planned pause, followed by a note about its checks."""
+    reason = GATE if rollout.reason.startswith(GATE) else MANUAL_PAUSE
+    return sanitize_line(f"{reason}; {note}") if note else reason

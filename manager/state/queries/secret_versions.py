@@ -1,15 +1,17 @@
-"""Number the versions of a secret or config.
+"""Name and number the versions of a secret or config, and find them by name.
 
-A version is an object of its own. The current version has the name; the older ones are renamed
-(secret_names.py). Each time an object becomes current it gets a record with the name's next number,
-so the current version always has the highest number. Objects that release 0.2 wrote have no
-records, and are numbered in the order of their creation.
+A version is an object of its own. A rotation creates a new object under the same name, and keeps
+the previous one under a suffixed name, with a label that holds the original name.
+
+Each time an object becomes current it gets a record with the name's next number, so the current
+version always has the highest number. Objects that release 0.2 wrote have no records, and are
+numbered in the order of their creation.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import TypeVar
+from collections.abc import Mapping, Sequence
+from typing import Final, TypeVar
 
 from msgspec.structs import replace
 
@@ -17,18 +19,66 @@ from manager.state.core.query import Rows, View
 from manager.state.core.secret_references import secret_and_config_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
-from manager.state.objects.secret import Secret
-from manager.state.objects.version_record import VersionRecord
-from manager.state.queries.secret_names import (
-    VERSION_OF_LABEL,
-    get_kind_name,
-    get_original_name,
-    is_older_version,
-)
+from manager.state.objects.secret import Secret, VersionRecord
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.table.secrets import VERSION_OF
 from skep.api.types.contents import Cause
+from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskSpec
 
+VERSION_OF_LABEL: Final = VERSION_OF.name
+"""The label on an older version that holds the original name of the secret or config."""
+
+_MAX_NAME_LENGTH: Final = 64
+_ID_PREFIX_LENGTH: Final = 12
+_MAX_STEM_LENGTH: Final = _MAX_NAME_LENGTH - len(".") - _ID_PREFIX_LENGTH
+
 T = TypeVar("T", Secret, Config)
+
+
+def format_old_version_name(name: str, object_id: str) -> str:
+    """Return the name of an older version: the original name and a prefix of its id."""
+    return f"{name[:_MAX_STEM_LENGTH]}.{object_id[:_ID_PREFIX_LENGTH]}"
+
+
+def check_version_label(name: str, labels: Mapping[str, str], stored: Mapping[str, str]) -> None:
+    """Reject a label that would make an object a version of another name. Errors: InvalidSpec.
+
+    A copy of an older version may have the label: its name shows what it is.
+    """
+    original = labels.get(VERSION_OF_LABEL)
+    if original is None or original == stored.get(VERSION_OF_LABEL):
+        return
+    if not name.startswith(f"{original[:_MAX_STEM_LENGTH]}."):
+        raise InvalidSpec(
+            f"label {VERSION_OF_LABEL} marks the older versions of a name, and Skep sets it: "
+            "remove it, or add a version with `skep secret rotate` or `skep config rotate`"
+        )
+
+
+def get_kind_name(version: Secret | Config) -> str:
+    """Return `secret` or `config`."""
+    return "secret" if isinstance(version, Secret) else "config"
+
+
+def get_original_name(version: Secret | Config) -> str:
+    """Return the name by which services refer to a version."""
+    return version.spec.Labels.get(VERSION_OF_LABEL, version.spec.Name)
+
+
+def is_older_version(version: Secret | Config) -> bool:
+    """Return whether a newer version has replaced a secret or config."""
+    return VERSION_OF_LABEL in version.spec.Labels
+
+
+def find_secret(view: View | Transaction, labels: Mapping[str, str], name: str) -> Secret | None:
+    """Return the secret with this name. If `labels` name a stack, its secrets take precedence."""
+    stack = labels.get(NAMESPACE_LABEL, "")
+    for full_name in (f"{stack}_{name}", name) if stack else (name,):
+        secret = view.unfiltered.secrets.find(name=full_name)
+        if secret is not None and not secret.is_internal:
+            return secret
+    return None
 
 
 def list_older_versions(rows: Rows[T], name: str) -> list[T]:

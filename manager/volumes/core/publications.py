@@ -1,4 +1,4 @@
-"""The state machine of a publication.
+"""The state machine of a publication, and the list of published volumes that a node receives.
 
     reserve ──► pending-publish ── ControllerPublishVolume ──► published
                        │                                           │
@@ -15,12 +15,21 @@ States only advance, and an id is never reused, so late or repeated reports do n
 
 from __future__ import annotations
 
+from collections.abc import Container
+
 from msgspec.structs import replace
 
-from manager.state.core.query import Rows
+from manager.state.core.query import Rows, View
 from manager.state.objects.node import Node
 from manager.state.objects.volume import Publication, Volume
-from skep.api.types.cluster_volumes import MAX_ERROR_LENGTH, PublishState, VolumeReport
+from skep.api.types.cluster_volumes import (
+    MAX_ERROR_LENGTH,
+    AssignedVolume,
+    PublishState,
+    VolumeInfo,
+    VolumeReport,
+)
+from skep.api.types.tasks import TaskState
 
 
 def is_single_node(volume: Volume) -> bool:
@@ -99,3 +108,42 @@ def _is_exclusive(volume: Volume, publication: Publication) -> bool:
 def _may_write(publication: Publication) -> bool:
     """Return whether a node has a writer, or is unmounting and may still flush a writer's data."""
     return not publication.tasks or any(publication.tasks.values())
+
+
+def list_assigned_volumes(view: View, node_id: str) -> list[AssignedVolume]:
+    """Return all publications on a node."""
+    volumes = view.volumes.by(node=node_id)
+    tasks = (view.tasks.get(id_) for v in volumes for id_ in v.publications[node_id].tasks)
+    active_ids = {task.id for task in tasks if task and task.status.State <= TaskState.RUNNING}
+    return [to_assigned(v, node_id, active_ids, read_secrets(view, v)) for v in volumes]
+
+
+def to_assigned(
+    volume: Volume, node_id: str, active_task_ids: Container[str], secrets: dict[str, str]
+) -> AssignedVolume:
+    """Return one publication. It has the secrets only while the node may mount the volume."""
+    publication = volume.publications[node_id]
+    return AssignedVolume(
+        ID=publication.id,
+        VolumeID=volume.id,
+        Name=volume.name,
+        Driver=volume.driver.Name,
+        AccessMode=volume.mode,
+        Info=volume.info or VolumeInfo(),
+        State=publication.state,
+        PublishContext=publication.context,
+        Secrets=secrets if publication.state is PublishState.PUBLISHED else {},
+        TaskIDs=[id_ for id_ in publication.tasks if id_ in active_task_ids],
+        EndedTaskIDs=[id_ for id_ in publication.tasks if id_ not in active_task_ids],
+        ControllerErr=publication.controller_error,
+        NodeErr=publication.node_error,
+    )
+
+
+def read_secrets(view: View, volume: Volume) -> dict[str, str]:
+    """Return the newest values of a volume's secrets, by the plugin's keys."""
+    return {
+        reference.Key: secret.spec.Data.decode(errors="replace")
+        for reference in volume.spec.Secrets
+        if (secret := view.secrets.find(name=reference.Secret))
+    }

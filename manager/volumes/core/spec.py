@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from manager.state.core.names import quoted
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import NO_DATA_REASON, Secret
-from manager.state.queries.secret_names import get_original_name
+from manager.state.queries.secret_versions import get_original_name
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.cluster_volumes import (
     CapacityRange,

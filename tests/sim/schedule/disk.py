@@ -6,8 +6,8 @@ from dataclasses import dataclass
 
 from manager.raft.core.config import NO_LIMIT
 from manager.raft.core.errors import EntriesCompacted
-from manager.raft.core.memory_log import MemoryLog
 from manager.raft.core.messages import ConfState, Entry, EntryId, HardState, Snapshot
+from manager.raft.core.storage import MemoryLog
 
 
 class DiskFailed(Exception):

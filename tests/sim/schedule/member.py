@@ -10,7 +10,6 @@ from random import Random
 
 from manager.raft.core.config import MemberConfig
 from manager.raft.core.errors import MessageRefused, ProposalDropped
-from manager.raft.core.memory_log import MemoryLog
 from manager.raft.core.messages import (
     LOCAL_APPEND,
     LOCAL_APPLY,
@@ -25,6 +24,7 @@ from manager.raft.core.messages import (
 from manager.raft.core.raft import Raft
 from manager.raft.core.ready import Ready
 from manager.raft.core.status import RaftRole
+from manager.raft.core.storage import MemoryLog
 from tests.sim.schedule.disk import Disk, DiskFailed, LocalSnapshot, Write, apply_write, copy_log
 from tests.sim.schedule.machine import Machine
 from tests.sim.schedule.oracle import Oracle

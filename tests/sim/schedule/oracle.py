@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from manager.raft.core.memory_log import MemoryLog
 from manager.raft.core.messages import ConfState, Entry, HardState, Message, MessageKind
+from manager.raft.core.storage import MemoryLog
 from tests.sim.schedule.machine import MachineState, chain
 
 # A vote request or a heartbeat reply may be sent before the term is stored, since no member relies

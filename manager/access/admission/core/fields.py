@@ -1,4 +1,7 @@
-"""The entitlements of a service's fields: an allow-list for each part of its spec."""
+"""The entitlements of a service's fields and labels: an allow-list for each part of its spec.
+
+A `skep.*` label that is not listed is only for administrators.
+"""
 
 from __future__ import annotations
 
@@ -7,11 +10,8 @@ from typing import Final
 
 from msgspec import Struct
 
-from manager.access.admission.core.labels import (
-    list_label_requirements,
-    list_node_label_requirements,
-)
-from manager.access.admission.core.placeholders import OPENING, fill_plain_placeholders
+from manager.access.admission.core.names import OPENING, fill_plain_placeholders
+from manager.rollouts.notifications.core.labels import is_inactive_label
 from skep.api.access import privileges
 from skep.api.access.fields.mounts import list_mount_requirements, list_target_requirements
 from skep.api.access.fields.networks import list_endpoint_requirements
@@ -22,9 +22,11 @@ from skep.api.access.fields.process import (
     list_sysctl_requirements,
     list_ulimit_requirements,
 )
+from skep.api.access.fields.references import is_reserved_label
 from skep.api.access.fields.rules import HARMLESS, FieldRule, apply_rules, require_if
 from skep.api.access.rights import Requirement
-from skep.api.labels.row import LabelScope
+from skep.api.labels.registry import find_label
+from skep.api.labels.row import PREFIX, Access, LabelScope
 from skep.api.labels.secret_variables import list_sources
 from skep.api.node_networks import find_predefined_network
 from skep.api.types.access import AccessScope, Entitlement
@@ -39,9 +41,44 @@ from skep.api.types.container_spec import (
 from skep.api.types.containers import Mount, VolumeDriverConfig, VolumeOptions
 from skep.api.types.resources import Limit, ResourceObject, ResourceRequirements
 from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import RuntimeType, TaskSpec
 
+_PROJECT_LABEL: Final = "com.docker.compose.project"
+_MAX_QUOTED_LENGTH: Final = 100
+
 _SECURITY_OPTIONS: Final = Entitlement.SECURITY_OPTIONS
+
+
+def list_label_requirements(labels: Mapping[str, str], scope: LabelScope) -> list[Requirement]:
+    """Return the requirements of an object's labels, except those of privileges.
+
+    These depend on their values (skep/api/access/privileges.py).
+    """
+    requirements = []
+    for key in labels:
+        if not key.startswith(PREFIX) and not is_reserved_label(key):
+            continue
+        label, field = find_label(key), f"the label {key[:_MAX_QUOTED_LENGTH]}"
+        access = Access.ADMIN if label is None else label.access
+        if access is Access.ADMIN or (
+            access is not Access.USER and scope is not LabelScope.SERVICE
+        ):
+            requirements.append(Requirement(field, None))
+        elif access is Access.REQUESTS and not is_inactive_label(labels, key):
+            requirements.append(Requirement(field, Entitlement.DAEMON_REQUESTS))
+    return requirements
+
+
+def list_node_label_requirements(
+    labels: Mapping[str, str], stack: str, field: str
+) -> list[Requirement]:
+    """Return the requirements of the labels that a task puts on its container or on a volume."""
+    return [
+        Requirement(f"{field} {key[:_MAX_QUOTED_LENGTH]}", None)
+        for key, value in labels.items()
+        if is_reserved_label(key) or (key in (NAMESPACE_LABEL, _PROJECT_LABEL) and value != stack)
+    ]
 
 
 def list_service_requirements(

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 from manager.access.admission.core.fields import list_service_requirements
 from manager.access.admission.core.limits import list_vault_requirements
-from manager.access.admission.core.placeholders import get_fixed_prefix
+from manager.access.admission.core.names import get_fixed_prefix
 from manager.access.admission.core.quota import iter_missing_limits
 from manager.access.admission.core.references import iter_used_objects
 from manager.access.admission.core.violations import list_services
@@ -20,7 +20,7 @@ from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.queries.mounts import list_mounts
 from manager.state.queries.scopes import get_access_policy
-from manager.state.queries.secret_names import is_older_version
+from manager.state.queries.secret_versions import is_older_version
 from manager.trust.core.checks import parse_image
 from skep.api.access.fields.references import may_refer
 from skep.api.access.grants import NO_POLICY, GrantIndex

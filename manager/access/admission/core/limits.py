@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from functools import lru_cache
 from typing import Final
 
-from manager.access.admission.core.placeholders import OPENING
+from manager.access.admission.core.names import OPENING
 from manager.access.admission.core.quota import parse_quota
 from manager.access.admission.core.review import Review
 from manager.scheduler.core.constraint import parse_constraints

@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.access.admission.core.labels import list_label_requirements
+from manager.access.admission.core.fields import list_label_requirements
 from manager.access.admission.core.owners import choose_new_owner, store_owner
 from manager.access.admission.core.review import Review
 from manager.state.core.tables import NETWORKS

@@ -12,7 +12,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
 from manager.state.objects.owners import get_owner
 from manager.state.objects.secret import Secret
-from manager.state.queries.secret_names import find_secret, get_original_name
+from manager.state.queries.secret_versions import find_secret, get_original_name
 from skep.api.access.fields.references import ListedKind, check_reference, get_listed_names
 from skep.api.access.ownership import check_name
 from skep.api.access.rights import Rights

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from manager.access.admission.core.labels import list_label_requirements
+from manager.access.admission.core.fields import list_label_requirements
 from manager.access.admission.core.limits import list_vault_requirements
 from manager.access.admission.core.owners import check_owner_kept, choose_new_owner, store_owner
 from manager.access.admission.core.references import iter_label_secrets
@@ -26,8 +26,13 @@ from manager.state.objects.config import Config
 from manager.state.objects.owners import get_owner
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
-from manager.state.queries.secret_names import VERSION_OF_LABEL, get_original_name, is_older_version
-from manager.state.queries.secret_versions import list_older_versions, list_versions
+from manager.state.queries.secret_versions import (
+    VERSION_OF_LABEL,
+    get_original_name,
+    is_older_version,
+    list_older_versions,
+    list_versions,
+)
 from manager.state.queries.specs_in_use import task_specs_in_use
 from skep.api.access.fields.rules import HARMLESS, FieldRule, apply_rules, require_if
 from skep.api.access.operation import Resource

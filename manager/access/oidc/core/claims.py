@@ -10,8 +10,13 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from manager.access.oidc.core.job_rules import REF_CLAIMS, REPOSITORY_CLAIMS, find_job_rule
-from manager.access.oidc.core.providers import DEFAULT_GROUPS_CLAIM, get_person_claims
+from manager.access.oidc.core.providers import (
+    DEFAULT_GROUPS_CLAIM,
+    REF_CLAIMS,
+    REPOSITORY_CLAIMS,
+    find_job_rule,
+    get_person_claims,
+)
 from manager.access.oidc.core.tokens import InvalidIdToken
 from skep.api.errors import Unauthenticated
 from skep.api.oidc.discovery import MAX_TOKEN_BYTES

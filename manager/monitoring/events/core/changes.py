@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from manager.access.core.findings import to_access_event
 from manager.access.logins.core.users import to_user_event
 from manager.autoscale.core.autoscaler import to_scaling_event
-from manager.identity.core.status import to_key_event
+from manager.identity.core.keyring import to_key_event
 from manager.monitoring.events.core.cursor import EventPosition
 from manager.monitoring.events.core.filters import EventFilter
 from manager.monitoring.events.core.updates import Update, get_node_name
@@ -26,10 +26,10 @@ from manager.state.objects.cluster import Cluster
 from manager.state.objects.node import Node
 from manager.state.objects.owners import get_owner
 from manager.state.objects.rollout import Rollout
+from manager.state.objects.secret import SyncProblem
 from manager.state.objects.service import Service
 from manager.state.objects.signing_key import SigningKey
 from manager.state.objects.stack import StackRevision
-from manager.state.objects.sync_problem import SyncProblem
 from manager.state.objects.task import Task
 from manager.trust.core.findings import to_policy_event, to_untrusted_event
 from skep.api.types.cluster_events import ClusterEvent

@@ -4,16 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from manager.orchestrator.core.blocked_update import STRANDED_REASON
-from manager.orchestrator.core.update_reasons import get_blocked_reason, get_wait_reason
+from manager.orchestrator.core.blocked_update import (
+    STRANDED_REASON,
+    get_blocked_reason,
+    get_wait_reason,
+)
 from manager.orchestrator.core.updater import PAUSED_STATES, ROLLBACK_COMPLETED_MESSAGE
 from manager.reporting.finding import FindingSubject, is_recent, suggest_task_list
 from manager.state.core.query import View
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
-from manager.state.queries.rollout_reasons import is_halted, is_paused_manually
-from manager.state.queries.rollouts import describe, is_latest_update
+from manager.state.queries.rollouts import describe, is_halted, is_latest_update, is_paused_manually
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 from skep.api.types.services import UpdateState, UpdateStatus

@@ -9,15 +9,15 @@ from typing import Final
 from msgspec import Struct
 
 from manager.access.admission.core import violations
-from manager.access.core.findings import check_access, check_audit_log
-from manager.access.core.sockets import check_socket
+from manager.access.core.findings import check_access, check_audit_log, check_socket
 from manager.access.oidc.core.providers import check_providers
 from manager.gateway.core.status import ORDER_IN_PROGRESS, build_gateway_status
-from manager.health.core.paths import check_paths
-from manager.health.core.problems import check_node_problems
-from manager.identity.core.status import check_signing_keys
+from manager.health.core.findings import check_node_problems, check_paths
+from manager.identity.core.keyring import check_signing_keys
 from manager.monitoring.overview.core.cluster import (
+    ManagerLink,
     Voter,
+    check_manager_links,
     check_nodes,
     check_quorum,
     check_root_key,
@@ -25,7 +25,6 @@ from manager.monitoring.overview.core.cluster import (
     check_versions,
 )
 from manager.monitoring.overview.core.deploys import check_stacks, check_update
-from manager.monitoring.overview.core.manager_links import ManagerLink, check_manager_links
 from manager.monitoring.overview.core.networks import check_addresses, check_subnets
 from manager.monitoring.overview.core.tasks import check_credentials, check_tasks
 from manager.orchestrator.data_loss.core.hazards import check_left_data, list_cluster_risks

@@ -8,13 +8,12 @@ from functools import lru_cache
 from typing import Final, TypeAlias
 
 from manager.gateway.core.status import get_served_certificates
+from manager.secrets.core.expiry import find_earliest_validity, get_expiry
 from manager.secrets.core.usage import iter_certificate_uses
-from manager.secrets.expiry.core.certificates import find_earliest_validity
-from manager.secrets.expiry.core.expiry import get_expiry
 from manager.state.core.query import View
 from manager.state.core.tables import NODES
 from manager.state.objects.secret import Secret
-from manager.state.queries.secret_names import is_older_version
+from manager.state.queries.secret_versions import is_older_version
 from skep.api.types.summaries import CertificateExpiry
 from skep.process.times import to_api_time
 

@@ -1,14 +1,33 @@
-"""Reject a stateful service whose slots could lose their data, or share it with a second writer."""
+"""Reject or warn of a service whose slots could lose their data, or get a second writer.
+
+The warnings are for clients that show no plan, such as `docker`.
+"""
 
 from __future__ import annotations
 
 from functools import partial
 
+from manager.orchestrator.claims.core.hazards import iter_hazards
+from manager.orchestrator.claims.core.homes import (
+    State,
+    get_service_user,
+    iter_mounting,
+    may_have_claims,
+)
 from manager.orchestrator.claims.core.labels import list_slot_volumes
+from manager.orchestrator.claims.core.mounts import DataKind, describe_data
+from manager.orchestrator.core.dependencies import list_dependencies_on, parse_dependencies
+from manager.orchestrator.core.overlap import find_exclusive_source, has_several_replicas
+from manager.state.objects.service import Service
+from manager.state.queries.stacks import list_revisions
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.autoscale import is_scaled_automatically
 from skep.api.labels.table.autoscale import AUTOSCALING
 from skep.api.labels.table.rollouts import ROLLOUT_STRATEGY, Strategy
-from skep.api.labels.table.services import STATEFUL
+from skep.api.labels.table.services import STATEFUL, VOLUME_USE
+from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.services import ServiceSpec, UpdateOrder
+from skep.api.types.stacks import NAMESPACE_LABEL
 
 _TWO_WRITERS = "would run two tasks on one volume"
 
@@ -54,3 +73,70 @@ def _find_volume_fault(spec: ServiceSpec) -> str:
 def _may_have_several_slots(spec: ServiceSpec) -> bool:
     replicas = spec.Mode.Replicated.Replicas if spec.Mode.Replicated is not None else None
     return (replicas or 0) > 1 or any(key.startswith(AUTOSCALING.prefix) for key in spec.Labels)
+
+
+def check_writers(state: State, old: Service, new: Service) -> list[Hazard]:
+    """Return a hazard if an update lets several replicas write to the data of one.
+
+    Errors:  InvalidSpec for a database: other services depend on it, and it depends on none.
+    """
+    if not _has_several_tasks(new.spec) or _has_several_tasks(old.spec):
+        return []
+    source, user = find_exclusive_source(state, old), get_service_user(state, new)
+    mounts = [] if user is None else user.in_slot(2).mounts
+    mount = next((m for m in mounts if m.source == source and m.is_written), None)
+    if mount is None or mount.is_shared:
+        return []
+    name = new.spec.Name
+    revisions = list_revisions(state, new.spec.Labels.get(NAMESPACE_LABEL, ""))
+    deployed = filter(None, (revision.snapshot.services.get(name) for revision in revisions))
+    if any(_has_several_tasks(saved.spec) for saved in deployed):
+        return []
+    message = f"its replicas would all write to {describe_data(source)}, which destroys a database"
+    is_volume = mount.kind is DataKind.VOLUME
+    remedy = (
+        "keep one replica; or, if that is safe, as for uploads, give the volume the label "
+        f"{VOLUME_USE}=shared"
+        if is_volume
+        else "keep one replica, unless the program expects other writers"
+    )
+    is_database = not parse_dependencies(new.spec) and list_dependencies_on(state, new)
+    # A folder has no label that could allow it.
+    if revisions and is_database and is_volume:
+        raise InvalidSpec(f"{message}: {remedy}")
+    kind = HazardKind.DATA.value
+    return [Hazard(Kind=kind, Object=f"service {name}", Message=message, Remedy=remedy)]
+
+
+def _has_several_tasks(spec: ServiceSpec) -> bool:
+    return has_several_replicas(spec) or is_scaled_automatically(spec)
+
+
+def list_update_warnings(state: State, old: Service, new: Service) -> list[str]:
+    """Return a warning for the data that an update of one service leaves behind, or endangers.
+
+    Errors:  as `check_writers`.
+    """
+    if not may_have_claims(state, old):
+        return []
+    name = old.spec.Name
+    before, after = ({name: get_service_user(state, service)} for service in (old, new))
+    hazards = dict.fromkeys(
+        [*iter_hazards(state, before, after, ()), *check_writers(state, old, new)]
+    )
+    return [f"{hazard.Message}: {hazard.Remedy}" for hazard in hazards]
+
+
+def list_create_warnings(state: State, service: Service) -> list[str]:
+    """Return a warning if a new service looks like another one under a new name."""
+    user = get_service_user(state, service) if service.job is None else None
+    return [
+        f"it writes to {describe_data(mount.source)} beside {other.name}, on the same node: if it "
+        "replaces that service, remove the old one first"
+        for mount in (user.mounts if user else ())
+        if user and mount.is_written
+        for other, theirs in iter_mounting(state, user, mount, {})
+        if theirs.target == mount.target
+        and (stored := state.services.find(name=other.name)) is not None
+        and find_exclusive_source(state, stored) == mount.source
+    ]

@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import islice
 
-from manager.inventory.core.locations import VolumeCopy
+from manager.inventory.core.locations import VolumeCopy, locate_slot_copies
 from manager.inventory.core.mounts import VolumeMount, list_service_mounts
-from manager.inventory.core.preference import locate_slot_copies
 from manager.orchestrator.claims.core.homes import has_home
 from manager.orchestrator.claims.core.labels import is_stateful
 from manager.orchestrator.core.global_ import meets_constraints

@@ -1,4 +1,4 @@
-"""Absolute limits on a canary's error rate and latency (`max-errors`, `max-latency`).
+"""The success criteria of canary analysis, and its absolute limits on error rate and latency.
 
 A limit fails as soon as the sequential test shows that it is exceeded. It also fails at the end of
 a step if the observed ratio for that step exceeds it.
@@ -6,17 +6,52 @@ a step if the observed ratio for that step exceeds it.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Final
 
+from msgspec import Struct
+
 from manager.rollouts.analysis.core.comparison import to_check_state, to_evidence_values
-from manager.rollouts.analysis.core.criteria import Criteria
 from manager.rollouts.analysis.core.evidence import Evidence
 from manager.rollouts.analysis.core.histogram import count_responses, count_slower
 from manager.rollouts.analysis.core.results import CheckResult
+from skep.api.labels.table.rollouts import (
+    ROLLOUT_COMPARE,
+    ROLLOUT_MAX_ERRORS,
+    ROLLOUT_MAX_LATENCY,
+    ROLLOUT_MIN_REQUESTS,
+    ROLLOUT_WARM_UP,
+    LatencyLimit,
+)
 from skep.api.types.gateway import RequestCount
 
 _PERCENT: Final = 100
 _MIN_BAD_REQUESTS: Final = 3
+
+
+class Criteria(Struct, frozen=True, kw_only=True):
+    """The parsed labels.
+
+    compared: the metrics on which the canary is compared with the stable tasks.
+    warm_up_ns: how long latencies are ignored at the start of each step.
+    """
+
+    compared: frozenset[str] = ROLLOUT_COMPARE.default_value
+    max_error_percent: float | None = None
+    latency_limits: tuple[LatencyLimit, ...] = ()
+    min_requests: int = ROLLOUT_MIN_REQUESTS.default_value
+    warm_up_ns: int = ROLLOUT_WARM_UP.default_value
+
+
+def read_criteria(labels: Mapping[str, str]) -> Criteria:
+    """Return a stored service's criteria."""
+    return Criteria(
+        compared=ROLLOUT_COMPARE.read(labels),
+        max_error_percent=ROLLOUT_MAX_ERRORS.read(labels),
+        latency_limits=ROLLOUT_MAX_LATENCY.read(labels),
+        min_requests=ROLLOUT_MIN_REQUESTS.read(labels),
+        warm_up_ns=ROLLOUT_WARM_UP.read(labels),
+    )
 
 
 class RequestLimit:

@@ -4,31 +4,97 @@ The analyzer compares the canary (new) tasks with the stable (old) tasks, and en
 limits. Requests are counted by period: a new period starts whenever the canary weight
 (`Rollout.share`) changes or the rollout is resumed. The `chosen_*` counts are requests that were
 routed by a header, cookie or preview host instead of by weight.
+
+The gateways report cumulative counts, which are grouped by side (canary or stable) and by period.
+An instance identifies one run of a node's proxy, whose counters start at zero.
 """
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final
 
+from msgspec import Struct
+
 from manager.rollouts.analysis.core.comparison import ErrorComparison, LatencyComparison
-from manager.rollouts.analysis.core.criteria import read_criteria
-from manager.rollouts.analysis.core.histogram import count_responses
-from manager.rollouts.analysis.core.limits import RequestLimit, build_limits
-from manager.rollouts.analysis.core.request_counts import RequestCounter, RolloutRequestCounts
+from manager.rollouts.analysis.core.histogram import compute_increase, count_responses
+from manager.rollouts.analysis.core.limits import RequestLimit, build_limits, read_criteria
 from manager.rollouts.analysis.core.results import CheckResult, CheckState
 from manager.rollouts.analysis.core.statuses import StatusComparison
-from manager.rollouts.core.http_split import current_period, is_period_of, is_sticky
 from manager.rollouts.core.machine import Verdict
+from manager.rollouts.core.traffic import current_period, is_period_of, is_sticky
 from manager.state.objects.rollout import Rollout
 from skep.api.labels.table.rollouts import ERRORS, LATENCY, STATUSES
-from skep.api.types.gateway import SideRequestCount
+from skep.api.types.gateway import RequestCount, Side, SideRequestCount
 from skep.process.times import SECOND_NS
+
+_ZERO_COUNT: Final = RequestCount()
+# Previous instances are remembered, so that a late report from before a restart is not recounted.
+_MAX_INSTANCES_PER_NODE: Final = 3
+
+# The last reported count, by (period, side, whether the request matched a routing rule).
+_ReportedCounts = dict[tuple[str, Side, bool], RequestCount]
 
 _FULL_WEIGHT: Final = 100
 _LATENCY_BATCH_NS: Final = SECOND_NS
 
 _Check = ErrorComparison | StatusComparison | LatencyComparison | RequestLimit
+
+
+class RolloutRequestCounts(Struct):
+    """Request counts of the canary and the stable tasks.
+
+    `canary` and `stable` count the requests that were routed by weight. `matched_canary` and
+    `matched_stable` count the requests that matched a header, cookie or preview host.
+    """
+
+    canary: RequestCount = _ZERO_COUNT
+    stable: RequestCount = _ZERO_COUNT
+    matched_canary: RequestCount = _ZERO_COUNT
+    matched_stable: RequestCount = _ZERO_COUNT
+
+    def add(self, other: RolloutRequestCounts) -> None:
+        """Add the counts of `other` to these counts."""
+        for name in self.__struct_fields__:
+            count = getattr(other, name)
+            if count.requests or count.abandoned:
+                setattr(self, name, getattr(self, name) + count)
+
+
+class RequestCounter:
+    """Sums a rollout's request counts, in total and by period, across proxy and node restarts."""
+
+    def __init__(self) -> None:
+        self.total = RolloutRequestCounts()
+        self.periods: defaultdict[str, RolloutRequestCounts] = defaultdict(RolloutRequestCounts)
+        self._reported: defaultdict[str, dict[str, _ReportedCounts]] = defaultdict(dict)
+
+    def add(
+        self, node_id: str, instance: str, counts: Iterable[SideRequestCount]
+    ) -> dict[str, RolloutRequestCounts]:
+        """Record a node's counts; return the increase since its last report, by period."""
+        instances = self._reported[node_id]
+        reported = instances.setdefault(instance, {})
+        if len(instances) > _MAX_INSTANCES_PER_NODE:
+            del instances[next(iter(instances))]
+        batches: defaultdict[str, RolloutRequestCounts] = defaultdict(RolloutRequestCounts)
+        for entry in counts:
+            key = entry.period, entry.side, entry.is_chosen
+            previous = reported.get(key, _ZERO_COUNT)
+            if (
+                entry.count.requests > previous.requests
+                or entry.count.abandoned > previous.abandoned
+            ):
+                delta = compute_increase(entry.count, previous)
+                # Proxies do not read their counters atomically, so a value may briefly decrease.
+                reported[key] = previous + delta
+                field_name = f"matched_{entry.side}" if entry.is_chosen else entry.side
+                setattr(batches[entry.period], field_name, delta)
+        for period, batch in batches.items():
+            self.total.add(batch)
+            self.periods[period].add(batch)
+        return batches
 
 
 class RequestAnalyzer:

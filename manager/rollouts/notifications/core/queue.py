@@ -15,8 +15,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import Notification, Rollout
 from manager.state.objects.service import Service
 from manager.state.queries.revisions import revisions_of
-from manager.state.queries.rollout_reasons import is_halted
-from manager.state.queries.rollouts import has_progressed
+from manager.state.queries.rollouts import has_progressed, is_halted
 from skep.process.printable import sanitize_line
 
 MAX_QUEUED: Final = 20

@@ -5,24 +5,30 @@ Source: the field names and numbers of SwarmKit's manager/drivers.
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
 from msgspec import Struct, field
+from msgspec.structs import replace
 
+from manager.orchestrator.core.reload_progress import is_reloading
 from manager.state.objects.secret import Secret
 from manager.state.objects.task import Task
-from manager.state.queries.secret_names import VERSION_OF_LABEL, get_original_name
+from manager.state.queries.secret_versions import VERSION_OF_LABEL, get_original_name
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.plugins.names import is_plugin_name
 from skep.api.types.cluster_networks import EndpointSpec
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.secrets import SecretSpec
+from skep.api.types.tasks import TaskState
 
 CAPABILITY: Final = "secretprovider"
 GET_SECRET: Final = "SecretProvider.GetSecret"  # noqa: S105 - the name of a method
 
 # The protocol has numbers where the API has names. The defaults (vip, tcp, ingress) are 0.
 _NUMBERS: Final = {"dnsrr": 1, "udp": 1, "sctp": 2, "host": 1}
+
+_WORD_WITH_DIGIT: Final = re.compile(r"\S*[0-9]\S*")
 
 
 class DriverPort(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -119,3 +125,25 @@ def _convert_endpoint(spec: EndpointSpec) -> DriverEndpointSpec:
         for port in spec.Ports
     ]
     return DriverEndpointSpec(Mode=_NUMBERS.get(spec.Mode, 0), Ports=ports)
+
+
+def with_driver_error(task: Task, secret: Secret, reason: str) -> Task:
+    """Return a task with the error of a secret's driver, or without it if `reason` is "".
+
+    The same object is returned if nothing should be stored, so that retries do not fill the Raft
+    log: if another secret's error is shown, or if the errors differ only in times and ids.
+    """
+    driver = "" if secret.spec.Driver is None else secret.spec.Driver.Name
+    prefix = f"secret {get_original_name(secret)}: driver {driver}: "
+    old, new = task.status.Err, reason and prefix + reason
+    is_waiting = task.status.State is TaskState.ASSIGNED or is_reloading(task)
+    if not is_waiting or (old and not old.startswith(prefix)):
+        return task
+    if is_same_error(old, new):
+        return task
+    return replace(task, status=replace(task.status, Err=new))
+
+
+def is_same_error(first: str, second: str) -> bool:
+    """Return whether two messages are equal apart from words with digits."""
+    return _WORD_WITH_DIGIT.sub("0", first) == _WORD_WITH_DIGIT.sub("0", second)

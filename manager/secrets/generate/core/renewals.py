@@ -16,8 +16,11 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from manager.state.queries.rollouts import active_rollout
-from manager.state.queries.secret_names import is_older_version
-from manager.state.queries.secret_versions import get_current_since_ns, list_older_versions
+from manager.state.queries.secret_versions import (
+    get_current_since_ns,
+    is_older_version,
+    list_older_versions,
+)
 from manager.state.queries.specs_in_use import task_specs_in_use
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.overview import Finding

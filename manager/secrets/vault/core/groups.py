@@ -9,8 +9,7 @@ from manager.identity.core.claims import get_stack
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
-from manager.state.queries.secret_names import get_original_name, is_older_version
-from manager.state.queries.secret_versions import list_versions
+from manager.state.queries.secret_versions import get_original_name, is_older_version, list_versions
 from skep.api.labels.table.vault import VAULT_PATH
 from skep.api.types.secrets import SecretSpec
 from skep.process.backoff import Backoff

@@ -7,7 +7,7 @@ import pytest
 
 from manager.access.audit import AuditSearchEnv, search_cluster
 from manager.raft.leadership import ApiRequest, ApiResponse
-from manager.raft.outcomes import Unreachable
+from manager.raft.proposals import Unreachable
 from manager.state.objects.node import ManagerMember, Node
 from skep.api.audit.core.query import AuditQuery
 from skep.api.audit.core.record import format_time

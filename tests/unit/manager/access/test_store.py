@@ -11,7 +11,7 @@ import pytest
 import pytest_asyncio
 from msgspec.structs import replace
 
-from manager.state import paging
+from manager.state import listing
 from manager.state.core.transaction import Transaction
 from manager.state.objects.claim import Claim, claim_id
 from manager.state.objects.owners import get_owner
@@ -161,7 +161,7 @@ async def test_pages_have_only_the_visible_objects(
     app: ScopedApp, kind: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     whole = await app.request("deployer", "GET", f"/{kind}")
-    monkeypatch.setattr(paging, "_MAX_SORTED_ROWS", 0)
+    monkeypatch.setattr(listing, "_MAX_SORTED_ROWS", 0)
 
     page = await app.send("deployer", "GET", f"/{kind}?limit={len(whole)}")
 

@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from manager.networks.create import add_network, new_ingress_network
+from manager.networks.operations import add_network, new_ingress_network
 from manager.services.remove import remove_service
 from skep.api.types.cluster_networks import EndpointSpec, PortConfig
 from skep.api.types.gateway import HostRule, HttpRoute, gateway_id

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from manager.allocator.host_networks import HostNetworkRecords
 from manager.monitoring.overview.core.networks import check_subnets
-from manager.networks.create import create_network
+from manager.networks.operations import create_network
 from manager.state.core.tables import NODES
 from manager.state.core.watch import WatchFilter
 from skep.api.types.host_networks import HostNetworks

@@ -10,8 +10,7 @@ from msgspec.structs import replace
 
 from manager.dispatcher.attachments import AttachmentRequest, attach, prune_attachments
 from manager.monitoring.overview.core.networks import check_addresses
-from manager.networks.create import add_network, new_ingress_network
-from manager.networks.remove import remove_network
+from manager.networks.operations import add_network, new_ingress_network, remove_network
 from manager.services.remove import remove_service
 from manager.state.objects.network import Network
 from manager.state.objects.node import Node

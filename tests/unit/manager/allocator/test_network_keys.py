@@ -10,7 +10,7 @@ from secrets import token_bytes
 
 from manager.allocator.core.network_keys import get_keyring
 from manager.allocator.network_keys import NetworkKeyLoop
-from manager.networks.create import add_network
+from manager.networks.operations import add_network
 from manager.state.objects.network import Network
 from skep.api.types.cluster_networks import NetworkSpec
 from skep.api.types.objects import Driver

@@ -14,7 +14,7 @@ from manager.dispatcher.core.session_info import SessionInfo
 from manager.monitoring.overview.core.cluster import check_nodes
 from manager.overload.admission import AdmissionQueue, QueueLimits
 from manager.overload.core.findings import check_evictions
-from manager.raft.outcomes import NotLeader
+from manager.raft.proposals import NotLeader
 from manager.state.objects.node import IssuanceState, ManagerMember, Node
 from manager.state.queries.node_status import (
     Registration,

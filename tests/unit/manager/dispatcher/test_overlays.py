@@ -22,7 +22,7 @@ from manager.dispatcher.attachments import (
 from manager.dispatcher.core.outdated_nodes import LINGER_S, may_linger
 from manager.dispatcher.core.reachability import is_within_reach
 from manager.dispatcher.overlays import OverlayLoop
-from manager.networks.create import add_network, new_ingress_network
+from manager.networks.operations import add_network, new_ingress_network
 from manager.networks.queries import inspect_network
 from manager.services.queries import inspect_service
 from manager.state.core.query import Rows

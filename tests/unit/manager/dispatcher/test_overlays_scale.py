@@ -17,7 +17,7 @@ from manager.dispatcher import overlay_messages
 from manager.dispatcher.core import overlay_networks
 from manager.dispatcher.core.overlay_feed import CurrentValues, Feed
 from manager.dispatcher.overlays import OverlayLoop
-from manager.networks.create import add_network, new_ingress_network
+from manager.networks.operations import add_network, new_ingress_network
 from protos.overlay import from_wire
 from skep.api.types.cluster_networks import EndpointSpec, PortConfig
 from skep.api.types.nodes import NodeState

@@ -14,7 +14,7 @@ from manager.caller import current_caller
 from manager.dispatcher.agent_sessions import AgentSessions, NoSession
 from manager.dispatcher.core.session_info import WeightedPeer, build_cluster_info
 from manager.dispatcher.rpc import DispatcherService
-from manager.raft.outcomes import NotLeader
+from manager.raft.proposals import NotLeader
 from manager.state.objects.cluster import Cluster
 from manager.state.objects.node import ManagerMember, Node
 from protos.skep.v1.dispatcher_pb2 import (

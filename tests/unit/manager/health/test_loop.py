@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from manager.networks.create import add_network, new_ingress_network
+from manager.networks.operations import add_network, new_ingress_network
 from manager.orchestrator.core.blocked_update import STRANDED_REASON
 from manager.orchestrator.drain.loop import DrainLoop
 from manager.orchestrator.drain.operations import drain_node, inspect_drain

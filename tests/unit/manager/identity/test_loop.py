@@ -9,7 +9,7 @@ import pytest
 
 from manager.identity import keys, loop
 from manager.identity.core.documents import build_discovery_document, describe_keys
-from manager.identity.core.status import check_signing_keys
+from manager.identity.core.keyring import check_signing_keys
 from manager.state.objects.signing_key import SigningKey
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import Conflict, NotFound

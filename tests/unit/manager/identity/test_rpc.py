@@ -11,7 +11,7 @@ from joserfc.jwk import KeySet
 from msgspec.structs import replace
 
 from manager.identity import rpc
-from manager.identity.core.audiences import TokenRefused
+from manager.identity.core.claims import TokenRefused
 from manager.identity.core.documents import build_key_set
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service

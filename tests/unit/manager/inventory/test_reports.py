@@ -17,7 +17,7 @@ from manager.access.core.view import ScopedView
 from manager.inventory.core.changes import MAX_NODE_VOLUMES, build_reply
 from manager.inventory.core.locations import has_volume, locate_volume
 from manager.inventory.reports import store_report
-from manager.nodes.remove import remove_node
+from manager.nodes.operations import remove_node
 from manager.state.core.query import View
 from manager.state.objects.task import Task
 from skep.api.errors import InvalidArgument, Unsupported

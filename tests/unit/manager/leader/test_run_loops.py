@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
 from manager.leader.run_loops import TermLoops, run_leader_loops
-from manager.raft.outcomes import NotDone
+from manager.raft.proposals import NotDone
 from tests.fakes.clock import FakeClock
 from tests.support.waiting import until
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from manager.allocator.core.allocation import IngressMissing
-from manager.networks.create import add_network, new_ingress_network
+from manager.networks.operations import add_network, new_ingress_network
 from manager.services.remove import remove_service
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task, TaskNetwork

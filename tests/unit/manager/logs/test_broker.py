@@ -13,7 +13,7 @@ from manager.logs import subscription
 from manager.logs.broker import LogBroker, NobodyReads, PublishedLogs
 from manager.logs.core.merge import BUFFER_BYTES
 from manager.logs.core.selection import LogSelector
-from manager.raft.outcomes import NotLeader
+from manager.raft.proposals import NotLeader
 from manager.state.objects.task import Task
 from manager.tunnel.broker import NodeBroker
 from manager.tunnel.core.orders import SubscriptionMessage

@@ -6,7 +6,7 @@ import pytest
 
 from manager.raft.bootstrap import bootstrap_cluster, bootstrap_from_snapshot, force_new_cluster
 from manager.raft.core.messages import EntryKind, HardState, decode_conf_change
-from manager.raft.member_table import decode_members
+from manager.raft.members import decode_members
 from skep.api.errors import Conflict
 from tests.fakes.raft_exchange import member_address, raft_network
 from tests.fakes.raft_log import FakeLog

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from manager.raft.compression import CompressedEntry
-from manager.raft.core.memory_log import MemoryLog
 from manager.raft.core.messages import ConfState, Entry, Snapshot, SnapshotMeta
-from manager.raft.log_cache import LogCache
+from manager.raft.core.storage import MemoryLog
+from manager.raft.log_cache import CompressedEntry, LogCache
 from tests.fakes.raft_log import FakeLog
 
 NO_LIMIT = 1 << 62

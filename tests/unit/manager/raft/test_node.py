@@ -9,7 +9,7 @@ import pytest
 
 from manager.raft.core.errors import ProposalTooLarge
 from manager.raft.core.messages import Message, MessageKind
-from manager.raft.outcomes import NotDone, NotLeader, OutcomeUnknown
+from manager.raft.proposals import NotDone, NotLeader, OutcomeUnknown
 from manager.raft.settings import ConsensusSettings
 from manager.raft.storage.interface import LogFailed
 from skep.api.swarm_errors import NoLeader

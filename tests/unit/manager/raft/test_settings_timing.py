@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from manager.raft.core.messages import NONE, MessageKind
-from manager.raft.link_history import LinkHistory
+from manager.raft.member_status import LinkHistory
 from manager.raft.settings import ConsensusSettings, compute_timing
 from manager.raft.transport.interface import LinkSample
 from tests.consensus.registers import Command

@@ -10,7 +10,7 @@ import pytest
 from manager.raft.core.errors import SnapshotUnavailable
 from manager.raft.core.messages import Entry, SnapshotMeta
 from manager.raft.log_cache import LogCache
-from manager.raft.member_table import MemberTable
+from manager.raft.members import MemberTable
 from manager.raft.settings import ConsensusSettings
 from manager.raft.snapshots import SnapshotManager
 from manager.raft.storage.interface import StoredSnapshot

@@ -13,7 +13,7 @@ from manager.secrets.rotate import rotate_secret_or_config
 from manager.services.revisions import retry_rollout
 from manager.services.update import update_service
 from manager.state.objects.rollout import RolloutState
-from manager.state.queries import rollout_reasons
+from manager.state.queries import rollouts
 from manager.tasks.filters import TaskFilters
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import InvalidSpec
@@ -238,7 +238,7 @@ async def test_next_node_takes_over_from_one_that_leaves(change: dict) -> None:
         await set_node(cluster, "w1", Availability="active", Labels={})
         await wait_for_layout(cluster, service_id, "old new old")
 
-        assert rollout(cluster, service_id).reason == rollout_reasons.GATE
+        assert rollout(cluster, service_id).reason == rollouts.GATE
 
 
 async def test_surplus_node_reverts_when_a_dead_one_returns() -> None:
@@ -271,9 +271,7 @@ async def test_last_old_node_is_kept_below_the_last_step() -> None:
         assert layout(cluster, service_id) == "new old"
 
         await set_node(cluster, "w1", Availability="drain")
-        await cluster.settle(
-            lambda: rollout(cluster, service_id).reason == rollout_reasons.NO_NODES
-        )
+        await cluster.settle(lambda: rollout(cluster, service_id).reason == rollouts.NO_NODES)
         assert layout(cluster, service_id) == "- old"
 
         await set_node(cluster, "w1", Availability="active")
@@ -363,7 +361,7 @@ async def test_rotation_reaches_both_sides_one_node_at_a_time(state: S, expected
         await wait_seconds(cluster)
 
         assert layout(cluster, service_id) == f"{'new' if expected else '-'} old old old"
-        assert rollout(cluster, service_id).reason == rollout_reasons.GATE
+        assert rollout(cluster, service_id).reason == rollouts.GATE
 
 
 async def test_docker_command_sees_no_finished_set_during_the_rollout() -> None:

@@ -12,7 +12,7 @@ from manager.services.update import roll_back_service, update_service
 from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import RolloutState
 from manager.state.objects.task import Task
-from manager.state.queries.rollout_reasons import NO_REPLICAS
+from manager.state.queries.rollouts import NO_REPLICAS
 from manager.tasks.filters import TaskFilters
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import InvalidSpec

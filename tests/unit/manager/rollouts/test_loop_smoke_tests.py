@@ -9,7 +9,7 @@ from manager.rollouts.analysis.core.smoke import SmokeTestIncomplete
 from manager.rollouts.core.machine import RolloutCommand
 from manager.state.objects.rollout import RolloutState
 from manager.state.objects.task import Task
-from manager.state.queries.rollout_reasons import GATE
+from manager.state.queries.rollouts import GATE
 from skep.api.types.services import ReplicatedJob, ServiceMode
 from skep.api.types.tasks import TaskState
 from tests.fakes.service_cluster import ServiceCluster, service_cluster

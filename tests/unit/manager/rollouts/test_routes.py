@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from manager.raft.leadership import ApiRequest, ApiResponse
-from manager.raft.outcomes import NotLeader
+from manager.raft.proposals import NotLeader
 from manager.routing.local_call import serve_local
 from manager.server.leader_proxy import serve_forwarded
 from tests.fakes.leadership import FakeLeader, FakeLeadership, Serve

@@ -6,7 +6,7 @@ import pytest
 from fastapi import APIRouter, FastAPI, Request
 
 from manager.raft.leadership import ApiRequest
-from manager.raft.outcomes import NotLeader
+from manager.raft.proposals import NotLeader
 from manager.server.app import create_app
 from manager.server.leader_proxy import serve_forwarded
 from skep.api.access.control import ALLOW_ALL

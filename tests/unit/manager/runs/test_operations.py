@@ -6,13 +6,12 @@ import pytest
 from msgspec.structs import replace
 
 from manager.dispatcher.core.member_names import list_dns_names
-from manager.networks.remove import remove_network
-from manager.orchestrator.drain.operations import drain_node
-from manager.orchestrator.drain.plan import build_plan
+from manager.networks.operations import remove_network
+from manager.orchestrator.drain.operations import build_plan, drain_node
 from manager.runs import operations
 from manager.runs.core.one_off import check_node
 from manager.services.remove import remove_service
-from manager.state.objects.node_volume import NodeVolume, node_volume_id
+from manager.state.objects.node import NodeVolume, node_volume_id
 from manager.state.queries.targets import is_target
 from manager.tasks.list import list_tasks
 from skep.api.errors import Conflict, InvalidArgument

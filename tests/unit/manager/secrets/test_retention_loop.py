@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from manager.secrets.core.retention import split_surplus
+from manager.secrets.core.versions import split_surplus
 from manager.secrets.kinds import SECRET
 from manager.secrets.operations import create_object
 from manager.secrets.retention_loop import RELEASE_DELAY_S

@@ -7,8 +7,7 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from manager.networks.create import add_network, new_ingress_network
-from manager.networks.remove import remove_network
+from manager.networks.operations import add_network, new_ingress_network, remove_network
 from manager.orchestrator.core.spec_versions import with_new_spec
 from manager.rollouts.core.changes import record_service_change
 from manager.rollouts.core.machine import RolloutCommand

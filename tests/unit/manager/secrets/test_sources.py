@@ -19,8 +19,7 @@ from manager.secrets.rotate import rotate_secret_or_config
 from manager.secrets.sources import SecretSource, SourceLoopEnv
 from manager.services.create import create_service
 from manager.state.core.query import View
-from manager.state.objects.secret import Secret
-from manager.state.objects.sync_problem import SyncProblem
+from manager.state.objects.secret import Secret, SyncProblem
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import InvalidArgument

@@ -12,7 +12,7 @@ from starlette.responses import Response
 from starlette.types import Message, Scope
 
 from manager.raft.leadership import ApiRequest, ApiResponse
-from manager.raft.outcomes import NotDone, NotLeader, OutcomeUnknown
+from manager.raft.proposals import NotDone, NotLeader, OutcomeUnknown
 from manager.routing.local_call import serve_local
 from manager.server import leader_proxy
 from manager.server.app import create_app

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from manager.networks.create import add_network, new_ingress_network
+from manager.networks.operations import add_network, new_ingress_network
 from manager.services.create import create_service
 from manager.services.update import update_service
 from skep.api.cluster_errors import IngressAttachment

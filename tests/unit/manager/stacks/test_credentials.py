@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from manager.rollouts.core.machine import RolloutCommand
-from manager.secrets.core.old_values import MAX_REMOVED_VALUES
+from manager.secrets.core.versions import MAX_REMOVED_VALUES
 from manager.secrets.kinds import SECRET
 from manager.secrets.operations import create_object, remove_object
 from manager.secrets.retention_loop import RELEASE_DELAY_S

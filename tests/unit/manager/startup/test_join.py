@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Sequence
 
 from manager.raft.core.managers import RaftMember
-from manager.raft.member_table import MemberAddress
+from manager.raft.members import MemberAddress
 from manager.startup.join import join_cluster
 from skep.api.errors import Unavailable
 from tests.fakes.clock import FakeClock

@@ -11,7 +11,7 @@ import pytest
 import pytest_asyncio
 from msgspec.structs import replace
 
-from manager.raft.outcomes import NotDone, NotLeader, OutcomeUnknown
+from manager.raft.proposals import NotDone, NotLeader, OutcomeUnknown
 from manager.state.core.command import Action
 from manager.state.core.entry import Change, EntryLimits
 from manager.state.core.errors import LaggedBehind, UnreadableState

@@ -5,7 +5,7 @@ import pytest
 from manager.secrets.kinds import SECRET
 from manager.secrets.operations import create_object
 from manager.upgrades.core.features import WriteRequest, find_missing_feature
-from manager.volumes.core.assignments import list_assigned_volumes
+from manager.volumes.core.publications import list_assigned_volumes
 from manager.volumes.operations import find_volume, to_api, update_volume
 from skep.api.cluster_errors import InvalidSpec, StaleVersion
 from skep.api.errors import Conflict, NoSuchVolume

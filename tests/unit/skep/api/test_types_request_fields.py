@@ -18,7 +18,7 @@ import msgspec
 import pytest
 from msgspec.inspect import StructType, Type, type_info
 
-from manager.networks.create import parse_network_request
+from manager.networks.operations import parse_network_request
 from manager.services.core.ignored import list_ignored_swarm_fields
 from manager.services.core.services import check_service_spec
 from manager.state.core.migrate import SCHEMA

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from manager.dispatcher.core.assign import NodeAssignments
-from manager.nodes import render
+from manager.nodes import queries
 from manager.orchestrator.core.enforcer import AGENT_TOO_OLD, enforce_constraints
 from manager.state.core.draft import StoreDraft
 from manager.state.core.query import View
@@ -88,11 +88,11 @@ def test_assignments_omit_unsupported_tasks() -> None:
 
 
 def test_node_list_marks_outdated_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(render, "VERSION", 2)
+    monkeypatch.setattr(queries, "VERSION", 2)
 
     def engine_version(member) -> str:
         engine = replace(member.description.Engine, EngineVersion="0.1")
         described = replace(member, description=replace(member.description, Engine=engine))
-        return render.to_api(described, {}).Description.Engine.EngineVersion
+        return queries.to_api(described, {}).Description.Engine.EngineVersion
 
     assert ("0.1 (too old for some tasks)", "0.1") == (engine_version(OLD), engine_version(NEW))

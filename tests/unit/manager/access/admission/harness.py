@@ -10,7 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from manager.access.store import restrict_env
-from manager.networks.create import create_network
+from manager.networks.operations import create_network
 from manager.routing.env import ClusterEnv
 from manager.secrets.kinds import CONFIG, SECRET
 from manager.secrets.operations import create_object

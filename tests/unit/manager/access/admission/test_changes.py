@@ -2,7 +2,7 @@
 
 import pytest
 
-from manager.networks.remove import remove_network
+from manager.networks.operations import remove_network
 from manager.stacks.deploy import deploy_stack, plan_stack
 from manager.stacks.rollback import roll_back_stack
 from manager.state.objects.owners import get_owner

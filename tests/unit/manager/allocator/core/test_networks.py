@@ -7,14 +7,18 @@ from ipaddress import ip_network
 import pytest
 from msgspec.structs import replace
 
-from manager.allocator.core import vnis
+from manager.allocator.core import networks
 from manager.allocator.core.networks import (
+    VNI_OPTION,
     SubnetOverlaps,
+    VnisExhausted,
+    VniTaken,
     allocate_network,
+    allocate_vnis,
+    get_vnis,
     list_subnets,
     record_last_allocated,
 )
-from manager.allocator.core.vnis import VNI_OPTION, VnisExhausted, VniTaken, allocate_vnis, get_vnis
 from manager.state.objects.cluster import Cluster
 from manager.state.objects.network import Network
 from skep.api.addresses import PoolsExhausted
@@ -129,11 +133,14 @@ def test_requested_vxlan_id_is_allocated_only_once() -> None:
 
 def test_vxlan_ids_wrap_around_and_can_be_exhausted(monkeypatch: pytest.MonkeyPatch) -> None:
     """The 24-bit range is reduced to two ids here."""
-    monkeypatch.setattr(vnis, "LAST_VNI", vnis.FIRST_VNI + 1)
+    monkeypatch.setattr(networks, "LAST_VNI", networks.FIRST_VNI + 1)
     full = [allocate_network(new_network("a"), [], CLUSTER)]
-    assert allocate_vnis(2, [], [], after=vnis.LAST_VNI - 1) == [vnis.LAST_VNI, vnis.FIRST_VNI]
+    assert allocate_vnis(2, [], [], after=networks.LAST_VNI - 1) == [
+        networks.LAST_VNI,
+        networks.FIRST_VNI,
+    ]
 
-    assert allocate_vnis(1, [], full) == [vnis.FIRST_VNI + 1]
+    assert allocate_vnis(1, [], full) == [networks.FIRST_VNI + 1]
     with pytest.raises(VnisExhausted):
         allocate_vnis(2, [], full)
 

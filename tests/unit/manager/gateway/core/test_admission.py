@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from manager.gateway.core.admission import GatewayPortTaken, HostTaken
-from manager.networks.create import add_network, new_ingress_network
+from manager.networks.operations import add_network, new_ingress_network
 from manager.services.remove import remove_service
 from manager.services.update import roll_back_service, update_service
 from skep.api.cluster_errors import InvalidSpec

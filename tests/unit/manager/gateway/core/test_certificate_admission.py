@@ -9,7 +9,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from engine.gateway.core.haproxy.certificates import normalize
 from manager.gateway.core.certificate_admission import check_certificate
-from manager.secrets.core.retention import split_surplus
+from manager.secrets.core.versions import split_surplus
 from manager.secrets.kinds import SECRET
 from manager.secrets.operations import remove_object
 from manager.secrets.queries import list_usage

@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from manager.dispatcher.core.statuses import apply_report
-from manager.nodes.remove import remove_node
+from manager.nodes.operations import remove_node
 from manager.orchestrator.claims.core.mounts import with_kept_mounts
 from manager.orchestrator.claims.operations import ClaimInUse, list_claims, move_claim
 from manager.services.create import create_service

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from manager.dispatcher.core.member_names import list_dns_names
-from manager.nodes.remove import remove_node
+from manager.nodes.operations import remove_node
 from manager.orchestrator.claims.operations import (
     ClaimInUse,
     NoSuchClaim,

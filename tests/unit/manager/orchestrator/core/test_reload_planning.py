@@ -14,9 +14,9 @@ from manager.orchestrator.core.reload_progress import (
     list_notified_ids,
 )
 from manager.secrets.core.usage import list_uses
-from manager.secrets.dry_run import plan_rotation
 from manager.secrets.kinds import SECRET
 from manager.secrets.operations import create_object
+from manager.secrets.rotate import plan_rotation
 from manager.state.objects.task import Task
 from manager.state.queries.secret_versions import list_versions
 from manager.tasks.list import list_tasks

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from manager.raft.core.bootstrap import build_bootstrap_entries
-from manager.raft.core.memory_log import MemoryLog
 from manager.raft.core.messages import (
     ConfChange,
     ConfChangeKind,
@@ -11,6 +10,7 @@ from manager.raft.core.messages import (
     decode_conf_change,
 )
 from manager.raft.core.status import RaftRole
+from manager.raft.core.storage import MemoryLog
 from tests.fakes.raft_members import RaftGroup, SingleMember
 
 

@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 from manager.raft.core.config import NO_LIMIT
 from manager.raft.core.errors import EntriesCompacted, EntriesUnavailable
 from manager.raft.core.log import RaftLog
-from manager.raft.core.memory_log import MemoryLog
 from manager.raft.core.messages import Entry, EntryId, Snapshot, SnapshotMeta
+from manager.raft.core.storage import MemoryLog
 
 _SIZE = 34
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from manager.raft.core.candidate import CAMPAIGN_TRANSFER
-from manager.raft.core.memory_log import MemoryLog
 from manager.raft.core.messages import (
     ConfChange,
     ConfChangeKind,
@@ -20,6 +19,7 @@ from manager.raft.core.messages import (
     encode_conf_change,
 )
 from manager.raft.core.status import RaftRole
+from manager.raft.core.storage import MemoryLog
 from tests.fakes.raft_members import RaftGroup, SingleMember, append, initial_log, message
 
 _VOTE = {"log_term": 1, "index": 1}

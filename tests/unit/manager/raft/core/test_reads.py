@@ -6,7 +6,6 @@ import pytest
 
 from manager.raft.core.config import ReadMode
 from manager.raft.core.errors import ProposalDropped
-from manager.raft.core.memory_log import MemoryLog
 from manager.raft.core.messages import (
     ConfState,
     Entry,
@@ -15,6 +14,7 @@ from manager.raft.core.messages import (
     Snapshot,
     SnapshotMeta,
 )
+from manager.raft.core.storage import MemoryLog
 from tests.fakes.raft_members import RaftGroup, SingleMember, initial_log, message
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from manager.raft.core.errors import ProposalDropped, ProposalTooLarge
-from manager.raft.core.memory_log import MemoryLog
 from manager.raft.core.messages import (
     ConfState,
     Entry,
@@ -17,6 +16,7 @@ from manager.raft.core.messages import (
     SnapshotMeta,
 )
 from manager.raft.core.status import ProgressState, RaftRole
+from manager.raft.core.storage import MemoryLog
 from tests.fakes.raft_members import RaftGroup, SingleMember, append, initial_log, message
 
 

@@ -7,7 +7,6 @@ from typing import Any
 import pytest
 
 from manager.raft.core.errors import LogCorrupt, MessageRefused
-from manager.raft.core.memory_log import MemoryLog
 from manager.raft.core.messages import (
     LOCAL_APPEND,
     ConfState,
@@ -18,6 +17,7 @@ from manager.raft.core.messages import (
     Snapshot,
     SnapshotMeta,
 )
+from manager.raft.core.storage import MemoryLog
 from tests.fakes.raft_members import SingleMember, append, make_member, message
 
 _VOTERS = ConfState(voters=(1, 2, 3))

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from manager.rollouts.core.machine import RolloutCommand
 from manager.rollouts.notifications.core.queue import MAX_QUEUED
-from manager.rollouts.notifications.sender import MAX_ATTEMPTS
+from manager.rollouts.notifications.loop import MAX_ATTEMPTS
 from manager.rollouts.operations import inspect_rollout
 from manager.secrets.kinds import SECRET
 from manager.secrets.operations import remove_object

@@ -15,7 +15,7 @@ from skep.api.types.containers import Mount
 from skep.api.types.objects import Driver
 from skep.api.types.secrets import SecretSpec
 from tests.fakes.service_cluster import service_cluster
-from tests.unit.manager.orchestrator.core.test_reload_eligibility import (
+from tests.unit.manager.orchestrator.core.test_reload_planning_reload_eligibility import (
     KEY,
     TOKEN,
     reference,

@@ -14,7 +14,7 @@ from manager.secrets.operations import remove_object
 from manager.secrets.queries import list_history
 from manager.secrets.rollback import roll_back_secret_or_config
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.secrets.vault.core.status import check_unstable_secrets
+from manager.secrets.vault.core.problems import check_unstable_secrets
 from manager.services.update import roll_back_service, update_service
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction

@@ -5,10 +5,9 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from manager.secrets.dry_run import plan_rotation
 from manager.secrets.kinds import SECRET
 from manager.secrets.rollback import roll_back_secret_or_config
-from manager.secrets.rotate import rotate_secret_or_config
+from manager.secrets.rotate import plan_rotation, rotate_secret_or_config
 from manager.stacks.deploy import StackRefused, deploy_stack
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import InvalidArgument

@@ -28,18 +28,20 @@ from manager.state.objects.claim import Claim
 from manager.state.objects.cluster import Cluster, RootCA, RootRotation
 from manager.state.objects.config import Config
 from manager.state.objects.network import Network
-from manager.state.objects.node import IssuanceState, ManagerMember, NodeCertificate
-from manager.state.objects.node_volume import NodeVolume, VolumeInventory
+from manager.state.objects.node import (
+    IssuanceState,
+    ManagerMember,
+    NodeCertificate,
+    NodeVolume,
+    VolumeInventory,
+)
 from manager.state.objects.resource import Extension, Resource
-from manager.state.objects.revision import Revision
 from manager.state.objects.rollout import Rollout, Step
-from manager.state.objects.secret import Secret
-from manager.state.objects.service import ImageCheck
+from manager.state.objects.secret import Secret, SyncProblem, VersionRecord
+from manager.state.objects.service import ImageCheck, Revision
 from manager.state.objects.signing_key import SigningKey
 from manager.state.objects.stack import SavedService, StackRevision, StackSnapshot
-from manager.state.objects.sync_problem import SyncProblem
 from manager.state.objects.task import TaskNetwork
-from manager.state.objects.version_record import VersionRecord
 from manager.state.objects.volume import Volume
 from skep.api.types.access import (
     AccessPolicy,

@@ -15,7 +15,7 @@ from manager.state.core.migrate import SCHEMA, migrate_fields
 from manager.state.core.query import View
 from manager.state.core.state import empty_state
 from manager.state.core.transaction import Transaction
-from manager.state.objects.revision import Revision
+from manager.state.objects.service import Revision
 from skep.api.types.tasks import TaskState, TaskStatus
 from tests.unit.manager.state.core.builders import (
     NOW_NS,

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from manager.monitoring.overview.core.overview import Observations, build_overview
-from manager.services.render import compute_service_status
+from manager.services.queries import compute_service_status
 from manager.state.core.query import View
 from manager.state.core.state import empty_state
 from manager.state.objects.service import JobRun, Service

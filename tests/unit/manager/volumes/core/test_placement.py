@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from manager.nodes.remove import remove_node
+from manager.nodes.operations import remove_node
 from skep.api.types.cluster_volumes import TopologyRequirement
 from skep.api.types.nodes import Topology
 from skep.api.types.services import GlobalService, ServiceMode, UpdateConfig

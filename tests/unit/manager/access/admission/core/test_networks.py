@@ -2,7 +2,7 @@
 
 import pytest
 
-from manager.networks.remove import remove_network
+from manager.networks.operations import remove_network
 from tests.unit.manager.access.admission.harness import refused
 
 

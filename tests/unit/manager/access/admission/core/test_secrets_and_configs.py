@@ -3,13 +3,13 @@
 import pytest
 from msgspec.structs import replace
 
-from manager.secrets.dry_run import plan_rotation
 from manager.secrets.kinds import SECRET
 from manager.secrets.operations import remove_object, update_object
 from manager.secrets.rollback import roll_back_secret_or_config
+from manager.secrets.rotate import plan_rotation
 from manager.secrets.update import update_secret_or_config
 from manager.services.create import create_service
-from manager.state.queries.secret_names import format_old_version_name
+from manager.state.queries.secret_versions import format_old_version_name
 from skep.api.access.principal import SYSTEM
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.types.secrets import SecretSpec

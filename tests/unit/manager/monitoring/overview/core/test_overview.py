@@ -18,8 +18,7 @@ from manager.state.objects.rollout import Rollout, RolloutState, Step
 from manager.state.objects.service import JobRun, Service
 from manager.state.objects.stack import StackRevision
 from manager.state.objects.task import Task
-from manager.state.queries.rollout_reasons import GATE
-from manager.state.queries.rollouts import describe
+from manager.state.queries.rollouts import GATE, describe
 from skep.api.types.nodes import EngineDescription, NodeDescription, NodeState, NodeStatus
 from skep.api.types.overview import Overview
 from skep.api.types.services import (

@@ -8,8 +8,8 @@ import pytest
 from msgspec.structs import replace
 
 from manager.rollouts.analysis.core.requests import RequestAnalyzer
-from manager.rollouts.core.http_split import current_period
 from manager.rollouts.core.machine import Verdict
+from manager.rollouts.core.traffic import current_period
 from manager.state.objects.rollout import Rollout, RolloutState
 from skep.api.types.gateway import RequestCount, Side, SideRequestCount
 from tests.fakes.gateway_traffic import BROKEN, GOOD, FakeGateway, Version

@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from manager.rollouts.analysis.core.requests import RequestAnalyzer
-from manager.rollouts.core.http_split import current_period
+from manager.rollouts.core.traffic import current_period
 from manager.state.objects.rollout import Rollout, RolloutState
 from skep.api.types.gateway import RequestCount, Side, SideRequestCount, StatusClass
 

@@ -10,11 +10,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from manager.secrets.generate.core.settings import (
+    ValueSpec,
     check_generated_secret,
     check_has_driver,
     parse_settings,
 )
-from manager.secrets.generate.core.values import ValueSpec
 from manager.upgrades.core.features import WriteRequest, find_missing_feature
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.table.secrets import ValueFormat

@@ -1,0 +1,160 @@
+"""Findings about broken paths, and about the problems that nodes report of themselves.
+
+Many nodes' reports of broken paths become one finding about the node at fault.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping
+from typing import Final
+
+from msgspec.structs import replace
+
+from manager.health.core.graph import BrokenLinks, blame_nodes, build_links
+from manager.reporting.finding import FindingSubject, join_names
+from manager.state.core.query import View
+from manager.state.objects.node import Node
+from manager.state.queries.node_status import is_up
+from skep.api.labels.certificate import list_host_names
+from skep.api.path_remedies import PATH_REASONS, describe_remedy
+from skep.api.types.node_health import BrokenPath, HealthReport, NodeProblem, PathFault
+from skep.api.types.nodes import NodeState
+from skep.api.types.overview import Finding
+from skep.api.types.overview import FindingLevel as Level
+from skep.process.printable import sanitize_line
+
+_MAX_FINDINGS: Final = 10
+_FAULTS: Final = tuple(PathFault)
+
+_MAX_SEPARATE_NODES: Final = 3
+_LEADERS_CLOCK: Final = NodeProblem(
+    reason="clock-offset",
+    message="it is the leader, and its clock differs from those of most nodes, so certificates and "
+    "tokens may be refused: synchronize the clocks, as with `timedatectl set-ntp true`",
+    is_error=False,
+)
+
+
+def check_paths(view: View, reports: Mapping[str, HealthReport]) -> Iterator[Finding]:
+    """Report the nodes that cannot reach each other. A node that is gone has its own finding."""
+    if not any(report.broken_paths for report in reports.values()):
+        return
+    view = view.unfiltered
+    nodes = {node.id: node for node in view.nodes.scan() if is_up(node)}
+
+    def is_included(path: BrokenPath) -> bool:
+        peer = nodes.get(path.node_id)
+        is_silent = path.fault is PathFault.SILENT
+        return peer is not None and (peer.status.State == NodeState.READY or not is_silent)
+
+    links = build_links({id_: reports[id_] for id_ in reports.keys() & nodes.keys()}, is_included)
+    groups: dict[frozenset[str], list[str]] = {}
+    for node_id, peer_ids in blame_nodes(view, links, len(nodes)).items():
+        groups.setdefault(peer_ids, []).append(node_id)
+    for peer_ids, node_ids in [*groups.items()][:_MAX_FINDINGS]:
+        yield _report_group(nodes, links, node_ids, peer_ids)
+    if others := [id_ for node_ids in [*groups.values()][_MAX_FINDINGS:] for id_ in node_ids]:
+        names = [nodes[node_id].display_name for node_id in others]
+        path = _choose_path(links[others[0]].values())
+        message = f"{join_names(names)} also cannot reach some nodes: {describe_remedy(path)}"
+        yield FindingSubject("cluster").report(
+            Level.ERROR, PATH_REASONS[path.fault], message, suggest_doctor(names[0])
+        )
+
+
+def _report_group(
+    nodes: Mapping[str, Node], links: BrokenLinks, node_ids: list[str], peer_ids: Collection[str]
+) -> Finding:
+    path = _choose_path([links[node_ids[0]][peer_id] for peer_id in sorted(peer_ids)])
+    side = join_names([_describe_node(nodes[node_id]) for node_id in node_ids])
+    peers = join_names([_describe_node(nodes[peer_id]) for peer_id in peer_ids])
+    if len(peer_ids) > 1 and len(node_ids) + len(peer_ids) == len(nodes):
+        peers = f"all {len(peer_ids)} other nodes, {peers}"
+    if len(node_ids) == 1 < len(peer_ids) and path.fault.is_closed:
+        message = f"{side} is cut off, and cannot reach {peers}"
+    else:
+        message = f"{side} cannot reach {peers}"
+    name = nodes[node_ids[0]].display_name
+    subject = FindingSubject("node", name) if len(node_ids) == 1 else FindingSubject("cluster")
+    message += f": {describe_remedy(path)}"
+    return subject.report(Level.ERROR, PATH_REASONS[path.fault], message, suggest_doctor(name))
+
+
+def _choose_path(paths: Collection[BrokenPath]) -> BrokenPath:
+    """Return the path whose fault is the most basic, since its remedy comes first."""
+    return min(paths, key=lambda path: (path.is_encrypted, _FAULTS.index(path.fault)))
+
+
+def _describe_node(node: Node) -> str:
+    return f"{node.display_name} ({node.data_path_address or node.status.Addr})"
+
+
+def check_node_problems(
+    view: View, reports: Mapping[str, HealthReport], leader_id: str, *, shows_text: bool
+) -> Iterator[Finding]:
+    """Report each node's problems. A problem that many nodes share is one finding.
+
+    shows_text: the user may read the nodes' messages, which can name any scope's objects.
+    """
+    names_by_problem: dict[NodeProblem, list[str]] = {}
+    for node_id, report in _blame_leaders_clock(view, reports, leader_id).items():
+        if (node := view.nodes.get(node_id)) is not None:
+            for problem in report.problems if shows_text else _hide_text(report):
+                names_by_problem.setdefault(problem, []).append(node.display_name)
+    for problem, names in names_by_problem.items():
+        if problem.reason == "network-starting" and not _has_public_service(view):
+            continue  # the node cannot know that it has nothing to open
+        level = Level.ERROR if problem.is_error else Level.WARNING
+        if len(names) > _MAX_SEPARATE_NODES:
+            message = f"{join_names(names)}: {problem.message}"
+            command = suggest_doctor(min(names))
+            yield FindingSubject("cluster").report(level, problem.reason, message, command)
+            continue
+        for name in names:
+            subject = FindingSubject("node", name)
+            yield subject.report(level, problem.reason, problem.message, suggest_doctor(name))
+
+
+def _has_public_service(view: View) -> bool:
+    """Return whether a service publishes a port, or has a host name at the gateway."""
+    services = view.unfiltered.services.scan()
+    return any(s.endpoint.Ports or list_host_names(s.spec.Labels) for s in services)
+
+
+def _blame_leaders_clock(
+    view: View, reports: Mapping[str, HealthReport], leader_id: str
+) -> Mapping[str, HealthReport]:
+    """Nodes compare their clocks with the leader's. If most find the same offset, it is wrong."""
+    offsets = Counter(
+        problem
+        for report in reports.values()
+        for problem in report.problems
+        if problem.reason == _LEADERS_CLOCK.reason
+    )
+    if not offsets or not leader_id:
+        return reports
+    ((offset, count),) = offsets.most_common(1)
+    ready_count = sum(node.status.State == NodeState.READY for node in view.nodes.scan())
+    if count < 2 or 2 * count <= ready_count:
+        return reports
+    blamed = {
+        node_id: replace(report, problems=tuple(p for p in report.problems if p != offset))
+        for node_id, report in reports.items()
+    }
+    own = blamed.get(leader_id, HealthReport())
+    return blamed | {leader_id: replace(own, problems=(*own.problems, _LEADERS_CLOCK))}
+
+
+def _hide_text(report: HealthReport) -> list[NodeProblem]:
+    hidden = (
+        replace(p, message=f"it has a problem ({p.reason}): ask the cluster's administrator")
+        for p in report.problems
+    )
+    return [*dict.fromkeys(hidden)]
+
+
+def suggest_doctor(hostname: str) -> str:
+    """Return the command that checks a node. The node chose its name, so it is quoted."""
+    return f"skep doctor -H {shlex.quote(f'ssh://{sanitize_line(hostname)}')}"
