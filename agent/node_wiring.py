@@ -64,7 +64,7 @@ from engine.paths.report import probe_paths
 from engine.ports.attachments import NoAttachments
 from engine.wiring import Engine
 from skep.api.errors import NotFound, SkepError
-from skep.api.types.host_networks import HostNetworks
+from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.networks import NetworkDisconnectRequest
 from skep.api.types.nodes import NodeDescription
 from skep.pki.channels import Credentials, open_session_channel, open_upload_channel

@@ -52,7 +52,7 @@ from skep.api.http import auth_routes
 from skep.api.http.app import Api
 from skep.api.http.listeners import Listener, ListenerAccess, listen
 from skep.api.http.server import ApiServer
-from skep.api.types.host_networks import HostNetworks
+from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.nodes import NodeDescription
 from skep.process.clock import Clock, SystemClock
 from skep.registry.credentials import parse_credentials

@@ -23,7 +23,7 @@ from msgspec.structs import replace
 
 from bench.swarm_measure import HEADER, Case, Metric, Result, measure
 from bench.swarms import Swarm, swarms
-from skep.api.types.signers import Signer
+from skep.api.types.trust import Signer
 from skep.client.connection.api_client import connect_socket
 from skep.signatures.core.proof import SignatureFormat
 from tests.fakes.signatures import push_signatures

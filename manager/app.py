@@ -32,7 +32,6 @@ from manager.rollouts import routes as rollouts
 from manager.runs import routes as runs
 from manager.runs.operations import RunsEnv
 from manager.secrets import routes as secrets_and_configs
-from manager.secrets import version_routes
 from manager.server.app import create_app
 from manager.services import routes as services
 from manager.services.revisions import retry_rollout
@@ -56,7 +55,6 @@ ROUTERS = (
     secrets_and_configs.router,
     nodes.router,
     networks.router,
-    version_routes.router,
     swarm.router,
     access_routes.router,
     autoscalers.router,

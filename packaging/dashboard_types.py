@@ -10,7 +10,7 @@ from msgspec import inspect
 
 from manager.swarm.status import ClusterStatus
 from skep.api.types import (
-    access_status,
+    access,
     audit,
     cluster_events,
     cluster_stats,
@@ -30,8 +30,8 @@ from skep.api.types import (
 TARGET = Path(__file__).parents[1] / "skep/dashboard/web/src/api/types.ts"
 
 _RESPONSES = (
-    access_status.ScopeStatus,
-    access_status.WhoAmI,
+    access.ScopeStatus,
+    access.WhoAmI,
     audit.AuditPage,
     cluster_events.ClusterEvent,
     cluster_stats.NodeStats,

@@ -49,10 +49,10 @@ from protos.usage import to_wire as usage_to_wire
 from skep.api.access.documents import AccessUpdate
 from skep.api.errors import Forbidden, Overloaded, SkepError, Unavailable, Unsupported
 from skep.api.swarm_errors import NoLeader
+from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.cluster_volumes import AssignedVolume, VolumeReport
 from skep.api.types.connections import ConnectionCounts
 from skep.api.types.gateway import GatewayReport
-from skep.api.types.host_networks import HostNetworks
 from skep.api.types.node_health import HealthReport
 from skep.api.types.node_volumes import InventoryReply, InventoryReport
 from skep.api.types.nodes import NodeAvailability, NodeRole

@@ -47,8 +47,8 @@ from skep.api.types.cluster_networks import PortConfig, PublishMode
 from skep.api.types.containers import ContainerCreateRequest, HostConfig
 from skep.process.clock import SystemClock
 from skep.process.tasks import wait_first
-from skep.registry.activity import RegistryActivity
 from skep.registry.credentials import parse_credentials
+from skep.registry.session import RegistryActivity
 
 log = structlog.get_logger(__name__)
 

@@ -14,7 +14,7 @@ from agent.core.host_networks import build_host_networks
 from engine.adapters.network import netlink
 from engine.adapters.network.netlink_socket import NetlinkSocket
 from skep.api.errors import Internal
-from skep.api.types.host_networks import HostNetworks
+from skep.api.types.cluster_networks import HostNetworks
 
 T = TypeVar("T")
 

@@ -8,7 +8,7 @@ from typing import Final, Never
 from skep.api.types.node_health import NodeProblem
 from skep.api.types.tasks import WAITS_FOR_REGISTRY
 from skep.process.clock import Clock
-from skep.registry.activity import RegistryActivity
+from skep.registry.session import RegistryActivity
 
 # Checks are counted instead of seconds, so that a stall of this node is not blamed on the registry.
 _CHECK_INTERVAL_S: Final = 1.0

@@ -11,10 +11,10 @@ from msgspec import Struct
 from agent.core.assignments import AssignmentsMessage
 from skep.api.access.documents import AccessUpdate
 from skep.api.errors import Unavailable
+from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.cluster_volumes import AssignedVolume, VolumeReport
 from skep.api.types.connections import ConnectionCounts
 from skep.api.types.gateway import GatewayReport
-from skep.api.types.host_networks import HostNetworks
 from skep.api.types.logs import LogOptions, LogPosition
 from skep.api.types.node_health import HealthReport
 from skep.api.types.node_volumes import InventoryReply, InventoryReport

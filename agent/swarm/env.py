@@ -16,7 +16,7 @@ from agent.ports.manager_api import LocalManagerClient
 from agent.ports.manager_process import ManagerArguments
 from agent.ports.node_file import NodeFile
 from agent.swarm.node import SwarmNode
-from skep.api.types.host_networks import HostNetworks
+from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.node_health import NodeProblem
 from skep.api.types.nodes import NodeDescription
 from skep.process.clock import Clock

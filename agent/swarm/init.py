@@ -17,7 +17,7 @@ from agent.swarm.leave import discard_node
 from agent.swarm.node import SwarmNode
 from skep.api.errors import InvalidArgument, SkepError, Unavailable
 from skep.api.swarm_errors import AlreadyInSwarm, NotManager
-from skep.api.types.host_networks import HostNetworks
+from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.nodes import NodeDescription
 from skep.api.types.swarm import SwarmInitRequest
 from skep.process.tasks import wait_first

@@ -43,7 +43,7 @@ from agent.tasks.worker import TaskWorker
 from agent.tunnel.dialer import TunnelDialer
 from skep.api.addresses import local_address
 from skep.api.errors import SkepError, Unavailable
-from skep.api.types.host_networks import HostNetworks
+from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.node_health import NodeProblem
 from skep.api.types.nodes import NodeDescription, NodeRole
 from skep.pki.channels import Credentials

@@ -21,6 +21,7 @@ from skep.api.references import InvalidReference, parse_normalized
 from skep.api.types.images import LoadManifestItem
 from skep.registry.core.digest import digest_of, layout_blob_path
 from skep.registry.core.manifest import (
+    INDEX_MEDIA_TYPES,
     MAX_MANIFEST_BYTES,
     OCI_CONFIG,
     OCI_LAYER,
@@ -29,9 +30,9 @@ from skep.registry.core.manifest import (
     ImageIndex,
     Manifest,
     OciPlatform,
+    is_config,
     parse_manifest,
 )
-from skep.registry.core.media_types import INDEX_MEDIA_TYPES, is_config
 
 
 @dataclass(frozen=True, slots=True)

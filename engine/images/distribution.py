@@ -14,8 +14,13 @@ from skep.api.references import Reference, parse_normalized
 from skep.api.types.registry import AuthConfig, AuthResponse
 from skep.registry.core.auth import expand_auth_field, registry_domain
 from skep.registry.core.errors import RegistryUnreachable
-from skep.registry.core.manifest import Descriptor, ImageIndex, OciPlatform, parse_manifest
-from skep.registry.core.media_types import is_config
+from skep.registry.core.manifest import (
+    Descriptor,
+    ImageIndex,
+    OciPlatform,
+    is_config,
+    parse_manifest,
+)
 from skep.registry.core.search import (
     SearchResult,
     build_search_query,

@@ -27,8 +27,7 @@ from skep.api.access.identity import ANONYMOUS_USER
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import NotFound
-from skep.api.types.access import AccessPolicy, Grant
-from skep.api.types.access_status import AccessChange, ScopeStatus
+from skep.api.types.access import AccessChange, AccessPolicy, Grant, ScopeStatus
 
 _MAX_WARNINGS: Final = 50
 

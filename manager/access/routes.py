@@ -26,8 +26,7 @@ from skep.api.http.bodies import JsonResponse, while_connected
 from skep.api.http.enforcer import PolicyEnforcer
 from skep.api.http.openapi import describe
 from skep.api.http.principals import annotate, get_rights
-from skep.api.types.access import AccessPolicy, Grant
-from skep.api.types.access_status import AccessChange, ScopeStatus
+from skep.api.types.access import AccessChange, AccessPolicy, Grant, ScopeStatus
 from skep.api.types.audit import AuditPage
 
 Env = Annotated[AccessEnv, Depends(get_cluster_env)]

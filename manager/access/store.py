@@ -11,7 +11,7 @@ from fastapi import Request
 
 from manager.access.admission.changes import admit_changes
 from manager.access.audited_store import AuditedStore
-from manager.access.core.lockout import run_without_lockout
+from manager.access.core.delegation import run_without_lockout
 from manager.access.core.view import ScopedView, Stacks, hide_service_names
 from manager.routing.env import ClusterEnv
 from manager.state.core.entry import Change

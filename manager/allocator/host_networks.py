@@ -19,7 +19,7 @@ from manager.state.replicated_store import ReplicatedStore
 from skep.api.addresses import overlaps
 from skep.api.errors import Unavailable
 from skep.api.subnet_choice import summarize_subnets
-from skep.api.types.host_networks import MAX_HOST_NETWORKS, HostNetworks
+from skep.api.types.cluster_networks import MAX_HOST_NETWORKS, HostNetworks
 from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)

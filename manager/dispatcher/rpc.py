@@ -45,8 +45,7 @@ from protos.usage import from_wire as usage_from_wire
 from skep.api.errors import InvalidArgument, Unsupported
 from skep.api.swarm_errors import NoLeader
 from skep.api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
-from skep.api.types.cluster_networks import ClusterNetwork
-from skep.api.types.host_networks import HostNetworks
+from skep.api.types.cluster_networks import ClusterNetwork, HostNetworks
 from skep.api.types.node_health import MAX_REPORT_BYTES, HealthReport
 from skep.api.types.nodes import NodeAvailability as Availability
 from skep.api.types.nodes import NodeDescription

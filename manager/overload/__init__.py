@@ -10,7 +10,7 @@ Each part cuts one feedback loop, in which a delay causes more work:
 
 `monitor.py` owns the queues, and measures how far the manager is behind (`core/lag.py`).
 `middleware.py` applies the queues to HTTP requests, by lane (`core/lanes.py`). An event and
-`core/findings.py` make overload visible, and `stop.py` bounds the time of a shutdown.
+findings make overload visible, and `stop.py` bounds the time of a shutdown.
 
 Invariants:
 - A queue refuses work before any of it is done, and says when to try again.

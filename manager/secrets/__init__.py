@@ -1,7 +1,7 @@
 """The life cycle of secrets and configs: versions, reloads, generated values and external stores.
 
-    routes.py  operations.py  update.py   Docker's API: create, list, inspect, update, remove
-    version_routes.py                     the routes that Skep adds
+    routes.py                             Docker's routes, and those that Skep adds
+    operations.py                         create, list, inspect, update, remove
     rotate.py  rollback.py                change the current version, or plan that
     queries.py                            history, usage and progress
     distribute.py                         gives a new version to the services

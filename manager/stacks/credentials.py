@@ -6,13 +6,13 @@ from msgspec.structs import replace
 
 from manager.orchestrator.core.kept_secrets import list_secret_references
 from manager.secrets.complete_spec import keeps_value
-from manager.secrets.core.env_changes import (
+from manager.secrets.core.expiry import inherit_labels
+from manager.secrets.core.usage import list_services_using
+from manager.secrets.core.variables import (
     join_variable_names,
     list_changed_variables,
     list_reverted_credentials,
 )
-from manager.secrets.core.expiry import inherit_labels
-from manager.secrets.core.usage import list_services_using
 from manager.secrets.core.versions import find_replaced_number
 from manager.secrets.sources import find_source
 from manager.stacks.changeset import Changeset

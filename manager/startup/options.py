@@ -14,7 +14,7 @@ from skep.api.auto_unlock import AutoUnlockSettings
 from skep.api.errors import InvalidArgument
 from skep.api.http.listeners import Address, TcpAddress, parse_address
 from skep.api.http.server_tls import TlsFiles
-from skep.api.types.host_networks import HostNetworks
+from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.nodes import NodeDescription
 from skep.api.types.swarm import SwarmInitRequest
 

@@ -8,7 +8,7 @@ from typing import Protocol
 from msgspec import Struct
 
 from skep.api.references import Reference
-from skep.api.types.signers import Signer
+from skep.api.types.trust import Signer
 
 
 class SignedImage(Struct, frozen=True):

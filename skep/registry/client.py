@@ -26,8 +26,12 @@ from skep.registry.core.errors import (
     is_registry_ping,
 )
 from skep.registry.core.link_header import parse_next_page_query
-from skep.registry.core.manifest import MAX_MANIFEST_BYTES, Descriptor
-from skep.registry.core.media_types import ACCEPTED_MANIFESTS, parse_media_type
+from skep.registry.core.manifest import (
+    ACCEPTED_MANIFESTS,
+    MAX_MANIFEST_BYTES,
+    Descriptor,
+    parse_media_type,
+)
 from skep.registry.core.retry import is_temporary, is_temporary_for_manifest
 from skep.registry.core.search import SearchNotSupported, SearchResult, parse_search_results
 from skep.registry.download import BlobFile

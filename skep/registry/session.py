@@ -1,4 +1,8 @@
-"""The HTTP session for all registries, and the translation of its errors."""
+"""The HTTP session for all registries, and the translation of its errors.
+
+A record of activity shows the caller of a pull which server it waits for, and whether bytes still
+arrive. It travels in a context variable, so it covers all the tasks that the pull starts.
+"""
 
 from __future__ import annotations
 
@@ -6,8 +10,10 @@ import asyncio
 import os
 import socket
 import ssl
-from collections.abc import AsyncIterator, Iterator, Mapping
+from collections.abc import AsyncIterable, AsyncIterator, Iterator, Mapping
 from contextlib import contextmanager
+from contextvars import Context, ContextVar, copy_context
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
@@ -20,7 +26,6 @@ from skep.api.url_credentials import redact_credentials
 from skep.process.libraries import import_library
 from skep.process.streams import read_within_limit
 from skep.process.ttl_cache import TtlCache
-from skep.registry.activity import record_chunks, record_wait
 from skep.registry.core.endpoints import RegistryEndpoint
 from skep.registry.core.errors import RegistryRefused, RegistryUnreachable
 
@@ -166,3 +171,49 @@ async def read_body_prefix(response: aiohttp.ClientResponse, limit: int) -> byte
             break
         chunks.append(chunk)
     return b"".join(chunks)
+
+
+@dataclass(slots=True)
+class RegistryActivity:
+    """The network waits of one operation.
+
+    awaited_hosts:  the server of each wait in progress, the oldest first.
+    answer_count:   the responses and chunks that have arrived.
+    """
+
+    awaited_hosts: list[str] = field(default_factory=list)
+    answer_count: int = 0
+
+    def create_context(self) -> Context:
+        """Return the context for a task whose requests are recorded here."""
+        context = copy_context()
+        context.run(_activity.set, self)
+        return context
+
+
+_activity: ContextVar[RegistryActivity | None] = ContextVar("registry_activity", default=None)
+
+
+@contextmanager
+def record_wait(host: str, *, is_answered: bool = True) -> Iterator[None]:
+    """Record a wait for a server. With `is_answered`, its success counts as progress."""
+    if (activity := _activity.get()) is None:
+        yield
+        return
+    activity.awaited_hosts.append(host)
+    try:
+        yield
+        activity.answer_count += is_answered
+    finally:
+        activity.awaited_hosts.remove(host)
+
+
+async def record_chunks(host: str, chunks: AsyncIterable[bytes]) -> AsyncIterator[bytes]:
+    """Yield the chunks of a body. The time that the caller takes for one is not a wait."""
+    iterator = aiter(chunks)
+    while True:
+        with record_wait(host):
+            chunk = await anext(iterator, None)
+        if chunk is None:
+            return
+        yield chunk

@@ -20,8 +20,13 @@ from itertools import filterfalse
 
 from skep.api.errors import SkepError
 from skep.registry.core.link_header import parse_next_page_query
-from skep.registry.core.manifest import OCI_INDEX, Descriptor, ImageIndex, Manifest
-from skep.registry.core.media_types import ACCEPTED_MANIFESTS
+from skep.registry.core.manifest import (
+    ACCEPTED_MANIFESTS,
+    OCI_INDEX,
+    Descriptor,
+    ImageIndex,
+    Manifest,
+)
 from skep.signatures.core import artifacts
 from skep.signatures.core.artifacts import (
     MAX_LIST_BYTES,

@@ -7,8 +7,7 @@ from itertools import pairwise
 
 from manager.secrets.generate.core.renewals import compute_renewal_ns, describe_obstacle
 from manager.secrets.kinds import SECRET
-from manager.secrets.operations import create_object
-from manager.secrets.update import update_secret_or_config
+from manager.secrets.operations import create_object, update_secret_or_config
 from manager.state.objects.secret import Secret
 from manager.state.queries.secret_versions import list_versions
 from skep.api.access.principal import SYSTEM

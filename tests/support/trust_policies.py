@@ -4,8 +4,7 @@ from functools import cache
 
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from skep.api.types.signers import CosignSigner, Signer
-from skep.api.types.trust import TrustMode, TrustPolicy, TrustRule
+from skep.api.types.trust import CosignSigner, Signer, TrustMode, TrustPolicy, TrustRule
 from tests.support.signing import public_pem
 
 

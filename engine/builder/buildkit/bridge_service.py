@@ -15,8 +15,7 @@ from engine.builder.env import BuildEnv
 from protos.buildkit import gateway_pb2 as wire
 from skep.api.errors import InvalidArgument, NotFound, Unsupported
 from skep.transport.h2.call import Call
-from skep.transport.h2.methods import unary_handler
-from skep.transport.h2.server import Handler
+from skep.transport.h2.server import Handler, unary_handler
 
 _BUILD_ID_HEADER = "buildkit-controlapi-buildid"
 # Clients need `return` to finish a build, and `reference.output` to base one build on another.

@@ -26,8 +26,7 @@ from protos.buildkit.status_pb2 import Status
 from skep.api.errors import InvalidArgument, SkepError, Unsupported
 from skep.process.tasks import run_to_completion
 from skep.transport.h2.call import Call
-from skep.transport.h2.methods import server_streaming_handler, unary_handler
-from skep.transport.h2.server import Handler
+from skep.transport.h2.server import Handler, server_streaming_handler, unary_handler
 from skep.transport.h2.status import CANCELLED
 
 # Each message costs both sides a window update and a ping, so progress is sent in batches.

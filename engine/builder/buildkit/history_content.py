@@ -14,8 +14,7 @@ from engine.builder.progress.events import ProgressEvent
 from protos.buildkit import content_pb2 as wire
 from skep.api.errors import NotFound
 from skep.transport.h2.call import Call
-from skep.transport.h2.methods import server_streaming_handler, unary_handler
-from skep.transport.h2.server import Handler
+from skep.transport.h2.server import Handler, server_streaming_handler, unary_handler
 
 LOG_MEDIA_TYPE = "application/vnd.buildkit.status.v0"
 

@@ -9,10 +9,14 @@ from msgspec import Struct
 from engine.core.images.chain import chain_ids
 from engine.core.images.platform import best_match, format_platform
 from skep.api.errors import InvalidArgument, NotFound
-from skep.registry.core.manifest import MAX_LAYERS, Descriptor, ImageIndex, Manifest, OciPlatform
-from skep.registry.core.media_types import (
+from skep.registry.core.manifest import (
     INDEX_MEDIA_TYPES,
+    MAX_LAYERS,
     SCHEMA_1_MEDIA_TYPES,
+    Descriptor,
+    ImageIndex,
+    Manifest,
+    OciPlatform,
     is_config,
     is_layer,
 )

@@ -14,8 +14,7 @@ from skep.api.ids import short_id
 from skep.api.templates.errors import CallError, TemplateError
 from skep.api.templates.execute import render
 from skep.api.templates.limits import Budget
-from skep.api.templates.log_functions import LOG_FUNCTIONS
-from skep.api.templates.time_record import build_time_record
+from skep.api.templates.log_functions import LOG_FUNCTIONS, build_time_record
 from skep.api.templates.values import Function, Record, encode_map
 
 # The tag is limited because every log message includes it.

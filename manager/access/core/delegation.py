@@ -1,18 +1,29 @@
-"""Add and remove single grants. Nobody can pass on more than they have."""
+"""Limits on changes of access: nobody passes on more than they have, or locks themselves out."""
 
 from __future__ import annotations
+
+from typing import Final, TypeVar
 
 from msgspec.structs import replace
 
 from manager.access.core.changes import describe_grant
 from manager.access.core.validate import validate_grants
+from manager.access.logins.core.credentials import get_now_s, list_credentials
+from manager.state.core.entry import Change
+from manager.state.core.transaction import Transaction
+from manager.state.queries.scopes import get_access_policy
 from skep.api.access.grants import GrantIndex
+from skep.api.access.identity import UserIdentity
 from skep.api.access.operation import Action
 from skep.api.access.rights import AdminRequired, MissingEntitlement, MissingRight, Rights
 from skep.api.access.roles import ADMIN, ALL
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
-from skep.api.errors import NotFound
-from skep.api.types.access import AccessPolicy, Grant
+from skep.api.errors import Conflict, NotFound
+from skep.api.types.access import AccessPolicy, Grant, User
+
+R = TypeVar("R")
+
+_KEEP_GRANT: Final = "keep a grant of admin in the scope '*' for yourself or one of your groups"
 
 
 def with_grant(policy: AccessPolicy, grant: Grant, rights: Rights | Unrestricted) -> AccessPolicy:
@@ -83,3 +94,46 @@ def _split(policy: AccessPolicy, grant: Grant) -> tuple[list[Grant], list[Grant]
 
 def _describe_scope(scope: str) -> str:
     return "in the whole cluster" if scope == ALL else f"in the scope {scope[:64]}"
+
+
+class Lockout(Conflict):
+    """A change would lock out the administrator who requests it."""
+
+    def __init__(self, user: str, outcome: str, remedy: str) -> None:
+        super().__init__(
+            f"you ({user}) would {outcome}: {remedy}, or use --force. "
+            "Root on a manager is always an administrator"
+        )
+
+
+def run_without_lockout(
+    tx: Transaction, change: Change[R], identity: UserIdentity, *, has_logged_in: bool
+) -> R:
+    """Run a change, and check the resulting state. Errors: Lockout, and those of the change.
+
+    has_logged_in:  the sender is a stored user, and not an account or a certificate of a node.
+    """
+    earlier_policy = get_access_policy(tx)
+    result = change(tx)
+    policy, groups = get_access_policy(tx), identity.groups
+    if has_logged_in:
+        groups = tuple(_require_login(tx, identity.user).Groups)
+    if policy is None or (policy is earlier_policy and groups == identity.groups):
+        return result
+    if not GrantIndex(policy).get_rights(identity.user, groups).is_admin:
+        raise Lockout(identity.user, "no longer be an administrator", _KEEP_GRANT)
+    return result
+
+
+def _require_login(tx: Transaction, name: str) -> User:
+    """Return a user who has a valid credential, or a provider that gives one."""
+    if get_access_policy(tx) is None:
+        outcome = "lose your login, since a cluster without a policy accepts none"
+        raise Lockout(name, outcome, "do this at a manager's socket")
+    if (stored := tx.users.find(name=name)) is None:
+        raise Lockout(name, "be removed as a user", "let another administrator do this")
+    user, now_s = stored.user, get_now_s(tx)
+    if not user.Issuer and all(c.Expires <= now_s for c in list_credentials(tx, user.ID)):
+        outcome = "have no token or certificate left"
+        raise Lockout(name, outcome, "let another administrator do this")
+    return user

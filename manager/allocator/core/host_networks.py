@@ -15,7 +15,7 @@ from manager.state.objects.network import Network
 from manager.state.objects.node import Node
 from skep.api.addresses import overlaps, parse_cidr, parse_ip
 from skep.api.subnet_choice import contains, get_prefix_length, summarize_subnets
-from skep.api.types.host_networks import MAX_HOST_NETWORKS, HostNetworks
+from skep.api.types.cluster_networks import MAX_HOST_NETWORKS, HostNetworks
 from skep.api.types.nodes import NodeState, has_engine
 
 DEFAULT_POOL: Final = "10.0.0.0/8"

@@ -1,15 +1,24 @@
-"""Measure how far a manager is behind, and pause the nodes' deadlines while the leader is late."""
+"""Measure and report how far a manager is behind; pause the nodes' deadlines while it is late."""
 
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Iterator, Mapping
 from typing import Final
+
+from manager.reporting.finding import FindingSubject, join_names
+from manager.state.core.query import View
+from manager.state.queries.node_status import is_lost
+from skep.api.types.overview import Finding
+from skep.api.types.overview import FindingLevel as Level
 
 OVERLOAD_LAG_S: Final = 0.5
 """A manager is overloaded while most work waits at least this long."""
 _SAMPLE_COUNT: Final = 9
 # An episode ends after this long without lag, so that a load that comes in waves is one episode.
 _RECOVERY_S: Final = 10.0
+
+_CLUSTER: Final = FindingSubject("cluster")
 
 
 class NodeClock:
@@ -69,3 +78,20 @@ class LagMeter:
         self.is_behind = now_s < self._behind_until_s
         self.is_congested = now_s < self._congested_until_s
         self.is_overloaded = now_s < self._overloaded_until_s
+
+
+def check_overload(lags_s: Mapping[str, float]) -> Iterator[Finding]:
+    """Report the overloaded managers, given the lag of each by its name."""
+    for name, lag_s in lags_s.items():
+        message = f"manager {name} is overloaded: work waits {lag_s:.1f} s, and may be refused"
+        yield _CLUSTER.report(Level.WARNING, "overloaded", message, "skep cluster status")
+
+
+def check_evictions(view: View) -> Iterator[Finding]:
+    """Report the lost nodes that wait to be marked down."""
+    if names := [node.display_name for node in view.nodes.scan() if is_lost(node)]:
+        message = (
+            "many nodes were lost at once, so their tasks are replaced gradually; "
+            f"still waiting: {join_names(names)}"
+        )
+        yield _CLUSTER.report(Level.ERROR, "nodes-lost", message, "docker node ls")

@@ -16,8 +16,7 @@ from manager.loops.controller import NEVER, run_controller
 from manager.outbound.credentials import read_credentials
 from manager.outbound.metrics_provider import MetricsProvider
 from manager.rollouts.notifications.core import labels
-from manager.rollouts.notifications.core.messages import choose_format, render
-from manager.rollouts.notifications.core.queue import finish_notification
+from manager.rollouts.notifications.core.queue import choose_format, finish_notification, render
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View
 from manager.state.core.tables import ROLLOUTS

@@ -1,15 +1,20 @@
-"""Admit the secret variables of a service: their labels, and the stored values that they name."""
+"""Admit the secret variables of a service, and compare the versions of a secret of variables.
+
+The results of a comparison contain no values.
+"""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from manager.state.core.transaction import Transaction
+from manager.state.objects.secret import Secret
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.env_files import TOTAL_LIMIT_BYTES, parse_env_secret
 from skep.api.errors import InvalidArgument
+from skep.api.field_changes import is_credential_name
 from skep.api.labels.secret_variables import (
     find_env_files,
     find_source,
@@ -26,6 +31,11 @@ _NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]{0,254}")
 _MAX_ENV_FILES: Final = 20
 _MAX_QUOTED_LENGTH: Final = 100
 _MAX_LISTED_TARGETS: Final = 10
+
+# In a damaged file, a line of a key can look like a name.
+_USUAL_NAME: Final = re.compile(r"[A-Z_][A-Z0-9_]{0,49}|[a-z_]{1,30}")
+_URL_WITH_PASSWORD: Final = re.compile(r"://[^:/@\s]{0,200}:[^@\s]{1,500}@")
+_MAX_LISTED_NAMES: Final = 10
 
 
 def check_variable_labels(spec: ServiceSpec, stored: Sequence[ServiceSpec]) -> list[str]:
@@ -139,3 +149,39 @@ def _explain_unknown_target(spec: ServiceSpec, target: str) -> str:
         "its value is not the target of a secret or config of the service "
         f"({f'it has {paths}' if paths else 'it has none'}): add the secret, or remove the label"
     )
+
+
+def list_changed_variables(old: bytes, new: bytes) -> list[str]:
+    """Return the names of the variables that are added, removed or changed."""
+    before, after = _parse(old), _parse(new)
+    return sorted(name for name in {*before, *after} if before.get(name) != after.get(name))
+
+
+def list_reverted_credentials(versions: Iterable[Secret], current: Secret, new: bytes) -> list[str]:
+    """Return the credential variables that new data resets to a value from before `current`."""
+    present = _parse(current.spec.Data)
+    changed = {
+        name: value
+        for name, value in _parse(new).items()
+        if value
+        and present.get(name, value) != value
+        and (is_credential_name(name) or _URL_WITH_PASSWORD.search(value))
+    }
+    earlier = (v for v in versions if changed and v.meta.created_ns < current.meta.created_ns)
+    return sorted(
+        {name for v in earlier for name, _ in _parse(v.spec.Data).items() & changed.items()}
+    )
+
+
+def join_variable_names(names: list[str]) -> str:
+    """Return names for a message."""
+    shown = [name for name in names if _USUAL_NAME.fullmatch(name)][:_MAX_LISTED_NAMES]
+    others = len(names) - len(shown)
+    return ", ".join([*shown, f"{others} not named here"] if others else shown)
+
+
+def _parse(data: bytes) -> dict[str, str]:
+    try:
+        return parse_env_secret(data)
+    except InvalidArgument:  # the check of the services reports it
+        return {}

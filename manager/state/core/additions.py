@@ -23,8 +23,8 @@ from manager.state.objects.service import JobRun, Service
 from manager.state.objects.stack import SavedContent, StackRevision
 from manager.state.objects.task import Task
 from manager.state.objects.volume import Volume
-from skep.api.additions import Additions, compute_min_version
 from skep.api.types.tasks import TaskStatus
+from skep.api.wire_version import Additions, compute_min_version
 
 FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     Analysis: {"prometheus_secret": 3, "webhook_secret": 3, "max_failed_checks": 3, "resumes": 3},

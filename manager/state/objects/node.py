@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from manager.state.objects.interner import Interner
 from manager.state.objects.meta import StoredObject
 from manager.state.objects.task import TaskNetwork
-from skep.api.types.host_networks import HostNetworks
+from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.node_volumes import VolumeStorage
 from skep.api.types.nodes import DrainState, NodeDescription, NodeRole, NodeSpec, NodeStatus
 

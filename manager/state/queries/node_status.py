@@ -21,7 +21,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from manager.state.objects.node import Node
-from skep.api.types.host_networks import HostNetworks
+from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.nodes import (
     NodeAvailability,
     NodeDescription,

@@ -60,8 +60,6 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldClass]]]] = {
         "RoleRule": classify("Verbs Kinds"),
         "AccessRole": classify("Name"),
         "Grant": classify("User Group Role Scope"),
-    },
-    "skep.api.types.access_status": {
         "AccessChange": classify("Changes", Warnings=MESSAGE),
         "ScopeStatus": classify("Name"),
         "WhoAmI": classify("User Groups Method Rights"),
@@ -94,6 +92,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldClass]]]] = {
         "NetworkSpec": classify("Scope"),
         "ClusterNetwork": classify("Owner"),
         "NetworkAttachment": classify("Addresses"),
+        "HostNetworks": classify(subnets=ADMIN, routes=ADMIN, bridges=ADMIN),
     },
     "skep.api.types.cluster_stats": {
         "UsageHistory": classify("Start"),
@@ -198,9 +197,6 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldClass]]]] = {
     },
     "skep.api.types.hazards": {
         "Hazard": classify("Kind Object", Message=MESSAGE, Remedy=MESSAGE),
-    },
-    "skep.api.types.host_networks": {
-        "HostNetworks": classify(subnets=ADMIN, routes=ADMIN, bridges=ADMIN),
     },
     "skep.api.types.images": {
         "ImageManifestData": classify("Platform Containers"),
@@ -317,13 +313,6 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldClass]]]] = {
         "ServiceCreateResponse": classify("ID", Warnings=MESSAGE),
         "ServiceUpdateResponse": classify(Warnings=MESSAGE),
     },
-    "skep.api.types.signers": {
-        "CosignSigner": classify("PublicKey"),
-        "SigstoreInstance": classify("TUFRoot TrustedRoot", TUFMirror=MESSAGE),
-        "KeylessSigner": classify("Issuer Identity IdentityPattern"),
-        "NotationSigner": classify("Certificates Identities RevocationLists"),
-        "Signer": classify("Name", Annotations=CREDENTIALS),
-    },
     "skep.api.types.stacks": {
         "StackProject": classify("Dialect Directory Folders"),
         "FieldChange": classify("Path", Old=CHANGED_VALUE, New=CHANGED_VALUE),
@@ -400,6 +389,11 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldClass]]]] = {
         "TrustRule": classify("Repositories Signers"),
         "TrustPolicyResponse": classify(Warnings=MESSAGE),
         "ImageVerdict": classify("Image Repository Rule Signers Digest SignedBy Identity", Problem=MESSAGE),
+        "CosignSigner": classify("PublicKey"),
+        "SigstoreInstance": classify("TUFRoot TrustedRoot", TUFMirror=MESSAGE),
+        "KeylessSigner": classify("Issuer Identity IdentityPattern"),
+        "NotationSigner": classify("Certificates Identities RevocationLists"),
+        "Signer": classify("Name", Annotations=CREDENTIALS),
     },
     "skep.api.types.update": {
         "ContainerUpdateResponse": classify(Warnings=MESSAGE),

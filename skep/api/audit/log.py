@@ -30,8 +30,13 @@ from skep.api.audit.core.details import (
     find_queried_path,
     find_requested_name,
 )
-from skep.api.audit.core.outcome import Outcome, classify_outcome, find_created_reference
-from skep.api.audit.core.record import build_loss_record, build_record
+from skep.api.audit.core.record import (
+    Outcome,
+    build_loss_record,
+    build_record,
+    classify_outcome,
+    find_created_reference,
+)
 from skep.api.audit.core.selection import (
     changes_settings,
     get_opening_result,

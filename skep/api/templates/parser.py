@@ -6,9 +6,8 @@ from collections.abc import Callable, Container, Iterator
 from contextlib import contextmanager
 
 from skep.api.templates.errors import TemplateError, excerpt
-from skep.api.templates.lexer import Lexer, Token
+from skep.api.templates.lexer import Lexer, Token, parse_character, parse_number, parse_string
 from skep.api.templates.limits import check_depth
-from skep.api.templates.literals import parse_character, parse_number, parse_string
 from skep.api.templates.nodes import (
     Branch,
     Chain,

@@ -6,11 +6,15 @@ Managers store this form, and tasks embed it. GET /networks uses `api.types.netw
 from __future__ import annotations
 
 from enum import StrEnum
+from typing import Final
 
 from msgspec import Struct, field
 
 from skep.api.types.networks import ConfigReference
 from skep.api.types.objects import Annotations, ClusterObject, Driver, Uint
+
+MAX_HOST_NETWORKS: Final = 64
+"""The limit of each list. A node joins neighbouring networks until its lists fit."""
 
 
 class PublishMode(StrEnum):
@@ -112,3 +116,16 @@ class NetworkAttachment(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     Network: ClusterNetwork = field(default_factory=ClusterNetwork)
     Addresses: list[str] = field(default_factory=list)
+
+
+class HostNetworks(Struct, frozen=True, gc=False, kw_only=True, omit_defaults=True):
+    """A machine's networks, in CIDR form.
+
+    subnets:  those of its addresses.
+    routes:   the destinations of its other routes, without default routes.
+    bridges:  those of the engine's own bridges, when the node last registered.
+    """
+
+    subnets: tuple[str, ...] = ()
+    routes: tuple[str, ...] = ()
+    bridges: tuple[str, ...] = ()

@@ -1,4 +1,4 @@
-"""`skep access` and `skep grant`: set and show the access policy, and change single grants."""
+"""`skep access`, `skep grant` and `skep scope`: set and show the access policy and its parts."""
 
 from __future__ import annotations
 
@@ -6,8 +6,7 @@ import argparse
 from collections.abc import Iterator
 from functools import partial
 
-from skep.api.types.access import AccessPolicy, Entitlement, Grant
-from skep.api.types.access_status import AccessChange
+from skep.api.types.access import AccessChange, AccessPolicy, Entitlement, Grant, Quota, ScopeStatus
 from skep.client.command import Command
 from skep.client.connection.api_client import connect
 from skep.client.exit_codes import ExitCode
@@ -16,6 +15,8 @@ from skep.client.output.terminal import print_lines, print_warning
 
 _PATH = "/cluster/access"
 GRANT_HEADINGS = ("USER", "GROUP", "ROLE", "SCOPE", "ENTITLEMENTS")
+
+_SCOPE_HEADINGS = ("NAME", "STACKS", "TASKS", "CPUS", "MEMORY", "NODES", "PORTS", "HOSTS")
 
 
 def format_grant(grant: Grant) -> tuple[str, ...]:
@@ -137,6 +138,38 @@ def _list_grants(args: argparse.Namespace) -> int:
     return ExitCode.OK
 
 
+def _list_scopes(args: argparse.Namespace) -> int:
+    scopes = connect(args).get("/cluster/access/scopes", list[ScopeStatus])
+    print_listing(args, scopes, _SCOPE_HEADINGS, _format_scope)
+    return ExitCode.OK
+
+
+def _format_scope(status: ScopeStatus) -> tuple[str, ...]:
+    scope, quota = status.Scope, status.Scope.Quota or Quota()
+    return (
+        scope.Name,
+        ",".join(scope.stacks),
+        _format_use(str(status.Tasks), quota.Tasks),
+        _format_use(f"{status.NanoCPUs / 1e9:g}", quota.CPUs and f"{quota.CPUs:g}"),
+        _format_use(_format_memory(status.MemoryBytes), quota.Memory),
+        ",".join(["all" if scope.Managers else "workers", *scope.Nodes]),
+        ",".join(scope.Ports) or "-",
+        ",".join(scope.Hosts) or "-",
+    )
+
+
+def _format_memory(size_bytes: int) -> str:
+    """Format a size as a policy writes its quota, as in `512m` or `1.5g`."""
+    for unit, unit_bytes in (("g", 1 << 30), ("m", 1 << 20), ("k", 1 << 10)):
+        if size_bytes >= unit_bytes:
+            return f"{round(size_bytes / unit_bytes, 2):g}{unit}"
+    return str(size_bytes)
+
+
+def _format_use(used: str, limit: object) -> str:
+    return used if limit is None else f"{used}/{limit}"
+
+
 APPLY = Command(
     description="Replace the swarm's access policy: its scopes, roles, grants and providers. The "
     "first policy turns access control on. Prints what changes, including grants that were added "
@@ -180,4 +213,11 @@ GRANT_RM = Command(
     examples=("skep grant rm deployer --user alice --scope shop",),
     add_arguments=_add_removal_arguments,
     run=_remove_grant,
+)
+SCOPE_LS = Command(
+    description="List your scopes with their limits. Tasks, CPUs and memory show the use, and the "
+    "quota if there is one. The format json has all limits.",
+    examples=("skep scope ls", "skep scope ls --format json"),
+    add_arguments=partial(add_format_flags, quiet_help="print only the scopes' names"),
+    run=_list_scopes,
 )

@@ -6,8 +6,7 @@ import argparse
 from collections.abc import Iterator
 from datetime import UTC, datetime
 
-from skep.api.types.access import Entitlement
-from skep.api.types.access_status import AccessDecision, WhoAmI
+from skep.api.types.access import AccessDecision, Entitlement, WhoAmI
 from skep.client.command import Command
 from skep.client.commands.access import GRANT_HEADINGS, format_grant
 from skep.client.connection.api_client import connect

@@ -1,4 +1,4 @@
-"""`skep cluster status`, `label` and `update`."""
+"""`skep cluster status`, `label` and `update`, and `skep compatibility`."""
 
 from __future__ import annotations
 
@@ -6,12 +6,14 @@ import argparse
 from collections.abc import Sequence
 from typing import Any
 
+from skep.api.compatibility import CHANGES, NEWEST_LEVEL, Compatibility, CompatibilityLevel
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.raft_timing import TIMING_SCHEMA, list_tick_violations
 from skep.client.command import Command
-from skep.client.connection.api_client import connect
+from skep.client.connection.api_client import ApiClient, connect
+from skep.client.connection.node import CLUSTER_PATH, NODE_PATH, fetch_level
 from skep.client.exit_codes import ExitCode
-from skep.client.output.formats import add_format_flags, format_items, print_listing
+from skep.client.output.formats import add_format_flags, format_items, print_listing, print_object
 from skep.client.output.terminal import colored, print_lines, print_warning
 
 _HEADINGS = ("NODE", "HOSTNAME", "ADDRESS", "STATE", "COMMIT", "APPLIED", "LAG", "VERSION")
@@ -109,6 +111,38 @@ def _update_ticks(args: argparse.Namespace) -> int:
     return ExitCode.OK
 
 
+def _add_show_level_arguments(parser: argparse.ArgumentParser) -> None:
+    add_format_flags(parser, quiet_help="print only the level")
+
+
+def _show_level(args: argparse.Namespace) -> int:
+    level = fetch_level(connect(args))
+    lines = [f"The compatibility level is {level}."]
+    if withheld := [change for change in CHANGES if change.is_withheld_at(level)]:
+        lines.append(f"After `skep compatibility set {NEWEST_LEVEL}`:")
+        lines += (f"- {change.describe()}" for change in withheld)
+    print_object(args, Compatibility(level), [level.value] if args.quiet else lines)
+    return ExitCode.OK
+
+
+def _add_set_level_arguments(parser: argparse.ArgumentParser) -> None:
+    levels = [level.value for level in CompatibilityLevel]
+    parser.add_argument("level", metavar="LEVEL", choices=levels, help=" or ".join(levels))
+
+
+def _set_level(args: argparse.Namespace) -> int:
+    api = connect(args)
+    path, owner = (CLUSTER_PATH, "cluster") if _is_in_swarm(api) else (NODE_PATH, "node")
+    result = api.post(path, Compatibility, body=Compatibility(CompatibilityLevel(args.level)))
+    print_lines([f"This {owner} now has the compatibility level {result.Level}."])
+    return ExitCode.OK
+
+
+def _is_in_swarm(api: ApiClient) -> bool:
+    swarm = api.get("/info", dict[str, Any]).get("Swarm") or {}
+    return bool(swarm.get("LocalNodeState", "inactive") != "inactive")
+
+
 STATUS = Command(
     description="List the managers with their Raft roles, their versions, and how many log entries "
     "each lags behind the leader.",
@@ -128,4 +162,18 @@ UPDATE = Command(
     examples=("skep cluster update --election-tick 50",),
     add_arguments=_add_update_arguments,
     run=_update_ticks,
+)
+COMPATIBILITY_SHOW = Command(
+    description="Show the compatibility level: the release whose behaviour this cluster keeps, so "
+    "that its scripts work after an upgrade. List what the newest level would change.",
+    examples=("skep compatibility show", "skep compatibility show -q"),
+    add_arguments=_add_show_level_arguments,
+    run=_show_level,
+)
+COMPATIBILITY_SET = Command(
+    description="Set the compatibility level of the whole cluster, or of a node outside a swarm. "
+    "It applies at once, restarts nothing, and can be set back.",
+    examples=(f"skep compatibility set {NEWEST_LEVEL}",),
+    add_arguments=_add_set_level_arguments,
+    run=_set_level,
 )

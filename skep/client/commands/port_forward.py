@@ -13,8 +13,12 @@ from skep.api.errors import Conflict, NotFound, SkepError, Unavailable
 from skep.api.types.tasks import Task, TaskState
 from skep.client.command import Command
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path, connect
-from skep.client.forwarding.listeners import listen, parse_port_pair, serve_in_background
-from skep.client.forwarding.relay import relay_connection
+from skep.client.forwarding.relay import (
+    listen,
+    parse_port_pair,
+    relay_connection,
+    serve_in_background,
+)
 from skep.client.output.terminal import print_lines
 
 _SERVICE_PREFIXES = ("service/", "svc/")

@@ -25,7 +25,7 @@ from skep.client.core.endpoint import Endpoint
 from skep.client.dashboard.server import HOST, LoopbackDashboard
 from skep.client.dashboard.sessions import CODE_LIFETIME_S
 from skep.client.dashboard.upstream import UpstreamPool
-from skep.client.forwarding.listeners import listen, serve_in_background
+from skep.client.forwarding.relay import listen, serve_in_background
 from skep.client.oidc.browser import has_browser
 from skep.client.output.terminal import print_error, print_lines, print_warning
 

@@ -17,8 +17,12 @@ from typing import Final
 from urllib.parse import parse_qsl, urlsplit
 
 from skep.api.errors import Unauthenticated, Unavailable
-from skep.api.oidc.client import ProviderClient, ProviderTokens
-from skep.api.oidc.code_flow import build_authorization_url, redeem_code
+from skep.api.oidc.client import (
+    ProviderClient,
+    ProviderTokens,
+    build_authorization_url,
+    redeem_code,
+)
 from skep.api.oidc.discovery import ProviderUnavailable, is_loopback_redirect
 from skep.api.types.providers import ProviderMetadata
 from skep.client.output.terminal import print_error

@@ -13,7 +13,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from skep.api.errors import InvalidArgument, SkepError
-from skep.api.types.access_status import WhoAmI
+from skep.api.types.access import WhoAmI
 from skep.api.types.logins import AccessChangeResponse, SessionRequest, TokenResponse
 from skep.dashboard.core.guards import RequestHeaders
 from skep.dashboard.core.responses import (

@@ -15,8 +15,7 @@ import msgspec
 from skep.api.access.failures import FailureLimiter
 from skep.api.errors import NotFound, SkepError
 from skep.api.http.authentication import limit_failures
-from skep.api.oidc.client import ProviderClient
-from skep.api.oidc.code_flow import build_authorization_url, redeem_code
+from skep.api.oidc.client import ProviderClient, build_authorization_url, redeem_code
 from skep.api.oidc.discovery import ProviderUnavailable, derive_session_nonce
 from skep.api.types.logins import IdTokenSessionRequest
 from skep.api.types.providers import LoginProvider, ProviderMetadata

@@ -7,15 +7,14 @@ from datetime import UTC, datetime
 
 from msgspec import Struct, field
 
-from skep.api.types.signers import Signer, SigstoreInstance
+from skep.api.types.trust import Signer, SigstoreInstance
 from skep.process.times import SECOND_NS
 from skep.signatures.core.cosign import parse_cosign_signature
 from skep.signatures.core.errors import SignatureRejected, make_printable
-from skep.signatures.core.keyless import match_identity, prepare_bundle_check
+from skep.signatures.core.keyless import BundleCheck, match_identity, prepare_bundle_check
 from skep.signatures.core.keys import fingerprint_key, is_signed_by, load_public_key
 from skep.signatures.core.notation.signature import verify_notation_signature
 from skep.signatures.core.proof import Proof, SignatureFormat, Verified
-from skep.signatures.core.sigstore_messages import BundleCheck
 
 _NOTATION_FORMATS = (SignatureFormat.NOTATION_JWS, SignatureFormat.NOTATION_COSE)
 _LATEST_NS = 2**63 - 1  # certificates may last until the year 9999

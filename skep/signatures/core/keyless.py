@@ -17,19 +17,52 @@ from msgspec import Struct, field
 
 from skep.api.errors import InvalidArgument
 from skep.api.name_patterns import compile_re2
-from skep.api.types.signers import KeylessSigner
+from skep.api.types.trust import KeylessSigner, SigstoreInstance
 from skep.signatures.core.cosign import CosignSignature
 from skep.signatures.core.decoding import decode_certificate, decode_json, find_extension
 from skep.signatures.core.errors import SignatureRejected
 from skep.signatures.core.pem import read_der_blocks
 from skep.signatures.core.proof import Proof, SignatureFormat
-from skep.signatures.core.sigstore_messages import BundleCheck
 
 _CERTIFICATE_ANNOTATION = "dev.sigstore.cosign/certificate"
 _LOG_ENTRY_ANNOTATION = "dev.sigstore.cosign/bundle"
 _RAW_ISSUER_OID = x509.ObjectIdentifier("1.3.6.1.4.1.57264.1.1")
 _ISSUER_OID = x509.ObjectIdentifier("1.3.6.1.4.1.57264.1.8")
 _NO_CERTIFICATE = "it was made with a key, and has no certificate"
+
+
+class BundleCheck(Struct, frozen=True, kw_only=True):
+    """The question whether a bundle proves that the holder of `certificate` signed `payload`.
+
+    The parent has read both from the bundle with its own parser. The child compares them with its
+    own reading, so a bundle that two parsers read differently is rejected.
+    """
+
+    bundle: bytes
+    certificate: bytes
+    payload: bytes
+    is_dsse: bool
+
+
+class SigstoreRequest(Struct, frozen=True, kw_only=True):
+    """The child's input: bundles to verify against the trusted root of one instance."""
+
+    instance: SigstoreInstance
+    cache_dir: str
+    now_s: float
+    checks: list[BundleCheck]
+
+
+class SigstoreResponse(Struct, frozen=True, kw_only=True):
+    """The child's output.
+
+    `reasons` has an entry for each check: None if the bundle is valid. It is empty if there is an
+    `error`, which means that no trusted root is available.
+    """
+
+    reasons: list[str | None] = field(default_factory=list)
+    error: str = ""
+    warning: str = ""
 
 
 class _RawCertificate(Struct, rename="camel"):

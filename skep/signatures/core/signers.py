@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from skep.api.errors import InvalidArgument
 from skep.api.name_patterns import compile_re2
-from skep.api.types.signers import (
+from skep.api.types.trust import (
     CosignSigner,
     KeylessSigner,
     NotationSigner,
@@ -22,9 +22,8 @@ from skep.api.types.signers import (
 )
 from skep.signatures.core.errors import make_printable
 from skep.signatures.core.keys import encode_public_key, load_public_key
-from skep.signatures.core.notation.chain import load_authorities
+from skep.signatures.core.notation.chain import load_authorities, load_revocation_lists
 from skep.signatures.core.notation.identities import ANY_IDENTITY, parse_identity
-from skep.signatures.core.notation.revocation import load_revocation_lists
 
 T = TypeVar("T")
 

@@ -19,11 +19,11 @@ import msgspec
 import structlog
 
 from skep.api.errors import Unsupported
-from skep.api.types.signers import SigstoreInstance
+from skep.api.types.trust import SigstoreInstance
 from skep.process.clock import Clock
 from skep.process.commands import start_child
 from skep.signatures.core.errors import VerificationUnavailable
-from skep.signatures.core.sigstore_messages import BundleCheck, SigstoreRequest, SigstoreResponse
+from skep.signatures.core.keyless import BundleCheck, SigstoreRequest, SigstoreResponse
 
 log = structlog.get_logger(__name__)
 

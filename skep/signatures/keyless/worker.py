@@ -16,7 +16,7 @@ from sigstore_models.trustroot import v1 as trustroot_v1
 
 from skep.signatures.core.cosign import IN_TOTO_PAYLOAD
 from skep.signatures.core.errors import VerificationUnavailable
-from skep.signatures.core.sigstore_messages import BundleCheck, SigstoreRequest, SigstoreResponse
+from skep.signatures.core.keyless import BundleCheck, SigstoreRequest, SigstoreResponse
 from skep.signatures.keyless.tuf_cache import fetch_trusted_root
 
 

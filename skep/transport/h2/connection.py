@@ -20,7 +20,6 @@ from skep.process.notifier import Notifier
 from skep.process.tasks import cancel
 from skep.transport.core.frames import MAX_31_BITS, PREFACE
 from skep.transport.h2.call import WINDOW_BYTES, Call, Headers
-from skep.transport.h2.data_frames import merge_data_frames
 from skep.transport.h2.limits import (
     FRAME_LIMIT_BYTES,
     HEADERS_LIMIT_BYTES,
@@ -28,6 +27,7 @@ from skep.transport.h2.limits import (
     FrameBatcher,
     PlainEncoder,
     ProtocolViolation,
+    merge_data_frames,
 )
 
 CONNECTION_CLOSED = "the client closed the connection"

@@ -1,4 +1,9 @@
-"""HTTP/2 limits that h2 does not enforce: on memory, and on CPU time per event loop iteration."""
+"""HTTP/2 limits that h2 does not enforce: on memory, and on CPU time per event loop iteration.
+
+Small DATA frames are merged before h2 sees them.
+Clients send three frames for each file of a context, and h2 takes 20 µs for a frame of any size.
+A stream's data has no boundaries, so merging changes neither its content nor flow control.
+"""
 
 from __future__ import annotations
 
@@ -29,6 +34,9 @@ _WORK_PER_BATCH = 128 << 10
 _FRAME_WORK, _HEADER_BYTE_WORK, _STREAM_WORK = 1024, 128, 16
 # RFC 7541, section 4.2, allows two dynamic table size updates in a row.
 _THREE_SIZE_UPDATES = re.compile(rb"(?:[\x20-\x3e]|\x3f[\x80-\xff]*[\x00-\x7f]){3}")
+
+_SIZE_BYTES = 3
+_DATA_WITHOUT_FLAGS = b"\0\0"
 
 
 class ProtocolViolation(ProtocolError):
@@ -121,3 +129,33 @@ class PlainEncoder(hpack.Encoder):
         if self.header_table_size:  # without a dynamic table, any size limit of the peer is met
             self.header_table_size = 0
         return super().encode(headers, huffman)
+
+
+def merge_data_frames(batch: bytes) -> bytes:
+    """Merge consecutive DATA frames of one stream that have no flags; keep all other bytes."""
+    parts: list[bytes] = []
+    offset = 0
+    while len(batch) - offset >= FRAME_HEADER_BYTES:
+        kind_and_stream = batch[offset + _SIZE_BYTES : offset + FRAME_HEADER_BYTES]
+        payloads, end = _collect_payloads(batch, offset, kind_and_stream)
+        if not payloads:
+            break
+        parts += sum(map(len, payloads)).to_bytes(_SIZE_BYTES), kind_and_stream, *payloads
+        offset = end
+    return b"".join([*parts, batch[offset:]])
+
+
+def _collect_payloads(batch: bytes, offset: int, kind_and_stream: bytes) -> tuple[list[bytes], int]:
+    """Return the payloads of the frames at `offset` that can become one frame, and their end."""
+    payloads: list[bytes] = []
+    total_bytes = 0
+    while batch.startswith(kind_and_stream, offset + _SIZE_BYTES):
+        size = int.from_bytes(batch[offset : offset + _SIZE_BYTES])
+        start, total_bytes = offset + FRAME_HEADER_BYTES, total_bytes + size
+        if total_bytes > FRAME_LIMIT_BYTES or start + size > len(batch):
+            break
+        offset = start + size
+        payloads.append(batch[start:offset])
+        if not kind_and_stream.startswith(_DATA_WITHOUT_FLAGS):
+            break
+    return payloads, offset

@@ -1,17 +1,19 @@
-"""The gRPC server, which runs a handler task for each call."""
+"""The gRPC server, which runs a handler task for each call, and its wrappers of service methods."""
 
 from __future__ import annotations
 
 import asyncio
 import base64
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import AsyncGenerator, Callable, Coroutine, Mapping
+from contextlib import aclosing
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 
 import structlog
+from google.protobuf.message import DecodeError, Message
 from h2.errors import ErrorCodes
 
-from skep.api.errors import Internal, SkepError, Unsupported
+from skep.api.errors import Internal, InvalidArgument, SkepError, Unsupported
 from skep.process.tasks import cancel
 from skep.transport.core.metadata import escape_message
 from skep.transport.h2.call import Call, Headers
@@ -24,6 +26,8 @@ Handler = Callable[[Call], Coroutine[Any, Any, None]]
 
 _RESPONSE_HEADERS = [(":status", "200"), ("content-type", "application/grpc")]
 _OK_TRAILERS = [("grpc-status", "0")]
+
+Request = TypeVar("Request", bound=Message)
 
 
 class GrpcServer(Http2Connection):
@@ -120,3 +124,36 @@ class GrpcServer(Http2Connection):
 
 async def _reject_unknown_method(call: Call) -> None:
     raise Unsupported(f"unknown method {call.header(':path')[:200]}")
+
+
+def unary_handler(
+    request_type: type[Request], method: Callable[[Request, Call], Coroutine[Any, Any, Message]]
+) -> Handler:
+    """Return the handler of a unary method."""
+
+    async def handle(call: Call) -> None:
+        request = _decode_request(request_type, await call.receive_one())
+        call.send_nowait(call.render(await method(request, call)).SerializeToString())
+
+    return handle
+
+
+def server_streaming_handler(
+    request_type: type[Request], method: Callable[[Request, Call], AsyncGenerator[Message, None]]
+) -> Handler:
+    """Return the handler of a server-streaming method."""
+
+    async def handle(call: Call) -> None:
+        request = _decode_request(request_type, await call.receive_one())
+        async with aclosing(method(request, call)) as messages:
+            async for message in messages:
+                await call.send(call.render(message).SerializeToString())
+
+    return handle
+
+
+def _decode_request(request_type: type[Request], message: bytes) -> Request:
+    try:
+        return request_type.FromString(message)
+    except DecodeError as error:
+        raise InvalidArgument(f"the request is not a valid {request_type.__name__}") from error

@@ -32,8 +32,14 @@ from engine.images.remove import remove
 from engine.images.save import save
 from engine.images.tag import tag, tag_index
 from skep.api.errors import Conflict, NotFound
-from skep.registry.core.manifest import OCI_CONFIG, OCI_INDEX, Descriptor, Manifest, OciPlatform
-from skep.registry.core.media_types import ACCEPTED_MANIFESTS
+from skep.registry.core.manifest import (
+    ACCEPTED_MANIFESTS,
+    OCI_CONFIG,
+    OCI_INDEX,
+    Descriptor,
+    Manifest,
+    OciPlatform,
+)
 from tests.integration.node.image_store import EMPTY_STORE, ImageStoreHarness
 from tests.integration.node.images import ImageFile, ImageSpec, docker_archive, make_layer
 from tests.integration.node.registry import BINARY, run_registry

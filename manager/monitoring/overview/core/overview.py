@@ -28,7 +28,7 @@ from manager.monitoring.overview.core.deploys import check_stacks, check_update
 from manager.monitoring.overview.core.networks import check_addresses, check_subnets
 from manager.monitoring.overview.core.tasks import check_credentials, check_tasks
 from manager.orchestrator.data_loss.core.hazards import check_left_data, list_cluster_risks
-from manager.overload.core.findings import check_evictions, check_overload
+from manager.overload.core.lag import check_evictions, check_overload
 from manager.reporting.finding import FindingCheck, FindingSubject
 from manager.state.core.query import View
 from manager.state.objects.service import Service

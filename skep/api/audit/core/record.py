@@ -1,14 +1,18 @@
-"""Build the record of a request. Every text in it has a length limit."""
+"""Build the record of a request, with its outcome. Every text in it has a length limit."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import suppress
+from http import HTTPStatus
 from itertools import islice
 from typing import Final
 
+import msgspec
+from msgspec import Struct
+
 from skep.api.access.credentials import hide_tokens
-from skep.api.access.operation import Reach
+from skep.api.access.operation import Operation, Reach
 from skep.api.access.ownership import choose_owner
 from skep.api.access.principal import Principal, PrincipalKind
 from skep.api.access.request import (
@@ -16,15 +20,15 @@ from skep.api.access.request import (
     AccessResult,
     AuditAnnotations,
     Detail,
+    Exchange,
     ObjectChange,
     OwnedObject,
 )
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.audit.core.change import CHANGE_KEYS, summarize_changes
 from skep.api.audit.core.details import find_labelled_stack, find_requested_name, list_details
-from skep.api.audit.core.outcome import Outcome
 from skep.api.audit.core.selection import get_verb
-from skep.api.errors import PermissionDenied
+from skep.api.errors import PermissionDenied, SkepError
 from skep.api.ids import short_id
 from skep.api.types.audit import AuditRecord
 from skep.process.times import SECOND_NS, to_api_time
@@ -36,6 +40,9 @@ _MAX_DETAILS: Final = 16
 _ELLIPSIS: Final = "..."
 _SINGLETON_KINDS: Final = frozenset({"cluster", "policy"})
 _OWNED_KINDS: Final = frozenset({"service", "container", "network", "volume", "secret", "config"})
+
+_PROGRESS_ERROR: Final = b'{"errorDetail":'
+_REFUSAL_PREFIX: Final = "permission denied: "
 
 
 def format_time(time_ns: int) -> str:
@@ -161,3 +168,67 @@ def _bound(text: str, max_length: int = MAX_NAME_LENGTH) -> str:
     text = hide_tokens(text)
     bounded = text if len(text) <= max_length else text[:max_length] + _ELLIPSIS
     return bounded if bounded.isascii() else bounded.encode(errors="replace").decode()
+
+
+class Outcome(Struct, frozen=True):
+    """A request's result, with the HTTP status and the error's message, if it has them."""
+
+    result: AccessResult
+    status: int = 0
+    message: str = ""
+
+
+class _Response(Struct):
+    """The fields that report an error in a response or a progress line, or a new object's id."""
+
+    message: str = ""
+    error: str = ""
+    Id: str = ""
+    ID: str = ""
+    Name: str = ""
+
+
+def classify_outcome(
+    operation: Operation, exchange: Exchange, result: AccessResult, error: Exception | None
+) -> Outcome:
+    """Return a request's outcome. `result` only reflects whether the route raised an error."""
+    status, message = exchange.status, ""
+    if isinstance(error, SkepError):
+        status, message = status or error.http, error.message
+        if status == HTTPStatus.NOT_MODIFIED:
+            return Outcome(AccessResult.SUCCEEDED, status)
+    elif error is not None:
+        message = type(error).__name__  # its text may quote anything
+    elif result is AccessResult.SUCCEEDED:
+        result, message = _classify_response(exchange)
+    if result is not AccessResult.REFUSED and _may_quote_secrets(operation, exchange, status):
+        message = ""
+    return Outcome(result, status, message)
+
+
+def find_created_reference(exchange: Exchange) -> str:
+    """Return the id, or else the name, in the response to a create; "" if it has neither."""
+    response = _decode(exchange.response) if exchange.status == HTTPStatus.CREATED else _Response()
+    return response.Id or response.ID or response.Name
+
+
+def _classify_response(exchange: Exchange) -> tuple[AccessResult, str]:
+    if exchange.status >= HTTPStatus.BAD_REQUEST or exchange.response.startswith(_PROGRESS_ERROR):
+        response = _decode(exchange.response)
+        message = response.message or response.error
+        is_refused = message.startswith(_REFUSAL_PREFIX)
+        return AccessResult.REFUSED if is_refused else AccessResult.FAILED, message
+    return AccessResult.CANCELLED if exchange.is_cut else AccessResult.SUCCEEDED, ""
+
+
+def _may_quote_secrets(operation: Operation, exchange: Exchange, status: int) -> bool:
+    """Return whether an error may quote an invalid value of the body, or a build's argument."""
+    is_invalid_body = exchange.has_body and status == HTTPStatus.BAD_REQUEST
+    return is_invalid_body or operation.resource == "build"
+
+
+def _decode(body: bytes) -> _Response:
+    try:
+        return msgspec.json.decode(body, type=_Response)
+    except (msgspec.MsgspecError, UnicodeError):
+        return _Response()

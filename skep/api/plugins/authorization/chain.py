@@ -29,17 +29,15 @@ from skep.api.http.bodies import (
 from skep.api.http.held_response import MAX_HELD_BYTES, HeldResponse
 from skep.api.http.hijack import get_connection
 from skep.api.http.principals import get_principal
-from skep.api.plugins.authorization.core.bodies import (
-    UPLOADS,
-    has_ports,
-    may_show_response,
-    prepare_request_body,
-)
 from skep.api.plugins.authorization.core.messages import (
+    UPLOADS,
     AuthorizationRequest,
     AuthorizationResponse,
     build_uri,
     describe_user,
+    has_ports,
+    may_show_response,
+    prepare_request_body,
     select_headers,
 )
 from skep.api.plugins.client import PluginClient

@@ -13,12 +13,13 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa, utils
 from msgspec import Struct
 
-from skep.api.types.signers import NotationSigner
+from skep.api.types.trust import NotationSigner
 from skep.signatures.core.decoding import decode_certificate, decode_json
 from skep.signatures.core.errors import SignatureRejected
 from skep.signatures.core.keys import CURVE_HASHES
 from skep.signatures.core.notation.chain import (
     build_trusted_chain,
+    check_revocation,
     load_authorities,
     name_certificate,
 )
@@ -31,7 +32,6 @@ from skep.signatures.core.notation.envelopes import (
     parse_jws,
 )
 from skep.signatures.core.notation.identities import is_trusted_subject
-from skep.signatures.core.notation.revocation import check_revocation
 from skep.signatures.core.proof import Proof, SignatureFormat
 
 _PAYLOAD_TYPE = "application/vnd.cncf.notary.payload.v1+json"

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from skep.registry.core.media_types import ACCEPTED_MANIFESTS
+from skep.registry.core.manifest import ACCEPTED_MANIFESTS
 from tests.integration.node.builder.conftest import Project
 from tests.integration.node.builder.servers import GitServer, run_git_daemon
 from tests.integration.node.registry import RegistryServer

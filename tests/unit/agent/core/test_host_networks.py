@@ -2,7 +2,7 @@
 
 from agent.core.host_networks import build_host_networks, has_moved
 from skep.api.addresses import overlaps
-from skep.api.types.host_networks import MAX_HOST_NETWORKS, HostNetworks
+from skep.api.types.cluster_networks import MAX_HOST_NETWORKS, HostNetworks
 
 
 def test_bridges_loopback_and_default_routes_are_not_the_machines_networks():

@@ -9,7 +9,7 @@ import pytest
 
 from agent.health.pulls import PullWatch
 from skep.process.tasks import cancel
-from skep.registry.activity import RegistryActivity, record_chunks
+from skep.registry.session import RegistryActivity, record_chunks
 from tests.fakes.clock import FakeClock
 
 NOTICE = "waits for its image: the registry r.example:5000 does not answer"

@@ -17,7 +17,7 @@ from agent.ports.manager_process import ManagerReady
 from agent.swarm.env import SwarmEnv, SwarmMembership
 from agent.swarm.node import NodeEnv, SwarmNode
 from skep.api.errors import Unsupported
-from skep.api.types.host_networks import HostNetworks
+from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.nodes import NodeDescription, NodeRole
 from skep.api.types.swarm import SwarmJoinRequest
 from tests.fakes.certificates import FakeCertificates

@@ -11,7 +11,7 @@ from manager.monitoring.overview.core.networks import check_subnets
 from manager.networks.operations import create_network
 from manager.state.core.tables import NODES
 from manager.state.core.watch import WatchFilter
-from skep.api.types.host_networks import HostNetworks
+from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.networks import IPAM, IPAMConfig, NetworkCreateRequest
 from skep.process.tasks import cancel
 from tests.fakes.clock import FakeClock

@@ -13,7 +13,7 @@ from manager.dispatcher.agent_sessions import AgentSessions, NoSession
 from manager.dispatcher.core.session_info import SessionInfo
 from manager.monitoring.overview.core.cluster import check_nodes
 from manager.overload.admission import AdmissionQueue, QueueLimits
-from manager.overload.core.findings import check_evictions
+from manager.overload.core.lag import check_evictions
 from manager.raft.proposals import NotLeader
 from manager.state.objects.node import IssuanceState, ManagerMember, Node
 from manager.state.queries.node_status import (

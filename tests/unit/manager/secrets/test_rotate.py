@@ -14,9 +14,13 @@ from manager.rollouts.core.machine import RolloutCommand
 from manager.rollouts.core.traffic import compute_target_weights
 from manager.rollouts.operations import control_rollout
 from manager.secrets.kinds import SECRET
-from manager.secrets.operations import create_object, remove_object, update_object
+from manager.secrets.operations import (
+    create_object,
+    remove_object,
+    update_object,
+    update_secret_or_config,
+)
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.secrets.update import update_secret_or_config
 from manager.services.create import create_service
 from manager.services.revisions import retry_rollout, roll_back_to_revision
 from manager.services.update import update_service

@@ -24,7 +24,7 @@ from manager.services.core.services import check_service_spec
 from manager.state.core.migrate import SCHEMA
 from protos.buildkit import control_pb2, gateway_pb2
 from skep.api.compatibility import NEWEST_LEVEL
-from skep.api.plugins.authorization.core.bodies import BODY_TYPES
+from skep.api.plugins.authorization.core.messages import BODY_TYPES
 from skep.api.types.cluster_volumes import ClusterVolumeCreateRequest, ClusterVolumeUpdateRequest
 from skep.api.types.networks import NetworkCreateRequest
 from skep.api.types.services import ServiceSpec
@@ -99,7 +99,7 @@ networks.NetworkCreateRequest Name Driver Scope Internal Attachable Ingress: eng
 networks.NetworkCreateRequest ConfigOnly ConfigFrom IPAM Options Labels: engine/networks/create
 networks.NetworkCreateRequest EnableIPv4 EnableIPv6: engine/networks/subnets
 networks.ConfigReference Network: engine/networks/config_only
-networks.IPAM Driver Options Config: manager/networks/create
+networks.IPAM Driver Options Config: manager/networks/operations
 networks.IPAMConfig Subnet IPRange Gateway AuxiliaryAddresses: engine/networks/subnets
 volumes.VolumeCreateRequest Name Driver DriverOpts Labels ClusterVolumeSpec: engine/routes/volumes
 cluster_volumes.ClusterVolumeCreateRequest Name Driver DriverOpts Labels: manager/volumes/routes
@@ -111,10 +111,10 @@ cluster_volumes.VolumeAccessMode Scope Sharing MountVolume BlockVolume: manager/
 cluster_volumes.TypeMount FsType MountFlags: protos/csi/capability
 cluster_volumes.TopologyRequirement Requisite Preferred: manager/volumes/plugin
 cluster_volumes.CapacityRange RequiredBytes LimitBytes: manager/volumes/plugin
-cluster_volumes.VolumeSecret Key Secret: manager/volumes/core/assignments
+cluster_volumes.VolumeSecret Key Secret: manager/volumes/core/publications
 nodes.Topology Segments: manager/volumes/plugin
 nodes.Platform Architecture OS: manager/scheduler/core/filters
-nodes.NodeSpec Role Availability Labels: manager/nodes/update
+nodes.NodeSpec Role Availability Labels: manager/nodes/operations
 nodes.NodeSpec Name: manager/state/core/tables
 objects.Annotations Name Labels: manager/services/core/services
 objects.Driver Name Options: agent/core/task_to_container

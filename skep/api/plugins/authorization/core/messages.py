@@ -1,4 +1,6 @@
-"""The messages of the protocol, and their users, addresses and headers.
+"""The messages of the protocol, and their users, addresses, headers and bodies.
+
+Plugins get bodies with the keys as the daemon reads them, and without credentials.
 
 Source: Docker's documentation, "Access authorization plugin".
 """
@@ -7,13 +9,35 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from typing import Final
+from functools import cache
+from typing import Any, Final
 from urllib.parse import quote
 
+import msgspec
 from msgspec import Struct, field
 
 from skep.api.access.credentials import hide_tokens
+from skep.api.access.operation import Operation, Reach
 from skep.api.access.principal import SERVICE_PREFIX, Principal, PrincipalKind
+from skep.api.errors import InvalidArgument
+from skep.api.go_json import build_normalizer, describe_json_error
+from skep.api.json_keys import check_value_count, strip_ports
+from skep.api.types.configs import ConfigSpec
+from skep.api.types.containers import ContainerConfig, ContainerCreateRequest
+from skep.api.types.contents import ContentVersion
+from skep.api.types.exec import ExecCreateRequest, ExecStartRequest
+from skep.api.types.networks import (
+    NetworkConnectRequest,
+    NetworkCreateRequest,
+    NetworkDisconnectRequest,
+)
+from skep.api.types.nodes import NodeSpec
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import StackDeployRequest
+from skep.api.types.swarm import SwarmInitRequest, SwarmJoinRequest, SwarmSpec
+from skep.api.types.update import ContainerUpdateRequest
+from skep.api.types.volumes import VolumeCreateRequest
 from skep.api.versions import Version, format_version
 
 _WITHHELD_HEADERS: Final = frozenset(
@@ -29,6 +53,50 @@ _WITHHELD_HEADERS: Final = frozenset(
 _OWN_HEADER_PREFIX: Final = b"skep-"  # a backup's key, and principals that a client has forged
 _VERSION_PREFIX: Final = re.compile(rb"/+v[0-9]")
 _SAFE_PATH_CHARACTERS: Final = "/:@!$&'*+(),;=~"
+
+UPLOADS: Final = frozenset(
+    {"ImageBuild", "ImageCreate", "ImageLoad", "PluginCreate", "PutContainerArchive"}
+)
+"""The operations whose body is an archive of any size."""
+
+BODY_TYPES: Final[dict[str, type]] = {
+    "ConfigCreate": ConfigSpec,
+    "ConfigUpdate": ConfigSpec,
+    "ContainerCreate": ContainerCreateRequest,
+    "ContainerExec": ExecCreateRequest,
+    "ContainerUpdate": ContainerUpdateRequest,
+    "ExecStart": ExecStartRequest,
+    "ImageCommit": ContainerConfig,
+    "NetworkConnect": NetworkConnectRequest,
+    "NetworkCreate": NetworkCreateRequest,
+    "NetworkDisconnect": NetworkDisconnectRequest,
+    "NodeUpdate": NodeSpec,
+    "SecretCreate": SecretSpec,
+    "SecretPlan": ContentVersion,
+    "SecretRotate": ContentVersion,
+    "SecretUpdate": SecretSpec,
+    "ServiceCreate": ServiceSpec,
+    "ServiceUpdate": ServiceSpec,
+    "StackDeploy": StackDeployRequest,
+    "StackPlan": StackDeployRequest,
+    "SwarmInit": SwarmInitRequest,
+    "SwarmJoin": SwarmJoinRequest,
+    "SwarmUpdate": SwarmSpec,
+    "VolumeCreate": VolumeCreateRequest,
+}
+
+WITHHELD_REQUESTS: Final = frozenset({"ClusterRestore", "ImagePush", "SwarmUnlock", "SystemAuth"})
+_WITHHELD_RESPONSES: Final = frozenset({"SwarmInspect", "SystemAuth"})
+_CREDENTIAL_FIELDS: Final[dict[type, tuple[str, ...]]] = {
+    ContentVersion: ("Data",),
+    SecretSpec: ("Data",),
+    StackDeployRequest: ("RegistryAuth", "Spec.Secrets.Data"),
+    SwarmInitRequest: ("Spec.CAConfig.SigningCAKey",),
+    SwarmJoinRequest: ("JoinToken",),
+    SwarmSpec: ("CAConfig.SigningCAKey",),
+}
+
+_get_normalizer = cache(build_normalizer)
 
 
 class AuthorizationRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -86,3 +154,49 @@ def select_headers(headers: Iterable[tuple[bytes, bytes]]) -> dict[str, str]:
         if name not in _WITHHELD_HEADERS and not name.startswith(_OWN_HEADER_PREFIX):
             selected.setdefault(name.decode("latin-1").title(), value.decode("latin-1"))
     return selected
+
+
+def prepare_request_body(operation: Operation | None, raw: bytes) -> bytes:
+    """Return a request's JSON for plugins; b"" if they may not see it.
+
+    Errors:  InvalidArgument if it is malformed, so that no plugin has to guess its meaning.
+    """
+    if operation is None or operation.name in WITHHELD_REQUESTS or operation.reach is Reach.PUBLIC:
+        return b""
+    if (body_type := BODY_TYPES.get(operation.name)) is None:
+        return raw
+    check_value_count(strip_ports(raw) if has_ports(operation) else raw)
+    try:
+        document = _get_normalizer(body_type)(msgspec.json.decode(raw))
+        for path in _CREDENTIAL_FIELDS.get(body_type, ()):
+            _remove_field(document, path)
+        return msgspec.json.encode(document)
+    except RecursionError as error:
+        raise InvalidArgument("invalid JSON: exceeded max depth") from error
+    except (msgspec.MsgspecError, ValueError) as error:
+        raise InvalidArgument(describe_json_error(raw, str(error))) from error
+
+
+def has_ports(operation: Operation | None) -> bool:
+    """Return whether an operation's body is a container's configuration, with its ports."""
+    return operation is not None and operation.name in {"ContainerCreate", "ImageCommit"}
+
+
+def may_show_response(operation: Operation | None) -> bool:
+    """Return whether the body of an operation's response is free of tokens and keys."""
+    return operation is not None and not (
+        operation.action == "reveal"
+        or operation.resource == "access"
+        or operation.name in _WITHHELD_RESPONSES
+    )
+
+
+def _remove_field(value: Any, path: str) -> None:
+    key, _, rest = path.partition(".")
+    if isinstance(value, list):
+        for item in value:
+            _remove_field(item, path)
+    elif isinstance(value, dict) and rest:
+        _remove_field(value.get(key), rest)
+    elif isinstance(value, dict):
+        value.pop(key, None)

@@ -19,12 +19,13 @@ from skep.registry.core.manifest import (
     DOCKER_MANIFEST,
     OCI_INDEX,
     OCI_MANIFEST,
+    SCHEMA_1_MEDIA_TYPES,
     Descriptor,
     ImageIndex,
     Manifest,
     OciPlatform,
+    is_layer,
 )
-from skep.registry.core.media_types import SCHEMA_1_MEDIA_TYPES, is_layer
 
 CONFIG = "application/vnd.oci.image.config.v1+json"
 LAYER = "application/vnd.oci.image.layer.v1.tar+gzip"

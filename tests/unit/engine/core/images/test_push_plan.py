@@ -10,8 +10,14 @@ from engine.core.images.push_plan import (
     list_mount_sources,
 )
 from skep.api.references import parse_normalized
-from skep.registry.core.manifest import DOCKER_MANIFEST, OCI_MANIFEST, Manifest, parse_manifest
-from skep.registry.core.media_types import is_config, is_layer
+from skep.registry.core.manifest import (
+    DOCKER_MANIFEST,
+    OCI_MANIFEST,
+    Manifest,
+    is_config,
+    is_layer,
+    parse_manifest,
+)
 
 A, B = f"sha256:{'a' * 64}", f"sha256:{'b' * 64}"
 

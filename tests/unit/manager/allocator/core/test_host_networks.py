@@ -13,7 +13,7 @@ from manager.allocator.core.host_networks import (
 )
 from manager.allocator.core.networks import allocate_network, list_subnets
 from manager.state.objects.node import Node
-from skep.api.types.host_networks import HostNetworks
+from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.nodes import NodeDescription, NodeState, NodeStatus
 from skep.api.types.objects import Driver
 from tests.unit.manager.allocator.core.test_networks import CLUSTER, new_network

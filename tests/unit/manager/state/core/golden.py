@@ -58,10 +58,9 @@ from skep.api.types.contents import Cause
 from skep.api.types.nodes import NodeRole, NodeSpec
 from skep.api.types.objects import Annotations, Driver
 from skep.api.types.secrets import SecretSpec
-from skep.api.types.signers import CosignSigner, Signer
 from skep.api.types.swarm import SwarmSpec
 from skep.api.types.tasks import TaskState, TaskStatus
-from skep.api.types.trust import TrustPolicy, TrustRule
+from skep.api.types.trust import CosignSigner, Signer, TrustPolicy, TrustRule
 from tests.unit.manager.state.core.builders import node, service, state_after, task
 
 GOLDEN_DIRECTORY = Path(__file__).parents[5] / "tests" / "data" / "store"

@@ -16,8 +16,7 @@ from skep.api.errors import NotFound, SkepError, Unavailable
 from skep.process.tasks import cancel
 from skep.transport.h2.call import WINDOW_BYTES, Call
 from skep.transport.h2.client import GrpcClient
-from skep.transport.h2.methods import server_streaming_handler, unary_handler
-from skep.transport.h2.server import GrpcServer
+from skep.transport.h2.server import GrpcServer, server_streaming_handler, unary_handler
 from skep.transport.h2.status import to_grpc_code
 from tests.fakes.carrier import SocketTransport, exchange_messages
 

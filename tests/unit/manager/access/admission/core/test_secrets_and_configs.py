@@ -4,10 +4,9 @@ import pytest
 from msgspec.structs import replace
 
 from manager.secrets.kinds import SECRET
-from manager.secrets.operations import remove_object, update_object
+from manager.secrets.operations import remove_object, update_object, update_secret_or_config
 from manager.secrets.rollback import roll_back_secret_or_config
 from manager.secrets.rotate import plan_rotation
-from manager.secrets.update import update_secret_or_config
 from manager.services.create import create_service
 from manager.state.queries.secret_versions import format_old_version_name
 from skep.api.access.principal import SYSTEM

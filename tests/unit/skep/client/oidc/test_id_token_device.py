@@ -9,7 +9,7 @@ from skep.api.errors import SkepError
 from skep.api.oidc.client import ProviderRefused
 from skep.api.oidc.discovery import ProviderUnavailable
 from skep.api.types.providers import LoginProvider, ProviderMetadata
-from skep.client.oidc.device import run_device_flow
+from skep.client.oidc.id_token import run_device_flow
 
 PENDING = ProviderRefused("corp", "authorization_pending", "")
 SLOW_DOWN = ProviderRefused("corp", "slow_down", "")

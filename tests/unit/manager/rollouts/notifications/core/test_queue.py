@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from manager.rollouts.notifications.core.labels import Format
-from manager.rollouts.notifications.core.messages import choose_format, render
+from manager.rollouts.notifications.core.queue import choose_format, render
 from manager.state.objects.rollout import Notification, RolloutState
 from manager.state.objects.service import Service
 from skep.api.types.services import ServiceSpec

@@ -8,7 +8,7 @@ from contextlib import ExitStack
 import pytest
 
 from skep.api.errors import SkepError
-from skep.client.forwarding.listeners import PortPair, listen, parse_port_pair
+from skep.client.forwarding.relay import PortPair, listen, parse_port_pair
 
 
 @pytest.mark.parametrize(

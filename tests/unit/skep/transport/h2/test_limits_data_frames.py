@@ -5,8 +5,7 @@ from __future__ import annotations
 import pytest
 from hyperframe.frame import DataFrame, PingFrame
 
-from skep.transport.h2.data_frames import merge_data_frames
-from skep.transport.h2.limits import FRAME_LIMIT_BYTES
+from skep.transport.h2.limits import FRAME_LIMIT_BYTES, merge_data_frames
 
 
 def data(stream_id: int, payload: bytes, *flags: str) -> bytes:

@@ -6,9 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 from manager.secrets.kinds import SECRET
-from manager.secrets.operations import create_object
+from manager.secrets.operations import create_object, update_secret_or_config
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.secrets.update import update_secret_or_config
 from manager.services.create import create_service
 from manager.stacks.deploy import StackRefused
 from manager.state.objects.secret import Secret

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from skep.api.access.table import DOCKER_OPERATIONS, find_operation
 from skep.api.http.bodies import find_json_body
-from skep.api.plugins.authorization.core.bodies import BODY_TYPES, WITHHELD_REQUESTS
+from skep.api.plugins.authorization.core.messages import BODY_TYPES, WITHHELD_REQUESTS
 from tests.api.test_operations import ROUTERS
 
 
