@@ -3,9 +3,9 @@
     policy.py            validates and stores the policy, and single grants
     source.py            enforces it on this manager; targets.py finds a request's owners
     feed.py  rpc.py      send it to the nodes; propagation.py waits until they have it
-    store.py             a restricted user's store: core/view.py filters it and hides names
+    store.py             a request's store: audited, and filtered by core/view.py
     admission/           checks each write of a restricted user
-    audited_store.py     records the changes of a request; audit.py searches all nodes' audit logs
+    audit.py             searches all nodes' audit logs
     logins/  oidc/       users, tokens and certificates; logins through providers
 
 The scheduler and the orchestrator apply scopes through `state/queries/scopes.py`.

@@ -6,7 +6,7 @@ from fastapi import APIRouter, Request
 from starlette.responses import Response
 
 from manager.routing.dependencies import Cluster, Query
-from manager.tasks.list import inspect_task, list_tasks
+from manager.tasks.queries import inspect_task, list_tasks
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.lists import PageResponse, describe_list, parse_page
 from skep.api.types.tasks import Task

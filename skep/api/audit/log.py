@@ -34,11 +34,9 @@ from skep.api.audit.core.record import (
     Outcome,
     build_loss_record,
     build_record,
+    changes_settings,
     classify_outcome,
     find_created_reference,
-)
-from skep.api.audit.core.selection import (
-    changes_settings,
     get_opening_result,
     is_end_recorded,
     is_recorded,

@@ -1,4 +1,4 @@
-"""Build the record of a request, with its outcome. Every text in it has a length limit."""
+"""Choose the requests that the audit log records, and build their records, with limited texts."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import msgspec
 from msgspec import Struct
 
 from skep.api.access.credentials import hide_tokens
-from skep.api.access.operation import Operation, Reach
+from skep.api.access.operation import Operation, Reach, Server, Transfer
 from skep.api.access.ownership import choose_owner
 from skep.api.access.principal import Principal, PrincipalKind
 from skep.api.access.request import (
@@ -27,11 +27,22 @@ from skep.api.access.request import (
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.audit.core.change import CHANGE_KEYS, summarize_changes
 from skep.api.audit.core.details import find_labelled_stack, find_requested_name, list_details
-from skep.api.audit.core.selection import get_verb
 from skep.api.errors import PermissionDenied, SkepError
 from skep.api.ids import short_id
 from skep.api.types.audit import AuditRecord
 from skep.process.times import SECOND_NS, to_api_time
+
+_PLAIN_READS: Final = frozenset({"list", "inspect", "watch", "use"})
+_GRPC: Final = Server.BUILDKIT | Server.BUILD_CLIENT
+_ALWAYS: Final = frozenset({"ControlSolve", "ControlPrune", "ControlUpdateBuildHistory"})
+"""The gRPC calls that represent a build, a prune, and a change of the history."""
+_AUXILIARY: Final = frozenset(
+    {
+        *("ContainerExec", "ExecResize", "ContainerResize", "ContainerArchiveInfo", "Session"),
+        "OneOffRenew",
+    }
+)
+"""These only prepare or accompany a request that is recorded."""
 
 MAX_NAME_LENGTH: Final = 256
 MAX_TEXT_LENGTH: Final = 1024
@@ -43,6 +54,53 @@ _OWNED_KINDS: Final = frozenset({"service", "container", "network", "volume", "s
 
 _PROGRESS_ERROR: Final = b'{"errorDetail":'
 _REFUSAL_PREFIX: Final = "permission denied: "
+
+
+def get_verb(request: AccessRequest) -> str:
+    """Return a record's verb. For two operations, the table has only the least right needed."""
+    match request.operation.name:
+        case "ServiceUpdate":
+            return "update"
+        case "SwarmInspect" if (
+            request.granted is UNRESTRICTED
+        ):  # an administrator gets the join tokens
+            return "reveal"
+        case _:
+            return request.operation.action
+
+
+def is_recorded(request: AccessRequest) -> bool:
+    """Return whether an allowed request is recorded. A refused one always is."""
+    operation = request.operation
+    name = operation.name
+    if get_verb(request) in _PLAIN_READS or name in _AUXILIARY or operation.server in _GRPC:
+        return name in _ALWAYS
+    return True
+
+
+def changes_settings(operation: Operation) -> bool:
+    """Return whether an operation creates an object, or changes its settings."""
+    is_membership = operation.name in {"NetworkConnect", "NetworkDisconnect"}
+    return operation.action in {"create", "update"} and not is_membership
+
+
+def get_opening_result(operation: Operation) -> AccessResult | None:
+    """Return the result to record before a stream sends data; None if only its end is recorded."""
+    if operation.transfer is Transfer.HIJACK:
+        return AccessResult.STARTED
+    return AccessResult.SUCCEEDED if operation.method == "GET" else None
+
+
+def is_end_recorded(opening: AccessResult | None, result: AccessResult) -> bool:
+    """Return whether a request's end needs a record. A read needs a second one only if it broke."""
+    is_broken = result not in {AccessResult.SUCCEEDED, AccessResult.CANCELLED}
+    return opening is not AccessResult.SUCCEEDED or is_broken
+
+
+def is_refusal(operation: Operation, result: AccessResult) -> bool:
+    """Return whether a client without rights can cause such a record, and so a flood of them."""
+    is_open = operation.reach in {Reach.PUBLIC, Reach.SELF}
+    return result is AccessResult.REFUSED or (is_open and result is not AccessResult.SUCCEEDED)
 
 
 def format_time(time_ns: int) -> str:

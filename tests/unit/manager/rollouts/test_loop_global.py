@@ -14,7 +14,7 @@ from manager.services.revisions import retry_rollout
 from manager.services.update import update_service
 from manager.state.objects.rollout import RolloutState
 from manager.state.queries import rollouts
-from manager.tasks.filters import TaskFilters
+from manager.tasks.queries import TaskFilters
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.filters import Filters

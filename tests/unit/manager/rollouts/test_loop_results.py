@@ -13,7 +13,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import RolloutState
 from manager.state.objects.task import Task
 from manager.state.queries.rollouts import NO_REPLICAS
-from manager.tasks.filters import TaskFilters
+from manager.tasks.queries import TaskFilters
 from skep.api.access.principal import SYSTEM
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.filters import Filters

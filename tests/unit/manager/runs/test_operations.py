@@ -13,7 +13,7 @@ from manager.runs.core.one_off import check_node
 from manager.services.remove import remove_service
 from manager.state.objects.node import NodeVolume, node_volume_id
 from manager.state.queries.targets import is_target
-from manager.tasks.list import list_tasks
+from manager.tasks.queries import list_tasks
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.filters import Filters
 from skep.api.types.access import Quota

@@ -13,7 +13,7 @@ from manager.routing.local_call import serve_local
 from manager.services import queries as service_list
 from manager.state import listing
 from manager.state.objects.task import Task
-from manager.tasks.filters import TaskFilters
+from manager.tasks.queries import TaskFilters
 from skep.api.http import lists
 from skep.api.paging import parse_page_request
 from tests.fakes.small_cluster import small_cluster

@@ -19,7 +19,7 @@ from manager.secrets.operations import create_object
 from manager.secrets.rotate import plan_rotation
 from manager.state.objects.task import Task
 from manager.state.queries.secret_versions import list_versions
-from manager.tasks.list import list_tasks
+from manager.tasks.queries import list_tasks
 from manager.tasks.render import to_api
 from skep.api.filters import Filters
 from skep.api.labels.table.secrets import CHANGE_MODE

@@ -3,7 +3,7 @@
 import msgspec
 
 from manager.raft.leadership import ApiResponse
-from manager.standalone.replacement import StaleNodeRemover
+from manager.standalone.run import StaleNodeRemover
 from skep.api.types.nodes import ManagerStatus, Node, Reachability
 from tests.fakes.clock import FakeClock
 

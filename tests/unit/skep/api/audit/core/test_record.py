@@ -5,7 +5,7 @@ from __future__ import annotations
 from skep.api.access.principal import SYSTEM
 from skep.api.access.request import AccessRequest
 from skep.api.access.table import OPERATIONS
-from skep.api.audit.core.selection import is_recorded
+from skep.api.audit.core.record import is_recorded
 
 
 def test_every_update_and_removal_is_recorded() -> None:

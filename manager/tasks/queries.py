@@ -1,31 +1,75 @@
-"""The filters of GET /tasks (`docker service ps`, `docker node ps`)."""
+"""List and inspect tasks, with the filters of `docker service ps` and `docker node ps`."""
 
 from __future__ import annotations
 
 import heapq
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
+from functools import cache
 from itertools import chain
 
+from msgspec.structs import replace
+
+from manager.gateway.core.traefik_provider import list_serving_tasks
 from manager.orchestrator.core.dirty import is_stale
+from manager.orchestrator.core.reload_progress import is_reloading
 from manager.orchestrator.core.replicated import get_replicas
+from manager.routing.env import ClusterEnv
 from manager.state.core.query import View
 from manager.state.core.tables import NODES, TASKS
 from manager.state.listing import get_id, has_labels, has_prefix, iter_rows, parse_label_filters
-from manager.state.objects.task import Task
+from manager.state.objects.task import Task as StoredTask
 from manager.state.queries.node_status import is_up
 from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.task_state import keeps_running
-from manager.state.refs import resolve, resolve_service
+from manager.state.refs import resolve, resolve_service, resolve_task
+from manager.tasks.render import to_api
 from skep.api.errors import InvalidArgument
 from skep.api.filters import Filters
-from skep.api.paging import Page, PageRequest, select_page
-from skep.api.types.tasks import RuntimeType, TaskState
+from skep.api.paging import WHOLE_LIST, Page, PageRequest, select_page
+from skep.api.types.tasks import RuntimeType, Task, TaskState
 
 _SUPPORTED_FILTERS = frozenset(
     {"id", "name", "label", "service", "node", "desired-state", "runtime", "_up-to-date"}
 )
 _STATES = frozenset(state.value for state in TaskState)
+
+
+async def list_tasks(
+    env: ClusterEnv,
+    filters: Filters,
+    request: PageRequest = WHOLE_LIST,
+    *,
+    only_serving: bool = False,
+) -> Page[Task]:
+    """Return the matching tasks; with `only_serving`, only the tasks that receive traffic.
+
+    Errors:  InvalidArgument, NoSuchService, NoSuchNode.
+    """
+    view = env.store.view()
+
+    @cache
+    def list_serving_ids(service_id: str) -> set[str]:
+        service = view.services.get(service_id)
+        return {task.id for task in list_serving_tasks(view, service)} if service else set()
+
+    page = await TaskFilters(filters, view).select(
+        request, lambda task: not only_serving or task.id in list_serving_ids(task.service_id)
+    )
+    if filters.get("_up-to-date"):
+        # The Docker CLI follows an update by this filter, and must wait for the reloads too.
+        page = page.render(lambda task: _as_starting(task) if is_reloading(task) else task)
+    return page.render(lambda task: to_api(task, view))
+
+
+def _as_starting(task: StoredTask) -> StoredTask:
+    return replace(task, status=replace(task.status, State=TaskState.STARTING))
+
+
+async def inspect_task(env: ClusterEnv, ref: str) -> Task:
+    """Return the task with this id, full name or id prefix. Errors: NoSuchTask, AmbiguousRef."""
+    view = env.store.view()
+    return to_api(resolve_task(view.tasks, ref), view)
 
 
 class InvalidStateFilter(InvalidArgument):
@@ -57,7 +101,9 @@ class TaskFilters:
         self._runtimes = filters.get("runtime", ()) or (RuntimeType.CONTAINER.value,)
         self._only_up_to_date = bool(filters.get("_up-to-date"))
 
-    async def select(self, request: PageRequest, is_wanted: Callable[[Task], bool]) -> Page[Task]:
+    async def select(
+        self, request: PageRequest, is_wanted: Callable[[StoredTask], bool]
+    ) -> Page[StoredTask]:
         """Return a page of the tasks that match the filters and `is_wanted`."""
         page = await select_page(
             self._iter_candidates(request),
@@ -69,7 +115,7 @@ class TaskFilters:
             return Page(self._hide_rollout_completion(page.items), page.cursor)
         return page
 
-    def _iter_candidates(self, request: PageRequest) -> Iterator[Task]:
+    def _iter_candidates(self, request: PageRequest) -> Iterator[StoredTask]:
         """Use the most selective index. A whole list is grouped by service or node."""
         index, ids = (
             ("service", self._service_ids) if self._service_ids else ("node", self._node_ids)
@@ -86,7 +132,7 @@ class TaskFilters:
             else heapq.merge(*groups, key=get_id)
         )
 
-    def _hide_rollout_completion(self, tasks: Iterable[Task]) -> Iterator[Task]:
+    def _hide_rollout_completion(self, tasks: Iterable[StoredTask]) -> Iterator[StoredTask]:
         """Omit tasks so that the Docker CLI does not report convergence during a rollout.
 
         The CLI reports success once every replica has a running, up-to-date task, regardless of
@@ -106,7 +152,7 @@ class TaskFilters:
                     continue
             yield task
 
-    def _matches(self, task: Task) -> bool:
+    def _matches(self, task: StoredTask) -> bool:
         return (
             (not self._service_ids or task.service_id in self._service_ids)
             and (not self._node_ids or task.node_id in self._node_ids)
@@ -119,11 +165,11 @@ class TaskFilters:
             and (not self._only_up_to_date or self._is_up_to_date(task))
         )
 
-    def _has_labels(self, task: Task) -> bool:
+    def _has_labels(self, task: StoredTask) -> bool:
         """Select as the filter `service` does, without one-off tasks: labels stand for stacks."""
         return task.one_off is None and has_labels(task.service_labels, self._labels)
 
-    def _is_up_to_date(self, task: Task) -> bool:
+    def _is_up_to_date(self, task: StoredTask) -> bool:
         service = self._view.services.get(task.service_id)
         node = self._view.nodes.get(task.node_id)
         # The Docker CLI would otherwise wait for tasks on nodes that are down.
