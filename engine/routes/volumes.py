@@ -18,29 +18,20 @@ from engine.volumes.list import list_volumes
 from engine.volumes.prune import prune
 from engine.volumes.remove import remove
 from skep.api.access.unrestricted import UNRESTRICTED
-from skep.api.errors import NotFound, Unavailable
+from skep.api.errors import NotFound
 from skep.api.filters import to_prune_filters
 from skep.api.http.bodies import EmptyResponse, JsonResponse, body, read_body
 from skep.api.http.query import Form, Query
 from skep.api.http.routing import Router
 from skep.api.labels.log import check_and_log_labels
 from skep.api.labels.row import LabelScope
+from skep.api.swarm_errors import NotManager
 from skep.api.types.volumes import VolumeCreateRequest
 from skep.api.versions import get_api_version
 
 router = Router()
 
 _PRUNE_ANONYMOUS_ONLY_SINCE = (1, 42)
-
-
-class NotAManager(Unavailable):
-    """The request is for a cluster volume, which requires a swarm manager."""
-
-    def __init__(self) -> None:
-        super().__init__(
-            'This node is not a swarm manager. Use "docker swarm init" or "docker swarm join" '
-            "to connect this node to swarm and try again."
-        )
 
 
 async def _find_cluster(request: Request) -> ClusterVolumes | None:
@@ -51,7 +42,7 @@ async def _find_cluster(request: Request) -> ClusterVolumes | None:
 
 async def _require_cluster(request: Request) -> ClusterVolumes:
     if (cluster := await _find_cluster(request)) is None:
-        raise NotAManager
+        raise NotManager
     return cluster
 
 

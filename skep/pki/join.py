@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from skep.pki.certificates import CertificateRole, new_csr, to_pem
+from skep.pki.certificates import CertificateRole, create_builder, new_csr, to_pem
 from skep.pki.channels import Credentials
 from skep.pki.keys import key_to_pem, new_key
 from skep.pki.tokens import JoinToken
@@ -80,15 +80,7 @@ def _build_ca_certificate(key: ec.EllipticCurvePrivateKey) -> x509.Certificate:
 def _new_certificate_builder(
     subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePublicKey
 ) -> x509.CertificateBuilder:
-    return (
-        x509.CertificateBuilder()
-        .subject_name(subject)
-        .issuer_name(issuer)
-        .public_key(key)
-        .serial_number(x509.random_serial_number())
-        .not_valid_before(_NOT_BEFORE)
-        .not_valid_after(_NOT_AFTER)
-    )
+    return create_builder(subject, key, _NOT_BEFORE, _NOT_AFTER).issuer_name(issuer)
 
 
 def _build_subject(common_name: str) -> x509.Name:
