@@ -21,7 +21,7 @@ from engine.settings import AddressPool, RuntimeBinary, Settings
 from skep.api.data_root import DOCKER_PATHS_VARIABLE
 from skep.api.errors import InvalidArgument, SkepError
 from skep.api.labels.host_access import Privilege
-from skep.api.plugins.discovery import is_plugin_name
+from skep.api.plugins.names import is_plugin_name
 from skep.api.types.containers import LogConfig
 from skep.api.types.trust import TrustPolicy
 from skep.client.policy_file import read_policy_file

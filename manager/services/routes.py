@@ -1,8 +1,4 @@
-"""Routes under /services.
-
-They drop the fields of a service spec that the client's API version lacks.
-Source:  the version history of the Engine API.
-"""
+"""Routes under /services."""
 
 from __future__ import annotations
 
@@ -15,6 +11,10 @@ from starlette.responses import Response
 from manager.rollouts.env import RolloutsEnv
 from manager.routing.dependencies import DIFF_QUERY, Cluster, Query, body, get_cluster_env
 from manager.routing.object_version import parse_object_version
+from manager.services.api_versions import (
+    STATUS_SINCE,
+    restrict_spec_to_version,
+)
 from manager.services.create import create_service
 from manager.services.queries import inspect_service, list_services
 from manager.services.remove import remove_service
@@ -31,7 +31,6 @@ from skep.api.http.lists import PageResponse, describe_list, parse_page
 from skep.api.http.openapi import describe
 from skep.api.http.principals import get_principal
 from skep.api.http.query import Arguments
-from skep.api.newer_fields import without_newer_fields
 from skep.api.types.revisions import RevisionDiff, ServiceRevision
 from skep.api.types.service_volumes import ServiceVolumes
 from skep.api.types.services import (
@@ -40,34 +39,11 @@ from skep.api.types.services import (
     ServiceSpec,
     ServiceUpdateResponse,
 )
-from skep.api.versions import Version, format_version, get_api_version
+from skep.api.versions import get_api_version
 
 router = APIRouter()
 
 Env = Annotated[RolloutsEnv, Depends(get_cluster_env)]
-
-# The API versions that added `ServiceStatus` and job modes.
-STATUS_SINCE = (1, 41)
-_JOBS_SINCE = (1, 41)
-_CONTAINER = "TaskTemplate.ContainerSpec"
-_FIELD_ADDED_IN = {
-    f"{_CONTAINER}.Sysctls": (1, 40),
-    f"{_CONTAINER}.Privileges.CredentialSpec.Config": (1, 40),
-    f"{_CONTAINER}.Configs.Runtime": (1, 40),
-    "TaskTemplate.Placement.MaxReplicas": (1, 40),
-    f"{_CONTAINER}.CapabilityAdd": (1, 41),
-    f"{_CONTAINER}.CapabilityDrop": (1, 41),
-    f"{_CONTAINER}.Ulimits": (1, 41),
-    "TaskTemplate.Resources.Limits.Pids": (1, 41),
-    f"{_CONTAINER}.Privileges.Seccomp": (1, 44),
-    f"{_CONTAINER}.Privileges.AppArmor": (1, 44),
-    f"{_CONTAINER}.Privileges.NoNewPrivileges": (1, 44),
-    f"{_CONTAINER}.Healthcheck.StartInterval": (1, 44),
-    f"{_CONTAINER}.Mounts.TmpfsOptions.Options": (1, 46),
-    f"{_CONTAINER}.OomScoreAdj": (1, 46),
-    "TaskTemplate.Resources.SwapBytes": (1, 52),
-    "TaskTemplate.Resources.MemorySwappiness": (1, 52),
-}
 
 
 @router.get("/services", openapi_extra=describe_list(Service))
@@ -191,14 +167,3 @@ def _parse_registry_auth(request: Request, query: Arguments) -> str | AuthSource
         return AuthSource(query.text("registryAuthFrom") or AuthSource.SPEC)
     except ValueError:
         raise InvalidArgument("unsupported registryAuthFrom value") from None
-
-
-def restrict_spec_to_version(spec: ServiceSpec, version: Version) -> tuple[ServiceSpec, list[str]]:
-    """Remove the fields that are newer than `version`; return the spec and a warning per field.
-
-    Errors:  InvalidArgument for a job before API 1.41, which would otherwise become a service.
-    """
-    is_job = spec.Mode.ReplicatedJob is not None or spec.Mode.GlobalJob is not None
-    if is_job and version < _JOBS_SINCE:
-        raise InvalidArgument(f"jobs need API v{format_version(_JOBS_SINCE)} or newer")
-    return without_newer_fields(spec, version, _FIELD_ADDED_IN)

@@ -9,7 +9,6 @@ Source: Docker's documentation, "Docker Plugin API", section "Plugin discovery".
 from __future__ import annotations
 
 import os
-import re
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -21,26 +20,12 @@ from msgspec import Struct
 
 from skep.api.errors import InvalidArgument, Unavailable
 from skep.api.http.bodies import build_json_decoder
-from skep.api.references import InvalidReference, parse_normalized
-
-# The name of a legacy plugin, which is part of a file's name.
-PLUGIN_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
-
-# The daemon sets this variable, so that it and its manager process find the same plugins.
-EXEC_ROOT_VARIABLE: Final = "SKEP_EXEC_ROOT"
+from skep.api.plugins.names import EXEC_ROOT_VARIABLE, PLUGIN_NAME
 
 INDEX_FILE: Final = "managed/index.json"  # under the exec root
 
 _SCHEMES: Final = ("unix://", "tcp://", "http://", "https://")
 _MAX_SPEC_BYTES: Final = 64 << 10
-
-
-def is_plugin_name(name: str) -> bool:
-    """Return whether a legacy or a managed plugin can have this name."""
-    try:
-        return bool(PLUGIN_NAME.fullmatch(name)) or not parse_normalized(name).digest
-    except InvalidReference:
-        return False
 
 
 class PluginError(Unavailable):

@@ -16,7 +16,7 @@ from manager.state.objects.secret import Secret
 from manager.state.objects.task import Task
 from manager.state.queries.secret_versions import VERSION_OF_LABEL, get_original_name
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.plugins.discovery import is_plugin_name
+from skep.api.plugins.names import is_plugin_name
 from skep.api.types.cluster_networks import EndpointSpec
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.secrets import SecretSpec

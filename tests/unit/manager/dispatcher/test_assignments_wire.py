@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from agent.adapters.assignments_wire import assignments_from_wire
+from manager.dispatcher.assignments_wire import change_to_wire
 from manager.dispatcher.core.assign import AssignmentChange
-from manager.dispatcher.rpc import change_to_wire
 from skep.api.types.assignments import AssignedSecret, AssignedTask
 from skep.api.wire_version import VERSION
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec import convert, to_builtins
 
-from manager.services.routes import restrict_spec_to_version
+from manager.services.api_versions import restrict_spec_to_version
 from skep.api.errors import InvalidArgument
 from skep.api.types.services import ServiceSpec
 from skep.api.versions import CURRENT, MINIMUM
