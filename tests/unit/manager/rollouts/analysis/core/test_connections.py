@@ -13,7 +13,8 @@ from manager.rollouts.core.machine import Verdict
 from manager.state.objects.rollout import Analysis, ConnectionLimit
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.connections import ConnectionCount as Count
-from tests.unit.manager.rollouts.test_core import SECOND, policy
+from tests.unit.manager.rollouts.core.test_policy import parse_policy
+from tests.unit.manager.rollouts.test_core import SECOND
 
 PASSED, EARLY = Verdict(), Verdict(is_pending=True)
 SIDES = RolloutTaskIds(
@@ -44,22 +45,22 @@ class ConnectionHarness:
 
 
 def test_limits_are_read_from_the_label() -> None:
-    default = policy(strategy="canary").analysis
-    strict = policy(strategy="canary", max_failed_connections="0.5%:200").analysis
-    short = policy(strategy="canary", max_failed_connections="1").analysis
+    default = parse_policy({}).analysis
+    strict = parse_policy({"max-failed-connections": "0.5%:200"}).analysis
+    short = parse_policy({"max-failed-connections": "1"}).analysis
 
     assert ConnectionLimit(5.0, 20) == default.connections
     assert not default.is_required
     assert ConnectionLimit(0.5, 200, is_required=True) == strict.connections
     assert strict.is_required
     assert ConnectionLimit(1.0, 20, is_required=True) == short.connections
-    assert policy(strategy="canary", max_failed_connections="off").analysis is None
+    assert parse_policy({"max-failed-connections": "off"}).analysis is None
 
 
 @pytest.mark.parametrize("text", ["some", "1%:", "-1%", "101%", "1%:0", "1%:x", ""])
 def test_invalid_limit_is_rejected(text: str) -> None:
     with pytest.raises(InvalidSpec, match=r"label skep\.rollout\.max-failed-connections: "):
-        policy(strategy="canary", max_failed_connections=text)
+        parse_policy({"max-failed-connections": text})
 
 
 def test_refused_connections_fail_the_rollout_with_counts() -> None:
