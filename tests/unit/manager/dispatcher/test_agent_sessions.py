@@ -63,6 +63,8 @@ class SessionHarness:
         for _ in range(round(seconds / step_s)):
             self.clock.advance(step_s)
             await asyncio.sleep(0.001)
+            for _ in range(20):  # on a busy machine, that millisecond is one turn of the loop
+                await asyncio.sleep(0)
 
 
 @asynccontextmanager
