@@ -44,7 +44,7 @@ async def test_unsupported_version_is_rejected_with_dockers_message(
 ) -> None:
     reply = await client.request("GET", path)
 
-    assert (400, {"message": message}) == (reply.status, reply.json())
+    assert (reply.status, reply.json()) == (400, {"message": message})
 
 
 async def test_every_response_has_server_headers(client: Client) -> None:
@@ -73,7 +73,7 @@ async def test_headers_have_dockers_spelling(client: Client, path: str) -> None:
 
 async def test_trailing_slash_is_ignored(client: Client) -> None:
     """Some clients ask for `/networks/`."""
-    assert 200 == (await client.request("GET", "/v1.40/version/")).status
+    assert (await client.request("GET", "/v1.40/version/")).status == 200
 
 
 @pytest.mark.parametrize(
@@ -82,7 +82,7 @@ async def test_trailing_slash_is_ignored(client: Client) -> None:
 async def test_unknown_route_is_page_not_found(client: Client, method: str, path: str) -> None:
     reply = await client.request(method, path)
 
-    assert (404, {"message": "page not found"}) == (reply.status, reply.json())
+    assert (reply.status, reply.json()) == (404, {"message": "page not found"})
 
 
 @pytest.mark.parametrize(
@@ -98,41 +98,41 @@ async def test_names_may_contain_slashes(
 ) -> None:
     reply = await client.request("GET", target)
 
-    assert expected == reply.json()
+    assert reply.json() == expected
 
 
 async def test_known_error_has_its_status(client: Client) -> None:
     reply = await client.request("GET", "/fails/known")
 
-    assert (404, {"message": "No such container: x"}) == (reply.status, reply.json())
+    assert (reply.status, reply.json()) == (404, {"message": "No such container: x"})
 
 
 async def test_not_modified_has_no_body(client: Client) -> None:
     reply = await client.request("GET", "/fails/unmodified")
 
-    assert (304, b"") == (reply.status, reply.body)
+    assert (reply.status, reply.body) == (304, b"")
 
 
 @pytest.mark.parametrize("method", ["POST", "DELETE"])
 async def test_no_content_has_no_body(client: Client, method: str) -> None:
     reply = await client.request(method, "/empty")
 
-    assert (204, b"") == (reply.status, reply.body)
+    assert (reply.status, reply.body) == (204, b"")
 
 
 async def test_unexpected_exception_is_500_and_server_continues(client: Client) -> None:
     reply = await client.request("GET", "/fails/badly")
     after = await client.request("GET", "/version")
 
-    assert 500 == reply.status
+    assert reply.status == 500
     assert "broken" in reply.json()["message"]
-    assert 200 == after.status
+    assert after.status == 200
 
 
 async def test_null_means_absent(client: Client) -> None:
     reply = await client.post_json("/required-body", b'{"Names":null,"Limits":{"Memory":null}}')
 
-    assert {"Names": [], "Limits": {"Memory": 0}} == reply.json()
+    assert reply.json() == {"Names": [], "Limits": {"Memory": 0}}
 
 
 @pytest.mark.parametrize(
@@ -154,7 +154,7 @@ async def test_null_means_absent(client: Client) -> None:
 async def test_bad_json_is_400_with_location(client: Client, content: bytes, part: str) -> None:
     reply = await client.post_json("/required-body", content)
 
-    assert 400 == reply.status
+    assert reply.status == 400
     assert part in reply.json()["message"]
 
 
@@ -162,15 +162,15 @@ async def test_other_content_type_is_refused(client: Client) -> None:
     reply = await client.request("POST", "/required-body", b"{}", "Content-Type: text/plain\r\n")
 
     expected = "unsupported Content-Type header (text/plain): must be 'application/json'"
-    assert (400, expected) == (reply.status, reply.json()["message"])
+    assert (reply.status, reply.json()["message"]) == (400, expected)
 
 
 async def test_missing_body_is_refused_unless_optional(client: Client) -> None:
     required = await client.request("POST", "/required-body")
     optional = await client.request("POST", "/optional-body")
 
-    assert 400 == required.status
-    assert (200, []) == (optional.status, optional.json()["Names"])
+    assert required.status == 400
+    assert (optional.status, optional.json()["Names"]) == (200, [])
 
 
 async def test_body_of_a_gigabyte_is_refused_before_it_is_read(client: Client) -> None:
@@ -203,7 +203,7 @@ async def test_chunked_body_beyond_the_limit_is_refused(client: Client) -> None:
 async def test_head_beyond_the_limit_is_refused(client: Client) -> None:
     reply = await client.request("GET", "/version", headers=f"X: {'x' * 70_000}\r\n")
 
-    assert 431 == reply.status
+    assert reply.status == 431
 
 
 async def test_invalid_http_is_rejected(client: Client) -> None:
@@ -220,7 +220,7 @@ async def test_idle_connections_do_not_block_requests(client: Client) -> None:
 
     reply = await client.request("GET", "/version")
 
-    assert 200 == reply.status
+    assert reply.status == 200
     for _, writer in silent:
         writer.close()
 

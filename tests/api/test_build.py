@@ -82,7 +82,7 @@ class FakeSessions:
         self.root = root
 
     async def get_client(self, env: BuildEnv, user: str, session_id: str) -> BuildClient:
-        assert "s1" == session_id
+        assert session_id == "s1"
         folders = dict.fromkeys(["context", "dockerfile"], self.root)
         return FakeBuildClient(folders=folders, secrets={"s": b"secret"})
 
@@ -201,10 +201,10 @@ async def test_progress_uses_the_classic_builder_format(
 
     reply = await post(client, make_context(Dockerfile=file, f=""), t=["a", "r.io/b:1"])
 
-    assert (200, "application/json") == (reply.status, reply.headers["content-type"])
+    assert (reply.status, reply.headers["content-type"]) == (200, "application/json")
     download, *others = lines(reply)
-    assert ("abc", {"current": 1, "total": 2}) == (download["id"], download["progressDetail"])
-    assert [
+    assert (download["id"], download["progressDetail"]) == ("abc", {"current": 1, "total": 2})
+    assert others == [
         {"status": "Pull complete", "progressDetail": {}, "id": "abc"},
         {"stream": "Step 1/3 : FROM a\n"},
         {"stream": "Step 2/3 : ENV A=b\n"},
@@ -214,9 +214,9 @@ async def test_progress_uses_the_classic_builder_format(
         {"stream": f"Successfully built {'5' * 12}\n"},
         {"stream": "Successfully tagged a:latest\n"},
         {"stream": "Successfully tagged r.io/b:1\n"},
-    ] == others
-    assert ["Dockerfile", "f"] == builder.files
-    assert 1 == builder.released
+    ]
+    assert builder.files == ["Dockerfile", "f"]
+    assert builder.released == 1
 
 
 async def test_all_arguments_reach_the_builder(client: Client, builder: FakeOperations) -> None:
@@ -247,64 +247,61 @@ async def test_all_arguments_reach_the_builder(client: Client, builder: FakeOper
 
     (request,) = builder.requests
     options = request.options
-    assert ("sub", "t") == (request.dockerfile, options.target)
-    assert ({"A": "b", "C": None}, {"l": "m"}) == (options.build_args, options.labels)
-    assert {"ref": "a:1"} == request.cache_from[0].attributes
-    assert (("h", "1.2.3.4"), ("six", "::1")) == options.add_hosts
-    assert ("host", (), True) == (options.network, options.no_cache, options.pull)
-    assert (OciPlatform(os="linux", architecture="arm64"),) == options.platforms
-    assert (
-        StepLimits(
-            shm_bytes=1,
-            memory_bytes=2,
-            memory_swap_bytes=-1,
-            cpu_shares=4,
-            cpu_period_us=5,
-            cpu_quota_us=6,
-            cpuset_cpus="0-1",
-            cpuset_mems="0",
-            cgroup_parent="/p",
-            ulimits=(("nofile", 1, 2),),
-        )
-        == options.limits
+    assert (request.dockerfile, options.target) == ("sub", "t")
+    assert (options.build_args, options.labels) == ({"A": "b", "C": None}, {"l": "m"})
+    assert request.cache_from[0].attributes == {"ref": "a:1"}
+    assert options.add_hosts == (("h", "1.2.3.4"), ("six", "::1"))
+    assert (options.network, options.no_cache, options.pull) == ("host", (), True)
+    assert options.platforms == (OciPlatform(os="linux", architecture="arm64"),)
+    assert options.limits == StepLimits(
+        shm_bytes=1,
+        memory_bytes=2,
+        memory_swap_bytes=-1,
+        cpu_shares=4,
+        cpu_period_us=5,
+        cpu_quota_us=6,
+        cpuset_cpus="0-1",
+        cpuset_mems="0",
+        cgroup_parent="/p",
+        ulimits=(("nofile", 1, 2),),
     )
 
 
 async def test_quiet_build_prints_only_the_image_id(client: Client) -> None:
     reply = await post(client, make_context(Dockerfile="FROM a\nRUN x"), q=1)
 
-    assert [{"stream": f"{IMAGE}\n"}] == lines(reply)
+    assert lines(reply) == [{"stream": f"{IMAGE}\n"}]
 
 
 async def test_failing_command_ends_the_stream_with_an_error(client: Client) -> None:
     reply = await post(client, make_context(Dockerfile="FROM a\nRUN false\nRUN x"), q=1)
 
     *before, last = lines(reply)
-    assert "RUN false\n" == before[-1]["stream"]
+    assert before[-1]["stream"] == "RUN false\n"
     message = "The command '/bin/sh -c false' returned a non-zero code: 3"
-    assert {"errorDetail": {"code": 3, "message": message}, "error": message} == last
+    assert last == {"errorDetail": {"code": 3, "message": message}, "error": message}
 
 
 async def test_missing_base_image_is_an_error_of_the_first_step(client: Client) -> None:
     """The request itself succeeds: docker-py distinguishes BuildError from APIError."""
     reply = await post(client, make_context(Dockerfile="FROM missing\nRUN x"))
 
-    assert 200 == reply.status
+    assert reply.status == 200
     message = "pull access denied for missing"
-    assert [
+    assert lines(reply) == [
         {"stream": "Step 1/2 : FROM missing\n"},
         {"errorDetail": {"message": message}, "error": message},
-    ] == lines(reply)
+    ]
 
 
 async def test_version_2_streams_buildkit_traces(client: Client) -> None:
     reply = await post(client, make_context(Dockerfile="FROM a\nRUN x"), version=2)
 
     *traces, last = lines(reply)
-    assert {"moby.buildkit.trace"} == {line["id"] for line in traces}
+    assert {line["id"] for line in traces} == {"moby.buildkit.trace"}
     responses = [StatusResponse.FromString(base64.b64decode(line["aux"])) for line in traces]
     assert b"x" in b"".join(entry.msg for response in responses for entry in response.logs)
-    assert {"id": "moby.image.id", "aux": {"ID": IMAGE}} == last
+    assert last == {"id": "moby.image.id", "aux": {"ID": IMAGE}}
 
 
 async def test_remote_context_url_is_passed_to_the_builder(
@@ -312,7 +309,7 @@ async def test_remote_context_url_is_passed_to_the_builder(
 ) -> None:
     reply = await post(client, b"", remote="https://r.io/a.git#main")
 
-    assert "https://r.io/a.git#main" == builder.requests[0].context
+    assert builder.requests[0].context == "https://r.io/a.git#main"
     assert {"stream": "Step 1/1 : RUN x\n"} in lines(reply)
 
 
@@ -325,10 +322,10 @@ async def test_upload_request_supplies_the_context(client: Client, builder: Fake
         client, make_context(Dockerfile="FROM a\nRUN x"), buildid="upload-request:b1"
     )
 
-    assert (200, b"") == (upload_reply.status, upload_reply.body)
-    assert {"id": "moby.image.id", "aux": {"ID": IMAGE}} == lines(await build_task)[-1]
-    assert ["Dockerfile"] == builder.files
-    assert [b"secret"] == builder.secrets
+    assert (upload_reply.status, upload_reply.body) == (200, b"")
+    assert lines(await build_task)[-1] == {"id": "moby.image.id", "aux": {"ID": IMAGE}}
+    assert builder.files == ["Dockerfile"]
+    assert builder.secrets == [b"secret"]
 
 
 async def test_client_session_supplies_the_context(
@@ -338,8 +335,8 @@ async def test_client_session_supplies_the_context(
 
     reply = await post(client, b"", version=2, session="s1", remote="client-session")
 
-    assert {"id": "moby.image.id", "aux": {"ID": IMAGE}} == lines(reply)[-1]
-    assert "" == builder.requests[0].context
+    assert lines(reply)[-1] == {"id": "moby.image.id", "aux": {"ID": IMAGE}}
+    assert builder.requests[0].context == ""
 
 
 async def test_credentials_are_read_from_x_registry_config(
@@ -351,7 +348,7 @@ async def test_credentials_are_read_from_x_registry_config(
     await post(client, make_context(Dockerfile="FROM a"), f"X-Registry-Config: {header}\r\n")
     await post(client, make_context(Dockerfile="FROM a"), "X-Registry-Config: nonsense\r\n")
 
-    assert [RegistryCredentials("ann", "a")] == builder.registry_credentials[:1]
+    assert builder.registry_credentials[:1] == [RegistryCredentials("ann", "a")]
 
 
 @pytest.mark.parametrize(
@@ -380,8 +377,8 @@ async def test_invalid_input_is_rejected_before_the_build_starts(
 ) -> None:
     reply = await post(client, content, **query)
 
-    assert (400, {"message": message}) == (reply.status, reply.json())
-    assert [] == builder.requests
+    assert (reply.status, reply.json()) == (400, {"message": message})
+    assert builder.requests == []
 
 
 async def test_client_disconnect_cancels_the_build(client: Client, builder: FakeOperations) -> None:
@@ -405,10 +402,10 @@ async def test_build_is_canceled_by_its_id(client: Client, builder: FakeOperatio
     async with asyncio.timeout(10):
         await builder.sleeping.wait()
 
-    assert 200 == (await client.request("POST", "/build/cancel?id=b1")).status
-    assert 200 == (await client.request("POST", "/build/cancel?id=unknown")).status
+    assert (await client.request("POST", "/build/cancel?id=b1")).status == 200
+    assert (await client.request("POST", "/build/cancel?id=unknown")).status == 200
 
-    assert "context canceled" == lines(await build_task)[-1]["error"]
+    assert lines(await build_task)[-1]["error"] == "context canceled"
 
 
 @pytest.mark.parametrize(

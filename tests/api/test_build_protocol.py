@@ -67,8 +67,8 @@ async def test_solve_with_frontend_builds_in_one_call(harness: ProtocolHarness) 
     async with serve_session(harness.socket, "s", {FILES: create_sync_handler(harness.context)}):
         response = await harness.build(Exporters=[Exporter(Type="moby", Attrs={"name": "a"})])
 
-    assert DIGEST == response["containerimage.digest"]
-    assert [{"Dockerfile": b"COPY . /\n"}] == harness.builder.contexts
+    assert response["containerimage.digest"] == DIGEST
+    assert harness.builder.contexts == [{"Dockerfile": b"COPY . /\n"}]
 
 
 async def test_paths_accept_an_api_version_prefix(harness: ProtocolHarness) -> None:
@@ -79,7 +79,7 @@ async def test_paths_accept_an_api_version_prefix(harness: ProtocolHarness) -> N
     ):
         harness.calls = calls
 
-        assert {} == await harness.build()
+        assert await harness.build() == {}
 
 
 async def test_http2_needs_no_upgrade(harness: ProtocolHarness) -> None:
@@ -88,7 +88,7 @@ async def test_http2_needs_no_upgrade(harness: ProtocolHarness) -> None:
     harness.calls = GrpcClient(carrier)
     serving = asyncio.create_task(harness.calls.serve())
     async with serve_session(harness.socket, "s", {FILES: create_sync_handler(harness.context)}):
-        assert {} == await harness.build()
+        assert await harness.build() == {}
 
     carrier.close()
     await cancel(serving)
@@ -99,7 +99,7 @@ async def test_solve_waits_for_a_late_session(harness: ProtocolHarness) -> None:
     await asyncio.sleep(0)
 
     async with serve_session(harness.socket, "s", {FILES: create_sync_handler(harness.context)}):
-        assert {} == await build_task
+        assert await build_task == {}
 
 
 async def test_missing_session_is_reported_by_id(
@@ -148,7 +148,7 @@ async def test_invalid_solve_request_is_rejected(
         with pytest.raises(error):
             await harness.build(**fields)
 
-        assert {} == await harness.build("next")
+        assert await harness.build("next") == {}
 
 
 async def test_concurrent_builds_of_one_context_do_not_interfere(harness: ProtocolHarness) -> None:
@@ -157,7 +157,7 @@ async def test_concurrent_builds_of_one_context_do_not_interfere(harness: Protoc
         await asyncio.gather(*(harness.build(str(number)) for number in range(4)))
 
     first, *others = harness.builder.contexts
-    assert [first] * 3 == others
+    assert others == [first] * 3
     assert (harness.context / "f").read_bytes() == first["f"]
 
 
@@ -176,7 +176,7 @@ async def test_disconnect_during_file_sync_fails_only_that_build(harness: Protoc
 
     async with serve_session(harness.socket, "s", {FILES: create_sync_handler(harness.context)}):
         await harness.build("next")
-    assert b"whole" == harness.builder.contexts[-1]["f"]
+    assert harness.builder.contexts[-1]["f"] == b"whole"
 
 
 def _create_stalling_handler(root: Path) -> Handler:
@@ -204,7 +204,7 @@ async def test_file_that_changes_while_it_is_sent_is_fetched_again(
         entry = Stat(path=b"f", size=1, mode=0o644, modTime=5)
         await call.send(Packet(stat=entry).SerializeToString(), Packet().SerializeToString())
         (request_packet,) = await call.receive()
-        assert Packet.PACKET_REQ == Packet.FromString(request_packet).type
+        assert Packet.FromString(request_packet).type == Packet.PACKET_REQ
         for data in (b"grown", b""):
             packet = Packet(type=Packet.PACKET_DATA, ID=0, data=data)
             await call.send(packet.SerializeToString())
@@ -214,14 +214,14 @@ async def test_file_that_changes_while_it_is_sent_is_fetched_again(
         await harness.build("one")
         await harness.build("two")
 
-    assert [{"f": b"grown"}] * 2 == harness.builder.contexts
+    assert harness.builder.contexts == [{"f": b"grown"}] * 2
 
 
 async def test_request_without_an_upgrade_is_refused(harness: ProtocolHarness) -> None:
     for target in ("/grpc", "/session"):
         reply = await served.Client(harness.socket).request("POST", target)
 
-        assert 400 == reply.status
+        assert reply.status == 400
 
 
 async def test_solve_without_frontend_or_gateway_client_times_out(

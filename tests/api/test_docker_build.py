@@ -110,10 +110,10 @@ async def test_build_gets_the_context_and_prints_the_id(harness: DockerBuildHarn
 
     code, output = await harness.docker("build", "-q", "-t", "a:1", "--build-arg", "V=2", ".")
 
-    assert (0, f"{DIGEST}\n") == (code, output)
-    assert [{"Dockerfile": b"COPY . /\n", "sub/file": b"text"}] == harness.builder.contexts
-    assert {"V": "2"} == harness.builder.requests[-1].options.build_args
-    assert [Export(kind="moby", attributes={"name": "a:1"})] == harness.builder.exports
+    assert (code, output) == (0, f"{DIGEST}\n")
+    assert harness.builder.contexts == [{"Dockerfile": b"COPY . /\n", "sub/file": b"text"}]
+    assert harness.builder.requests[-1].options.build_args == {"V": "2"}
+    assert harness.builder.exports == [Export(kind="moby", attributes={"name": "a:1"})]
 
 
 async def test_progress_is_shown(harness: DockerBuildHarness) -> None:
@@ -130,7 +130,7 @@ async def test_failure_shows_the_dockerfile_lines(harness: DockerBuildHarness) -
 
     code, output = await harness.docker("build", "--progress=plain", ".")
 
-    assert 1 == code
+    assert code == 1
     assert ">>> RUN false" in output
     assert "exit code: 1" in output
 
@@ -138,7 +138,7 @@ async def test_failure_shows_the_dockerfile_lines(harness: DockerBuildHarness) -
 async def test_missing_dockerfile_is_reported(harness: DockerBuildHarness) -> None:
     code, output = await harness.docker("build", "--progress=plain", "-f", "Other", ".")
 
-    assert 1 == code
+    assert code == 1
     assert "Other" in output
 
 
@@ -181,10 +181,10 @@ async def test_bake_uses_one_target_as_context_of_another(harness: DockerBuildHa
 
     code, output = await harness.docker("buildx", "bake", "--progress=plain", "p", "q")
 
-    assert 0 == code, output
+    assert code == 0, output
     (second,) = [request for request in harness.builder.requests if request.inputs]
     (key,) = second.inputs
-    assert {"base": f"input:{key}"} == second.options.named_contexts
+    assert second.options.named_contexts == {"base": f"input:{key}"}
 
 
 async def test_cache_is_listed_and_pruned(harness: DockerBuildHarness) -> None:

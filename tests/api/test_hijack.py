@@ -45,7 +45,7 @@ async def test_client_without_upgrade_gets_200_and_raw_bytes(client: Client) -> 
     shut_write(writer)
 
     assert head.startswith(b"HTTP/1.1 200 OK\r\n")
-    assert b"helloend" == await reader.read()
+    assert await reader.read() == b"helloend"
     writer.close()
 
 
@@ -62,7 +62,7 @@ async def test_bytes_after_the_body_start_the_raw_stream(
     shut_write(writer)
     await _head(reader)
 
-    assert b"abearlyend" == await reader.read()
+    assert await reader.read() == b"abearlyend"
     writer.close()
 
 
@@ -87,7 +87,7 @@ async def test_hundred_megabytes_pass_both_ways_after_half_close(client: Client)
     await sending
 
     assert 400 * len(block) + 3 == received
-    assert b"end" == last
+    assert last == b"end"
     writer.close()
 
 
@@ -117,7 +117,7 @@ async def test_server_survives_client_abort_during_stream(client: Client) -> Non
 
     writer.transport.abort()
 
-    assert 200 == (await client.request("GET", "/version")).status
+    assert (await client.request("GET", "/version")).status == 200
 
 
 async def test_bytes_after_refused_upgrade_are_not_a_request(client: Client) -> None:

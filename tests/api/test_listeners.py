@@ -58,7 +58,7 @@ def test_socket_mode_is_0660(tmp_path: Path) -> None:
 
     (listener,) = listen([UnixAddress(path)], ListenerAccess())
 
-    assert 0o660 == stat.S_IMODE(path.stat().st_mode)
+    assert stat.S_IMODE(path.stat().st_mode) == 0o660
     listener.socket.close()
 
 
@@ -68,7 +68,7 @@ def test_socket_is_owned_by_the_group(tmp_path: Path) -> None:
 
     (listener,) = listen([UnixAddress(path)], ListenerAccess(group="12345"))
 
-    assert 12345 == path.stat().st_gid
+    assert path.stat().st_gid == 12345
     listener.socket.close()
 
 
@@ -110,7 +110,7 @@ def test_regular_file_at_socket_path_is_not_replaced(tmp_path: Path) -> None:
     with pytest.raises(CannotListen, match="is not a socket"):
         listen([UnixAddress(path)], ListenerAccess())
 
-    assert "precious" == path.read_text()
+    assert path.read_text() == "precious"
 
 
 @pytest.mark.parametrize("host", ["0.0.0.0", "", "::"])
@@ -130,7 +130,7 @@ def test_failure_leaves_no_other_address_bound(tmp_path: Path) -> None:
 
 async def test_plain_tcp_is_served_on_loopback() -> None:
     async with _served([TcpAddress("127.0.0.1", 0)], ListenerAccess()) as port:
-        assert (200, b"[1,56]\n") == await _get(port, f"Host: 127.0.0.1:{port}\r\n")
+        assert await _get(port, f"Host: 127.0.0.1:{port}\r\n") == (200, b"[1,56]\n")
 
 
 @pytest.mark.parametrize(
@@ -145,13 +145,13 @@ async def test_plain_tcp_is_served_on_loopback() -> None:
 async def test_web_pages_may_not_use_tcp(headers: str) -> None:
     """With DNS rebinding, a web page would otherwise get root on this machine."""
     async with _served([TcpAddress("127.0.0.1", 0)], ListenerAccess()) as port:
-        assert 403 == (await _get(port, headers))[0]
+        assert (await _get(port, headers))[0] == 403
 
 
 @pytest.mark.parametrize("host", ["localhost:2375", "[::1]:2375", "10.0.0.1", "docker:2375"])
 async def test_local_host_names_may_use_tcp(host: str) -> None:
     async with _served([TcpAddress("127.0.0.1", 0)], ListenerAccess()) as port:
-        assert 200 == (await _get(port, f"Host: {host}\r\n"))[0]
+        assert (await _get(port, f"Host: {host}\r\n"))[0] == 200
 
 
 @pytest.fixture(scope="module")
@@ -177,7 +177,7 @@ async def test_client_with_a_certificate_is_served_over_tls(certificates: Path) 
 
     access = _access(certificates, verify=True)
     async with _served([TcpAddress("127.0.0.1", 0)], access) as port:
-        assert 200 == (await _get(port, "Host: node.example.com\r\n", context))[0]
+        assert (await _get(port, "Host: node.example.com\r\n", context))[0] == 200
 
 
 @_needs_openssl
@@ -208,7 +208,7 @@ async def test_client_of_intermediate_ca_is_served(certificates: Path) -> None:
     access = replace(access, tls=replace(access.tls, ca=certificates / "issuing.pem"))
 
     async with _served([TcpAddress("127.0.0.1", 0)], access) as port:
-        assert 200 == (await _get(port, "Host: x\r\n", context))[0]
+        assert (await _get(port, "Host: x\r\n", context))[0] == 200
 
 
 @_needs_openssl

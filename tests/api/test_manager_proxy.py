@@ -127,10 +127,10 @@ async def proxy(manager: FakeManager, tmp_path: Path) -> AsyncIterator[Client]:
 async def test_get_is_proxied_with_version_and_query(proxy: Client) -> None:
     reply = await proxy.request("GET", "/v1.43/nodes?filters=%7B%22a%22%3A1%7D")
 
-    assert 200 == reply.status
+    assert reply.status == 200
     expected: dict[str, Any] = {"query": "filters=%7B%22a%22%3A1%7D", "version": [1, 43]}
-    assert expected == {key: reply.json()[key] for key in expected}
-    assert "yes" == reply.headers["x-more"]
+    assert {key: reply.json()[key] for key in expected} == expected
+    assert reply.headers["x-more"] == "yes"
     assert reply.headers["server"].startswith("Skep/")
 
 
@@ -139,9 +139,11 @@ async def test_post_is_proxied_with_body_and_credentials(proxy: Client) -> None:
 
     reply = await proxy.request("POST", "/services/create", b'{"Name":"x"}', headers)
 
-    assert 201 == reply.status
-    assert ['{"Name":"x"}', "abc", "application/json"] == [
-        reply.json()[key] for key in ("body", "auth", "type")
+    assert reply.status == 201
+    assert [reply.json()[key] for key in ("body", "auth", "type")] == [
+        '{"Name":"x"}',
+        "abc",
+        "application/json",
     ]
 
 
@@ -210,7 +212,7 @@ async def test_a_large_body_is_streamed(proxy: Client, chunked: bool) -> None:
 async def test_error_is_proxied_unchanged(proxy: Client) -> None:
     reply = await proxy.request("DELETE", "/nodes/abc")
 
-    assert (409, {"message": "abc is busy"}) == (reply.status, reply.json())
+    assert (reply.status, reply.json()) == (409, {"message": "abc is busy"})
 
 
 async def test_empty_response_is_proxied_and_connection_reused(
@@ -218,7 +220,7 @@ async def test_empty_response_is_proxied_and_connection_reused(
 ) -> None:
     for _ in range(3):
         reply = await proxy.request("DELETE", "/secrets/abc")
-        assert (204, b"") == (reply.status, reply.body)
+        assert (reply.status, reply.body) == (204, b"")
 
 
 async def test_stream_starts_immediately_and_ends_on_disconnect(
@@ -244,7 +246,7 @@ async def test_chunked_responses_are_delimited_on_keep_alive(proxy: Client) -> N
             async with asyncio.timeout(5):
                 head = await reader.readuntil(b"\r\n\r\n")
                 if b"Content-Length: 7" in head:
-                    assert b"one two" == await reader.readexactly(7)
+                    assert await reader.readexactly(7) == b"one two"
                 else:
                     assert b"one " in await reader.readuntil(b"0\r\n\r\n")
         writer.close()
@@ -276,7 +278,7 @@ async def test_node_without_serving_manager_returns_503_with_reason(
 
     reply = await proxy.request("GET", "/nodes")
 
-    assert 503 == reply.status
+    assert reply.status == 503
     assert message in reply.json()["message"]
 
 
@@ -289,7 +291,7 @@ async def test_unreachable_manager_is_reported_as_being_prepared(tmp_path: Path)
     async with serve(app, tmp_path / "api.sock") as client:
         reply = await client.request("GET", "/nodes")
 
-    assert 503 == reply.status
+    assert reply.status == 503
     assert "Manager is being prepared" in reply.json()["message"]
 
 
@@ -305,7 +307,7 @@ async def test_manager_disconnect_during_request_reports_unknown_outcome(
     async with proxy_to(hang_up, tmp_path) as client:
         reply = await client.request("POST", "/services/create", b"{}")
 
-    assert 503 == reply.status
+    assert reply.status == 503
     assert "may have taken effect" in reply.json()["message"]
 
 

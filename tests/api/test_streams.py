@@ -114,7 +114,7 @@ async def test_request_sent_byte_by_byte_is_served(client: Client) -> None:
         await writer.drain()
     reply = parse_reply(await reader.read())
 
-    assert ["a"] == reply.json()["Names"]
+    assert reply.json()["Names"] == ["a"]
     writer.close()
 
 

@@ -76,7 +76,7 @@ async def open_event_stream(client: Client, query: str = "") -> tuple[asyncio.St
 async def test_ping(client: Client, method: str, body: bytes, prefix: str) -> None:
     reply = await client.request(method, f"{prefix}/_ping")
 
-    assert (200, body) == (reply.status, reply.body)
+    assert (reply.status, reply.body) == (200, body)
     assert {
         "api-version": "1.56",
         "builder-version": "2",
@@ -92,7 +92,7 @@ async def test_info_and_version(client: Client) -> None:
     info = (await client.request("GET", "/info")).json()
     version = (await client.request("GET", "/version")).json()
 
-    assert (1, "node-1") == (info["Containers"], info["Name"])
+    assert (info["Containers"], info["Name"]) == (1, "node-1")
     assert (version["Version"], version["ApiVersion"]) == ("29.8.0", "1.56")
     assert info["ServerVersion"] == "29.8.0"
 
@@ -130,12 +130,12 @@ async def test_events_are_streamed_live(client: Client, env: SystemEnv) -> None:
 
     size = int(await reader.readline(), 16)
     event = msgspec.json.decode(await reader.readexactly(size))
-    assert ("container", "start", "abc", "local") == (
+    assert (
         event["Type"],
         event["Action"],
         event["Actor"]["ID"],
         event["scope"],
-    )
+    ) == ("container", "start", "abc", "local")
     assert event["time"] == event["timeNano"] // 10**9
     writer.close()
 
@@ -170,7 +170,7 @@ async def test_past_events_between_since_and_until(client: Client, env: SystemEn
     span = f"since={start // 10**9}.{start % 10**9:09d}&until={die // 10**9}.{die % 10**9:09d}"
     reply = await client.request("GET", f"/events?{span}")
 
-    assert ["start", "die"] == actions(parse_events(reply.body))
+    assert actions(parse_events(reply.body)) == ["start", "die"]
 
 
 async def test_event_filters_in_list_and_map_form(client: Client, env: SystemEnv) -> None:
@@ -183,7 +183,7 @@ async def test_event_filters_in_list_and_map_form(client: Client, env: SystemEnv
         "%7B%22type%22:%7B%22volume%22:true%7D%7D",
     ):
         reply = await client.request("GET", f"/events?since=1&until={until}&filters={filters}")
-        assert ["create"] == actions(parse_events(reply.body))
+        assert actions(parse_events(reply.body)) == ["create"]
 
 
 @pytest.mark.parametrize(("version", "status"), [("1.51", "start"), ("1.52", None)])
@@ -211,13 +211,13 @@ async def test_status_is_repeated_for_old_versions(
 async def test_wrong_query_is_refused(client: Client, query: str, message: str) -> None:
     reply = await client.request("GET", f"/events?{query}")
 
-    assert 400 == reply.status
+    assert reply.status == 400
     assert message in reply.json()["message"]
 
 
 async def test_disconnected_listener_is_removed(client: Client, env: SystemEnv) -> None:
     _reader, writer = await open_event_stream(client)
-    assert 1 == env.events.listener_count
+    assert env.events.listener_count == 1
 
     writer.close()
 
@@ -239,14 +239,14 @@ async def test_client_that_never_reads_is_dropped_and_others_are_served(
             env.events.publish("container", "start", "abc", attributes)
             await asyncio.sleep(0)
 
-    assert 200 == (await client.request("GET", "/_ping")).status
+    assert (await client.request("GET", "/_ping")).status == 200
     stuck.transport.abort()
 
 
 async def test_unknown_kind_of_usage_is_refused(client: Client) -> None:
     reply = await client.request("GET", "/system/df?type=cake")
 
-    assert (400, {"message": "unknown object type: cake"}) == (reply.status, reply.json())
+    assert (reply.status, reply.json()) == (400, {"message": "unknown object type: cake"})
 
 
 async def test_disk_usage_in_old_and_new_format(client: Client) -> None:
@@ -254,6 +254,6 @@ async def test_disk_usage_in_old_and_new_format(client: Client) -> None:
     both = (await client.request("GET", "/v1.52/system/df")).json()
     new = (await client.request("GET", "/v1.52/system/df?verbose=1")).json()
 
-    assert {"LayersSize", "Images", "Containers", "Volumes", "BuildCache"} == set(old)
-    assert {"ImageUsage", "ContainerUsage", "VolumeUsage", "BuildCacheUsage"} == set(new)
+    assert set(old) == {"LayersSize", "Images", "Containers", "Volumes", "BuildCache"}
+    assert set(new) == {"ImageUsage", "ContainerUsage", "VolumeUsage", "BuildCacheUsage"}
     assert set(old) | set(new) == set(both)

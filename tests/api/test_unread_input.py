@@ -86,4 +86,4 @@ async def test_response_is_complete_despite_unread_input(
     finally:
         await server.stop(0.1)
 
-    assert expected == received.partition(b"\r\n\r\n")[2]
+    assert received.partition(b"\r\n\r\n")[2] == expected

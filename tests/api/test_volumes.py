@@ -48,8 +48,8 @@ async def test_created_volume_has_the_shape_of_the_api(client: Client) -> None:
         "/v1.56/volumes/create", b'{"Name": "data", "Labels": {"tier": "db"}, "DriverOpts": {}}'
     )
 
-    assert 201 == reply.status
-    assert {
+    assert reply.status == 201
+    assert reply.json() == {
         "CreatedAt": "2023-11-14T22:13:20Z",
         "Driver": "local",
         "Labels": {"tier": "db"},
@@ -57,7 +57,7 @@ async def test_created_volume_has_the_shape_of_the_api(client: Client) -> None:
         "Name": "data",
         "Options": None,
         "Scope": "local",
-    } == reply.json()
+    }
     assert reply.json() == (await client.request("GET", "/volumes/data")).json()
 
 
@@ -66,12 +66,12 @@ async def test_nulls_mean_absent(client: Client) -> None:
         "/volumes/create", b'{"Name": null, "Driver": null, "DriverOpts": null, "Labels": null}'
     )
 
-    assert 201 == reply.status
-    assert 64 == len(reply.json()["Name"])
+    assert reply.status == 201
+    assert len(reply.json()["Name"]) == 64
 
 
 async def test_list_without_volumes_is_empty(client: Client) -> None:
-    assert {"Volumes": [], "Warnings": None} == (await client.request("GET", "/volumes")).json()
+    assert (await client.request("GET", "/volumes")).json() == {"Volumes": [], "Warnings": None}
 
 
 @pytest.mark.parametrize("filters", ['{"name":["da"]}', '{"name":{"da":true}}'])
@@ -81,7 +81,7 @@ async def test_list_is_filtered(client: Client, filters: str) -> None:
 
     reply = await client.request("GET", f"/volumes?filters={quote(filters)}")
 
-    assert ["data"] == [volume["Name"] for volume in reply.json()["Volumes"]]
+    assert [volume["Name"] for volume in reply.json()["Volumes"]] == ["data"]
 
 
 @pytest.mark.parametrize(
@@ -118,7 +118,7 @@ async def test_invalid_request_is_rejected_and_creates_nothing(
 
     assert status == reply.status
     assert message in reply.json()["message"]
-    assert [] == env.store.all()
+    assert env.store.all() == []
 
 
 async def test_volume_in_use_is_a_conflict(client: Client, env: VolumesEnv) -> None:
@@ -127,8 +127,8 @@ async def test_volume_in_use_is_a_conflict(client: Client, env: VolumesEnv) -> N
 
     reply = await client.request("DELETE", "/volumes/data?force=1")
 
-    assert 409 == reply.status
-    assert {"message": "remove data: volume is in use - [c1]"} == reply.json()
+    assert reply.status == 409
+    assert reply.json() == {"message": "remove data: volume is in use - [c1]"}
 
 
 async def test_remove_returns_204(client: Client) -> None:
@@ -136,8 +136,8 @@ async def test_remove_returns_204(client: Client) -> None:
 
     reply = await client.request("DELETE", "/volumes/data")
 
-    assert (204, b"") == (reply.status, reply.body)
-    assert 204 == (await client.request("DELETE", "/volumes/data?force=true")).status
+    assert (reply.status, reply.body) == (204, b"")
+    assert (await client.request("DELETE", "/volumes/data?force=true")).status == 204
 
 
 @pytest.mark.parametrize(("version", "remaining"), [("1.41", []), ("1.42", ["data"])])
@@ -149,7 +149,7 @@ async def test_prune_removes_named_volumes_before_api_1_42(
 
     reply = await client.request("POST", f"/v{version}/volumes/prune")
 
-    assert 200 == reply.status
+    assert reply.status == 200
     listed = (await client.request("GET", "/volumes")).json()["Volumes"]
     assert remaining == [volume["Name"] for volume in listed]
     assert 2 - len(remaining) == len(reply.json()["VolumesDeleted"])

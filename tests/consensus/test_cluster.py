@@ -18,7 +18,7 @@ async def test_single_member_keeps_its_data_after_a_kill(tmp_path: Path) -> None
         node.start()
         await until(lambda: is_leader(node), "it to lead again")
 
-        assert 7 == (await node.request("read", key="a"))["value"]
+        assert (await node.request("read", key="a"))["value"] == 7
 
 
 async def test_every_member_reads_the_latest_write(tmp_path: Path) -> None:

@@ -148,12 +148,12 @@ async def test_member_with_a_full_disk_exits_and_the_cluster_continues(
                     "write", key="a", value=value, ballast=100_000
                 )
 
-        assert FATAL_EXIT_CODE == full.process.returncode
+        assert full.process.returncode == FATAL_EXIT_CODE
         await write(cluster.nodes[1:], "a", 10_000)
         grow_file_system(small_disk)
         full.start()
         await cluster.wait_until_formed()
-        assert 10_000 == (await full.request("read", key="a"))["value"]
+        assert (await full.request("read", key="a"))["value"] == 10_000
 
 
 @pytest.mark.skipif(shutil.which("strace") is None, reason="needs strace")
@@ -176,11 +176,11 @@ async def test_member_whose_fsync_fails_exits_and_the_cluster_continues(tmp_path
             tracer.terminate()
             tracer.wait()
         assert leader.process is not None
-        assert FATAL_EXIT_CODE == leader.process.returncode
+        assert leader.process.returncode == FATAL_EXIT_CODE
         assert "LogFailed" in leader.read_log()
         leader.start()
         await cluster.wait_until_formed()
-        assert 2 == (await leader.request("read", key="a"))["value"]
+        assert (await leader.request("read", key="a"))["value"] == 2
 
 
 async def test_damaged_log_keeps_the_member_from_starting(tmp_path: Path) -> None:
@@ -196,7 +196,7 @@ async def test_damaged_log_keeps_the_member_from_starting(tmp_path: Path) -> Non
 
         node.start()
         assert node.process is not None
-        assert FATAL_EXIT_CODE == await asyncio.to_thread(node.process.wait, 20)
+        assert await asyncio.to_thread(node.process.wait, 20) == FATAL_EXIT_CODE
 
         assert f"the raft log {node.directory / 'raft.db'} has lost records" in node.read_log()
         assert bytes(content) == path.read_bytes()
@@ -212,6 +212,6 @@ async def test_missing_log_keeps_the_member_from_starting(tmp_path: Path) -> Non
 
         node.start()
         assert node.process is not None
-        assert FATAL_EXIT_CODE == await asyncio.to_thread(node.process.wait, 20)
+        assert await asyncio.to_thread(node.process.wait, 20) == FATAL_EXIT_CODE
 
         assert "raft.db is missing" in node.read_log()

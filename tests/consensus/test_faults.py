@@ -45,7 +45,7 @@ async def under_load(
     assert check(workload.history) is None, workload.outcomes
     for key in ("r0", "r1", "r2", "r3"):
         values = [(await node.request("read", key=key))["value"] for node in cluster.nodes]
-        assert 1 == len(set(values)), values
+        assert len(set(values)) == 1, values
 
 
 async def kill_leader(cluster: ProcessCluster, workload: Workload) -> None:

@@ -59,7 +59,7 @@ def check_log(path: Path, acknowledged: int) -> int:
         before.start.index <= stored.start.index <= max(successor.start.index, before.start.index)
     )
     expected = before.compacted(stored.start.index)
-    assert expected == LogModel(step, stored.start, tuple(stored.entries), before.snapshot)
+    assert LogModel(step, stored.start, tuple(stored.entries), before.snapshot) == expected
     if stored.snapshot.meta != SnapshotMeta():
         assert chunks(stored.snapshot.meta) == snapshot_chunks
     return step
@@ -88,7 +88,7 @@ def test_log_survives_a_kill_at_the_nth_system_call(tmp_path: Path, call: str) -
         killed = run_under_strace(path, 45, f"inject={call}:signal=KILL:when={nth}")
         acknowledged = last_acknowledged(killed.stdout)
         if killed.returncode == 0:
-            assert 45 == acknowledged
+            assert acknowledged == 45
             break
         if acknowledged == 0:  # possibly killed while creating the log: creation must work again
             subprocess.run(
@@ -123,7 +123,7 @@ def test_write_is_acknowledged_only_after_fsync(tmp_path: Path) -> None:
         elif re.search(r'write\(1<[^>]*>, "\d+\\n"', line):
             acknowledged += 1
             assert unsynced is None, "acknowledged before its fsync"
-    assert 40 == acknowledged
+    assert acknowledged == 40
 
 
 @needs_strace
@@ -138,7 +138,7 @@ def test_failed_write_or_fsync_stops_the_writer(tmp_path: Path, fault: str) -> N
     """
     path = tmp_path / "raft.db"
     first = subprocess.run(writer_command(path, 5), capture_output=True, check=True, timeout=60)
-    assert 5 == last_acknowledged(first.stdout)
+    assert last_acknowledged(first.stdout) == 5
 
     result = run_under_strace(path, 800, f"inject={fault}")
 
@@ -167,7 +167,7 @@ def test_full_disk_stops_the_writer_and_it_resumes_with_free_space(small_disk: P
         writer_command(path, 10**6), capture_output=True, check=False, timeout=100
     )
 
-    assert 1 == result.returncode
+    assert result.returncode == 1
     assert b"LogFailed: the raft log" in result.stderr
     acknowledged = last_acknowledged(result.stdout)
     subprocess.run(["mount", "-o", "remount,size=30m", small_disk], check=True)

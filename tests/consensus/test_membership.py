@@ -49,7 +49,7 @@ async def test_new_member_gets_a_snapshot_after_compaction(tmp_path: Path) -> No
         await until(is_compacted, "the log to be compacted")
         newcomer = await join(cluster, first)
 
-        assert 250 == (await newcomer.request("read", key="k250"))["value"]
+        assert (await newcomer.request("read", key="k250"))["value"] == 250
         assert (await status_of(newcomer))["snapshot"] > 200
 
 
@@ -58,7 +58,7 @@ async def test_new_member_may_join_through_a_follower(tmp_path: Path) -> None:
         newcomer = await join(cluster, (await cluster.followers())[0])
 
         await write([await cluster.leader()], "a", 5)
-        assert 5 == (await newcomer.request("read", key="a"))["value"]
+        assert (await newcomer.request("read", key="a"))["value"] == 5
 
 
 async def test_member_that_lost_its_log_rejoins_with_a_new_raft_id(tmp_path: Path) -> None:
@@ -74,7 +74,7 @@ async def test_member_that_lost_its_log_rejoins_with_a_new_raft_id(tmp_path: Pat
 
         after = await status_of(lost)
         assert before != after["raft_id"]
-        assert 3 == len(after["members"])
+        assert len(after["members"]) == 3
 
 
 async def test_member_that_moved_is_found_at_its_new_address(tmp_path: Path) -> None:
@@ -94,7 +94,7 @@ async def test_member_that_moved_is_found_at_its_new_address(tmp_path: Path) -> 
         await cluster.wait_until_formed()
         await until(is_known_everywhere, "all to know the new address")
         await write(cluster.nodes, "a", 3)
-        assert 3 == (await mover.request("read", key="a"))["value"]
+        assert (await mover.request("read", key="a"))["value"] == 3
 
 
 async def test_removal_that_loses_the_quorum_is_refused(tmp_path: Path) -> None:
@@ -150,8 +150,8 @@ async def test_force_new_cluster_recovers_from_a_lost_quorum(tmp_path: Path) -> 
 
         survivor.start("--force")
         await until(lambda: is_leader(survivor), "the survivor to lead")
-        assert 249 == (await survivor.request("read", key="a"))["value"]
-        assert 1 == len((await status_of(survivor))["members"])
+        assert (await survivor.request("read", key="a"))["value"] == 249
+        assert len((await status_of(survivor))["members"]) == 1
         lost.start()
 
         async def is_notified() -> bool:
@@ -176,4 +176,4 @@ async def test_forced_new_cluster_is_joined_by_new_members(tmp_path: Path) -> No
         lost.start("--join", survivor.address)
         await cluster.wait_until_formed()
 
-        assert 1 == (await lost.request("read", key="a"))["value"]
+        assert (await lost.request("read", key="a"))["value"] == 1

@@ -77,9 +77,9 @@ async def test_download_has_name_time_and_mode(
     )
 
     file = only_file(lease)
-    assert ("file", CONTENT) == (file.name, file.read_bytes())
-    assert 1445412480 == file.stat().st_mtime
-    assert 0o600 == stat.S_IMODE(file.stat().st_mode)
+    assert (file.name, file.read_bytes()) == ("file", CONTENT)
+    assert file.stat().st_mtime == 1445412480
+    assert stat.S_IMODE(file.stat().st_mode) == 0o600
     assert (len(CONTENT), len(CONTENT)) == reports[-1]
 
 
@@ -90,7 +90,7 @@ async def test_unchanged_file_is_not_sent_again(
     for _ in range(2):  # the second time by the next daemon
         sources = DiskSourceProvider(tmp_path / "sources", files, SystemClock())
         lease = await sources.download(source, ignore_progress)
-        assert ("a b", 1) == (only_file(lease).name, site.sent)
+        assert (only_file(lease).name, site.sent) == ("a b", 1)
         lease.release()
         sources.close()
 
@@ -104,11 +104,11 @@ async def test_changed_file_replaces_the_cached_one(
 
     after = await sources.download(source, ignore_progress)
 
-    assert b"new" == only_file(after).read_bytes()
-    assert CONTENT == only_file(before).read_bytes()
+    assert only_file(after).read_bytes() == b"new"
+    assert only_file(before).read_bytes() == CONTENT
     before.release()
     assert not before.tree.root.exists()
-    assert 1 == len(sources.list_cached())
+    assert len(sources.list_cached()) == 1
 
 
 async def test_checksum_is_verified_and_skips_revalidation(
@@ -117,15 +117,15 @@ async def test_checksum_is_verified_and_skips_revalidation(
     url = site.url("/file")
     with pytest.raises(ChecksumMismatch, match=DIGEST):
         await sources.download(RemoteFile(url, f"sha256:{'0' * 64}"), ignore_progress)
-    assert [] == sources.list_cached()
+    assert sources.list_cached() == []
 
     (await sources.download(RemoteFile(url, DIGEST), ignore_progress)).release()
     assert site.server is not None
     await site.server.close()
 
     assert (
-        CONTENT
-        == only_file(await sources.download(RemoteFile(url, DIGEST), ignore_progress)).read_bytes()
+        only_file(await sources.download(RemoteFile(url, DIGEST), ignore_progress)).read_bytes()
+        == CONTENT
     )
 
 
@@ -143,7 +143,7 @@ async def test_failed_download_reports_the_cause_and_caches_nothing(
     with pytest.raises(kind, match=message):
         await sources.download(RemoteFile(site.url(path)), ignore_progress)
 
-    assert [] == sources.list_cached()
+    assert sources.list_cached() == []
 
 
 async def test_file_beyond_the_limit_is_refused(site: FileServer, tmp_path: Path) -> None:
@@ -154,7 +154,7 @@ async def test_file_beyond_the_limit_is_refused(site: FileServer, tmp_path: Path
             RemoteFile(site.url("/file")), ignore_progress
         )
 
-    assert [] == cache.list_cached()
+    assert cache.list_cached() == []
     cache.close()
 
 
@@ -167,10 +167,10 @@ async def test_remote_context_is_an_archive_or_a_dockerfile(
     site.content, site.etag = b"FROM busybox", '"2"'
     dockerfile = await sources.fetch_context(site.url("/context"), "my.Dockerfile", ignore_progress)
 
-    assert {"d": "/", "d/Dockerfile": "FROM scratch"} == read_files(archive.tree.root)
-    assert {"my.Dockerfile": "FROM busybox"} == read_files(dockerfile.tree.root)
+    assert read_files(archive.tree.root) == {"d": "/", "d/Dockerfile": "FROM scratch"}
+    assert read_files(dockerfile.tree.root) == {"my.Dockerfile": "FROM busybox"}
     contents = await sources.read(archive.tree, ["d/Dockerfile", ".dockerignore", "d"])
-    assert {"d/Dockerfile": b"FROM scratch"} == contents
+    assert contents == {"d/Dockerfile": b"FROM scratch"}
 
 
 async def test_here_documents_are_files(sources: DiskSourceProvider) -> None:
@@ -178,8 +178,8 @@ async def test_here_documents_are_files(sources: DiskSourceProvider) -> None:
         InlineFiles((("EOF", b"text"), ("*", b"star")), mode=0o755)
     )
 
-    assert {"EOF": "text", "*": "star"} == read_files(lease.tree.root)
-    assert 0o755 == stat.S_IMODE((lease.tree.root / "EOF").stat().st_mode)
+    assert read_files(lease.tree.root) == {"EOF": "text", "*": "star"}
+    assert stat.S_IMODE((lease.tree.root / "EOF").stat().st_mode) == 0o755
     lease.release()
     assert not lease.tree.root.exists()
     with pytest.raises(InvalidArgument, match="invalid here-document name"):
@@ -222,8 +222,8 @@ async def test_branch_tag_commit_and_subdir_are_resolved(
         for name in ("", "#v1", "#next", "?branch=next", f"#{first}", f"#{first[:8]}")
     }
 
-    assert ["3", "1", "2", "2", "1", "1"] == list(contents.values())
-    assert {"b": "b", "link": "->../a"} == await checkout_files(sources, f"{repo}#v1:docs")
+    assert list(contents.values()) == ["3", "1", "2", "2", "1", "1"]
+    assert await checkout_files(sources, f"{repo}#v1:docs") == {"b": "b", "link": "->../a"}
     for git_url in (f"{repo}#nope", f"{repo}#v1:nope"):
         with pytest.raises(NotFound):
             await checkout_files(sources, git_url)
@@ -242,9 +242,12 @@ async def test_cached_commit_needs_no_server(
 async def test_git_directory_is_kept_only_if_asked_for(
     server: GitServer, sources: DiskSourceProvider
 ) -> None:
-    assert {"a", "docs", "docs/b", "docs/link"} == (
-        await checkout_files(sources, f"{server.url}/repo")
-    ).keys()
+    assert (await checkout_files(sources, f"{server.url}/repo")).keys() == {
+        "a",
+        "docs",
+        "docs/b",
+        "docs/link",
+    }
     git_url = parse_git_url(f"{server.url}/repo", keep_git_dir=True)
 
     lease = await sources.clone(git_url, GitCredentials())
@@ -267,7 +270,7 @@ async def test_submodules_are_checked_out_except_from_host_paths(
     server.git("repo", "submodule", "-q", "add", f"{server.url}/inner", "sub")
     server.commit("repo", {"c": "c"})
 
-    assert "x" == (await checkout_files(sources, f"{server.url}/repo"))["sub/x"]
+    assert (await checkout_files(sources, f"{server.url}/repo"))["sub/x"] == "x"
     assert "sub/x" not in await checkout_files(sources, f"{server.url}/repo?submodules=0")
 
     server.commit("bad", {"a": "a"})
@@ -275,9 +278,9 @@ async def test_submodules_are_checked_out_except_from_host_paths(
     server.commit("bad", {"c": "c"})
     with pytest.raises(InvalidArgument, match="transport 'file' not allowed"):
         await checkout_files(sources, f"{server.url}/bad")
-    assert ["repo", "repo"] == [
+    assert [
         Path(source.description.partition("#")[0]).name for source in sources.list_cached()
-    ]
+    ] == ["repo", "repo"]
 
 
 async def test_ssh_gets_the_clients_agent_and_no_key_of_the_host(
@@ -296,7 +299,7 @@ sys.exit(subprocess.call(sys.argv[-1], shell=True))
 
     lease = await sources.clone(git_url, GitCredentials(agent=Path("/client/agent")))
 
-    assert "1" == (lease.tree.root / "a").read_text()
+    assert (lease.tree.root / "a").read_text() == "1"
     recorded = (tmp_path / "said").read_text()
     assert "IdentityAgent=/client/agent" in recorded
     assert "IdentityFile=none" in recorded

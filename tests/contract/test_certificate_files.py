@@ -50,8 +50,8 @@ def test_key_is_readable_by_owner_only(files: CertificateFiles, tmp_path: Path) 
 
     directory = tmp_path / DIRECTORY
 
-    assert 0o600 == stat.S_IMODE((directory / "node.key").stat().st_mode)
-    assert 0o700 == stat.S_IMODE(directory.stat().st_mode)
+    assert stat.S_IMODE((directory / "node.key").stat().st_mode) == 0o600
+    assert stat.S_IMODE(directory.stat().st_mode) == 0o700
 
 
 def test_encrypted_key_needs_its_passphrase(files: CertificateFiles, tmp_path: Path) -> None:
@@ -88,7 +88,7 @@ def test_version_changes_with_every_write(files: CertificateFiles) -> None:
     second = files.version()
     files.replace_roots(credentials.roots)
 
-    assert 3 == len({first, second, files.version()})
+    assert len({first, second, files.version()}) == 3
 
 
 def test_key_of_another_certificate_is_refused(files: CertificateFiles, tmp_path: Path) -> None:
@@ -137,7 +137,7 @@ def test_kill_at_any_stage_leaves_old_or_new_credentials(
         outcomes.add(loaded == replacement)
         files.replace(current, passphrase)
 
-    assert {False, True} == outcomes
+    assert outcomes == {False, True}
     assert replacement == files.load(passphrase)
 
 

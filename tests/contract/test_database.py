@@ -46,7 +46,7 @@ async def test_records_survive_reopening(tmp_path: Path) -> None:
 
     second = await open_records(tmp_path / "engine.db")
 
-    assert {"data": b"{}"} == await second.load("volume")
+    assert await second.load("volume") == {"data": b"{}"}
     await second.close()
 
 
@@ -81,7 +81,7 @@ async def test_cancelled_caller_does_not_lose_its_change(tmp_path: Path) -> None
         await caller
     await records.apply([RecordChange("volume", "other", b"{}")])
 
-    assert {"data", "other"} == set(await records.load("volume"))
+    assert set(await records.load("volume")) == {"data", "other"}
     await records.close()
 
 
@@ -202,4 +202,4 @@ async def test_unwritable_path_is_reported(tmp_path: Path) -> None:
 async def test_database_is_for_its_owner_only(tmp_path: Path) -> None:
     await (await open_records(tmp_path / "engine.db")).close()
 
-    assert 0o600 == (tmp_path / "engine.db").stat().st_mode & 0o777
+    assert (tmp_path / "engine.db").stat().st_mode & 0o777 == 0o600

@@ -108,9 +108,9 @@ async def request_certificate(cfssl: FakeCfssl) -> bytes:
 async def test_certificate_is_signed_as_requested(cfssl: FakeCfssl) -> None:
     certificate = load_certificate(await request_certificate(cfssl))
 
-    assert MANAGER == parse_identity(certificate)
+    assert parse_identity(certificate) == MANAGER
     assert is_issued_by(certificate, load_certificate(cfssl.root.certificate.encode()))
-    assert ["swarm-manager", "node1"] == cfssl.sign_requests[0]["hosts"]
+    assert cfssl.sign_requests[0]["hosts"] == ["swarm-manager", "node1"]
 
 
 async def test_error_contains_the_cas_message(cfssl: FakeCfssl) -> None:
@@ -178,7 +178,7 @@ async def test_next_ca_is_tried_when_one_fails(cfssl: FakeCfssl, unused_tcp_port
         [dead, *cfssl.external_cas()], cfssl.root.certificate, new_csr(new_key()), MANAGER
     )
 
-    assert MANAGER == parse_identity(load_certificate(chain))
+    assert parse_identity(load_certificate(chain)) == MANAGER
 
 
 async def test_unresponsive_ca_times_out(cfssl: FakeCfssl) -> None:
@@ -207,7 +207,7 @@ async def test_redirects_are_not_followed(cfssl: FakeCfssl) -> None:
 
     with pytest.raises(ExternalIssuerFailed, match="HTTP 307"):
         await request_certificate(cfssl)
-    assert 1 == len(cfssl.sign_requests)
+    assert len(cfssl.sign_requests) == 1
 
 
 async def test_empty_ca_list_is_reported() -> None:
@@ -227,7 +227,7 @@ async def test_new_root_is_cross_signed_by_external_ca(cfssl: FakeCfssl) -> None
     new = cfssl.issuer.new_root()
 
     async def cross_sign(sign_request: dict[str, Any]) -> web.Response:
-        assert "CA" == sign_request["profile"]
+        assert sign_request["profile"] == "CA"
         return certificate_response(
             cfssl.issuer.cross_sign(sign_request["certificate_request"], cfssl.root)
         )

@@ -52,7 +52,7 @@ async def test_swarm_leave_removes_all_skep_files(tmp_path: Path) -> None:
 
     await DiskNodeFile(tmp_path / "swarm").clear()
 
-    assert [] == os.listdir(tmp_path)
+    assert os.listdir(tmp_path) == []
 
 
 async def test_swarm_leave_keeps_docker_files(tmp_path: Path) -> None:
@@ -79,7 +79,7 @@ async def test_swarm_directory_with_stale_skep_files_is_reused(tmp_path: Path) -
     await file.clear_leftovers()
     await file.save(SavedNodeState(listen="127.0.0.1:1", advertise="127.0.0.1:1", local=""))
 
-    assert ["node.json"] == _list_files(tmp_path / "swarm")
+    assert _list_files(tmp_path / "swarm") == ["node.json"]
 
 
 def test_removing_certificates_keeps_foreign_files(tmp_path: Path) -> None:
@@ -87,8 +87,8 @@ def test_removing_certificates_keeps_foreign_files(tmp_path: Path) -> None:
 
     CertificateFiles(tmp_path).remove()
 
-    assert ["certificates/swarm-node.key"] == [
-        name for name in _list_files(tmp_path) if name.startswith("certificates")
+    assert [name for name in _list_files(tmp_path) if name.startswith("certificates")] == [
+        "certificates/swarm-node.key"
     ]
 
 
@@ -106,7 +106,7 @@ async def test_foreign_container_directories_are_not_listed(tmp_path: Path) -> N
     )
     _create_files(tmp_path / "containers", "notes/todo", "readme")
 
-    assert {skep_id} == await DiskContainerFiles(tmp_path).list_ids()
+    assert await DiskContainerFiles(tmp_path).list_ids() == {skep_id}
 
 
 async def test_blob_sweep_keeps_unknown_files(tmp_path: Path) -> None:

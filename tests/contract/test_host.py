@@ -30,7 +30,7 @@ async def test_info_matches_the_kernel(tmp_path: Path) -> None:
     assert machine.cpus == len(os.sched_getaffinity(0))
     assert machine.memory_bytes > 1 << 28
     assert machine.cgroup_version in {1, 2}
-    assert "<unknown>" != machine.backing_filesystem
+    assert machine.backing_filesystem != "<unknown>"
     assert machine.operating_system
 
 
@@ -39,8 +39,8 @@ async def test_engine_id_is_generated_once_and_persisted(tmp_path: Path) -> None
     second = (await new_host(tmp_path).info()).engine_id
 
     assert first == second
-    assert 36 == len(first)
-    assert 0o600 == stat.S_IMODE(os.lstat(tmp_path / "engine-id").st_mode)
+    assert len(first) == 36
+    assert stat.S_IMODE(os.lstat(tmp_path / "engine-id").st_mode) == 0o600
 
 
 async def test_other_data_root_has_another_engine_id(tmp_path: Path) -> None:
@@ -53,13 +53,13 @@ async def test_other_data_root_has_another_engine_id(tmp_path: Path) -> None:
 async def test_missing_runtime_has_no_version(tmp_path: Path) -> None:
     machine = await new_host(tmp_path, none=RuntimeBinary("/nonexistent/runc")).info()
 
-    assert ("", "") == (machine.runtime.version, machine.runtime.commit)
+    assert (machine.runtime.version, machine.runtime.commit) == ("", "")
 
 
 async def test_binary_with_unknown_output_has_no_version(tmp_path: Path) -> None:
     machine = await new_host(tmp_path, python=RuntimeBinary(sys.executable)).info()
 
-    assert "" == machine.runtime.version
+    assert machine.runtime.version == ""
 
 
 async def test_runtime_features_are_compact_json_or_empty(tmp_path: Path) -> None:

@@ -58,8 +58,8 @@ def test_root_is_a_ca_valid_for_twenty_years(issuer: LocalIssuer) -> None:
     root = load_certificate(issuer.new_root().certificate.encode())
 
     assert is_issued_by(root, root)
-    assert NOW - HOUR == root.not_valid_before_utc
-    assert 20 * 365 == (root.not_valid_after_utc - NOW).days
+    assert root.not_valid_before_utc == NOW - HOUR
+    assert (root.not_valid_after_utc - NOW).days == 20 * 365
     constraints = root.extensions.get_extension_for_class(x509.BasicConstraints)
     assert constraints.critical
     assert constraints.value.ca
@@ -78,10 +78,10 @@ def test_certificate_names_the_node_and_carries_its_key(
     assert key.public_key() == certificate.public_key()
     assert issuer.has_issued(root.certificate, chain)
     assert not issuer.has_issued(issuer.new_root().certificate, chain)
-    assert [NOW - HOUR, NOW + 90 * DAY] == [
+    assert [
         certificate.not_valid_before_utc,
         certificate.not_valid_after_utc,
-    ]
+    ] == [NOW - HOUR, NOW + 90 * DAY]
 
 
 def test_only_manager_certificates_allow_server_auth(issuer: LocalIssuer) -> None:
@@ -90,12 +90,13 @@ def test_only_manager_certificates_allow_server_auth(issuer: LocalIssuer) -> Non
         issue_certificate(issuer, identity, NINETY_DAYS_NS) for identity in (WORKER, MANAGER)
     )
 
-    assert [ExtendedKeyUsageOID.CLIENT_AUTH] == key_usages(worker)
-    assert {ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.SERVER_AUTH} == {
-        *key_usages(manager)
+    assert key_usages(worker) == [ExtendedKeyUsageOID.CLIENT_AUTH]
+    assert {*key_usages(manager)} == {
+        ExtendedKeyUsageOID.CLIENT_AUTH,
+        ExtendedKeyUsageOID.SERVER_AUTH,
     }
-    assert ["swarm-worker", "node1"] == dns_names(worker)
-    assert ["swarm-manager", "node2"] == dns_names(manager)
+    assert dns_names(worker) == ["swarm-worker", "node1"]
+    assert dns_names(manager) == ["swarm-manager", "node2"]
 
 
 def key_usages(certificate: x509.Certificate) -> list[x509.ObjectIdentifier]:
@@ -124,8 +125,8 @@ def test_csr_cannot_choose_role_node_or_ca_flag(issuer: LocalIssuer) -> None:
         issuer.issue(signer(issuer.new_root()), request, WORKER, NINETY_DAYS_NS)
     )
 
-    assert WORKER == parse_identity(certificate)
-    assert ["swarm-worker", "node1"] == dns_names(certificate)
+    assert parse_identity(certificate) == WORKER
+    assert dns_names(certificate) == ["swarm-worker", "node1"]
     assert not certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
 
 
@@ -141,7 +142,7 @@ def test_validity_is_at_least_an_hour_and_capped_by_root(
 
     end = load_certificate(root.certificate.encode()).not_valid_after_utc
     expected = end if lifetime is None else NOW + lifetime
-    assert expected == load_certificate(chain).not_valid_after_utc
+    assert load_certificate(chain).not_valid_after_utc == expected
 
 
 def test_cross_signed_root_bridges_old_and_new(issuer: LocalIssuer) -> None:

@@ -74,7 +74,7 @@ def test_key_file_is_private_and_has_no_plaintext_key(tmp_path: Path) -> None:
     keys = create_keys(tmp_path, unlock_key)
     content = (tmp_path / "keys.json").read_bytes()
 
-    assert 0o600 == stat.S_IMODE((tmp_path / "keys.json").stat().st_mode)
+    assert stat.S_IMODE((tmp_path / "keys.json").stat().st_mode) == 0o600
     for secret in (unlock_key, keys.ring.node_key, *keys.ring.data.values()):
         for form in (secret, secret.hex().encode(), json.dumps(list(secret)).encode()):
             assert form not in content
@@ -108,7 +108,7 @@ def test_unlock_key_is_set_rotated_and_removed(tmp_path: Path) -> None:
     assert not open_keys(tmp_path).is_locked_by(second)
     assert second.hex() not in content
     ring = open_keys(tmp_path).ring
-    assert b"before" == KeyringCipher(lambda: ring).open(sealed, b"")
+    assert KeyringCipher(lambda: ring).open(sealed, b"") == b"before"
 
 
 @pytest.mark.parametrize("locks", [(None, b"n" * 32), (b"o" * 32, b"n" * 32), (b"o" * 32, None)])
@@ -122,10 +122,10 @@ def test_kill_during_unlock_key_change_leaves_old_or_new_key(
 
     for _ in killed_at_every_stage(lambda: _change_unlock_key(tmp_path, old, new)):
         ring = _open_with_either(tmp_path, old, new).ring
-        assert b"data" == KeyringCipher(lambda ring=ring: ring).open(sealed, b"")  # type: ignore[misc]
+        assert KeyringCipher(lambda ring=ring: ring).open(sealed, b"") == b"data"  # type: ignore[misc]
         (tmp_path / "keys.json").write_bytes(content)
 
-    assert b"data" == KeyringCipher(lambda: open_keys(tmp_path, new).ring).open(sealed, b"")
+    assert KeyringCipher(lambda: open_keys(tmp_path, new).ring).open(sealed, b"") == b"data"
 
 
 def _change_unlock_key(directory: Path, old: bytes | None, new: bytes | None) -> None:
@@ -190,7 +190,7 @@ def test_cipher_rejects_other_associated_data_and_tampering(tmp_path: Path) -> N
 
     sealed = cipher.seal(b"plain", b"record 7")
 
-    assert b"plain" == cipher.open(sealed, b"record 7")
+    assert cipher.open(sealed, b"record 7") == b"plain"
     assert len(b"plain") + OVERHEAD_BYTES == len(sealed)
     assert b"plain" not in sealed
     with pytest.raises(DecryptionFailed):
@@ -214,11 +214,11 @@ def test_data_keys_rotate_and_old_keys_can_be_deleted(tmp_path: Path) -> None:
     keys.set_unlock_key(None)  # each change of the unlock key creates a data key
     new = cipher.seal(b"x", b"")
 
-    assert (1, 3) == (parse_key_number(old), parse_key_number(new))
-    assert b"x" == cipher.open(old, b"")
+    assert (parse_key_number(old), parse_key_number(new)) == (1, 3)
+    assert cipher.open(old, b"") == b"x"
     keys.delete_keys_before(parse_key_number(new))
     fresh = KeyringCipher(lambda: open_keys(tmp_path).ring)
-    assert b"x" == fresh.open(new, b"")
+    assert fresh.open(new, b"") == b"x"
     with pytest.raises(DecryptionFailed):
         fresh.open(old, b"")
 
@@ -228,7 +228,7 @@ def test_newest_data_key_is_never_deleted(tmp_path: Path) -> None:
 
     keys.delete_keys_before(99)
 
-    assert {1} == set(keys.ring.data)
+    assert set(keys.ring.data) == {1}
 
 
 def test_nonces_do_not_repeat(tmp_path: Path) -> None:
@@ -237,4 +237,4 @@ def test_nonces_do_not_repeat(tmp_path: Path) -> None:
 
     nonces = {cipher.seal(b"", b"")[5:17] for cipher in ciphers for _ in range(500)}
 
-    assert 2000 == len(nonces)
+    assert len(nonces) == 2000

@@ -67,7 +67,7 @@ async def test_files_are_read_oldest_first(
     path.write_text("three\n")
 
     assert await _read_all(reader, path) == "one\ntwo\nthree\n"
-    assert {"x.log", "x.log.1", "x.log.2.gz"} == _names(tmp_path)
+    assert _names(tmp_path) == {"x.log", "x.log.1", "x.log.2.gz"}
 
 
 async def test_only_the_newest_are_kept(

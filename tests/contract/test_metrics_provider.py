@@ -50,7 +50,7 @@ def vector(*values: str) -> dict[str, object]:
 )
 async def test_query_returns_number_or_none(response: object, expected: float | None) -> None:
     async with server(200, response) as (address, requests):
-        assert expected == await HttpMetricsProvider().query(f"{address}/", "sum(a)")
+        assert await HttpMetricsProvider().query(f"{address}/", "sum(a)") == expected
 
     assert requests[0].startswith(b"GET /api/v1/query?query=sum%28a%29 ")
 

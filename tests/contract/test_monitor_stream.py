@@ -21,7 +21,7 @@ async def test_output_is_read_although_the_monitor_left_input_unread() -> None:
     stream = ConmonStream(ours)
 
     async with asyncio.timeout(10):
-        assert (1, b"result") == await stream.read()
+        assert await stream.read() == (1, b"result")
         assert await stream.read() is None
     stream.close()
 
@@ -35,5 +35,5 @@ async def test_late_output_ends_when_all_writers_close() -> None:
     os.close(err_writer)
 
     async with asyncio.timeout(TIMEOUT_S / 2):
-        assert (2, b"last") == await late.read()
+        assert await late.read() == (2, b"last")
         assert await late.read() is None

@@ -106,21 +106,21 @@ async def wait_for_certificate(node: NodeCertificates, condition: Callable[[], b
 async def test_node_outside_swarm_has_no_certificate(harness: CertificateHarness) -> None:
     node = await harness.restart_node()
 
-    assert ("", None, None) == (node.node_id, node.role, node.credentials)
+    assert (node.node_id, node.role, node.credentials) == ("", None, None)
     assert not node.is_expired
-    assert "" == node.tls_info().TrustRoot
+    assert node.tls_info().TrustRoot == ""
 
 
 async def test_certificate_from_join_survives_restart(harness: CertificateHarness) -> None:
     node = await harness.join_node()
     restarted_node = await harness.restart_node()
 
-    assert ("node1", NodeRole.WORKER) == (restarted_node.node_id, restarted_node.role)
+    assert (restarted_node.node_id, restarted_node.role) == ("node1", NodeRole.WORKER)
     assert node.credentials == restarted_node.credentials
-    assert ("active", harness.ca.token) == (
+    assert (
         harness.ca.requests[0].availability,
         harness.ca.requests[0].token,
-    )
+    ) == ("active", harness.ca.token)
     info = restarted_node.tls_info()
     assert harness.ca.root.certificate == info.TrustRoot
     assert load_certificate(info.TrustRoot.encode()).subject.public_bytes() == (
@@ -133,7 +133,7 @@ async def test_join_skips_unreachable_manager(harness: CertificateHarness) -> No
 
     await harness.join_node()
 
-    assert "m2:2377" == harness.ca.requests[-1].address
+    assert harness.ca.requests[-1].address == "m2:2377"
 
 
 async def test_join_without_any_manager_is_unavailable(harness: CertificateHarness) -> None:
@@ -179,7 +179,7 @@ async def test_join_retry_after_crash_sends_same_csr(harness: CertificateHarness
 
     await harness.join_node()
 
-    assert 1 == len({requests.request for requests in harness.ca.requests})
+    assert len({requests.request for requests in harness.ca.requests}) == 1
 
 
 async def join_with_lost_response(harness: CertificateHarness, node: NodeCertificates) -> None:
@@ -519,4 +519,4 @@ async def test_removed_node_keeps_certificate_when_renewal_is_refused(
 
 
 def test_hour_ns_is_one_hour() -> None:
-    assert 3_600_000_000_000 == HOUR_NS
+    assert HOUR_NS == 3_600_000_000_000

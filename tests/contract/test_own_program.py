@@ -48,4 +48,4 @@ def test_packages_beside_the_caller_win_over_installed_packages(tmp_path: Path) 
     start = shutil.copy(own_program.__file__, other / "agent")
     command = own_program.build_command("manager", ["--x"])
 
-    assert "planted --x\n" == _run([*command[:2], str(start), *command[3:]], tmp_path)
+    assert _run([*command[:2], str(start), *command[3:]], tmp_path) == "planted --x\n"

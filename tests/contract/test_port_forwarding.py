@@ -92,7 +92,7 @@ async def test_half_closed_connection_receives_response(
             container.shutdown(socket.SHUT_WR)
             return request, b"".join(iter(lambda: client.recv(100), b""))
 
-    assert (b"question", b"answer") == await in_thread(exchange)
+    assert await in_thread(exchange) == (b"question", b"answer")
 
 
 async def test_slow_reader_applies_backpressure(ports: BoundPorts, server: socket.socket) -> None:
@@ -171,7 +171,7 @@ async def test_udp_replies_reach_their_clients(ports: BoundPorts) -> None:
                 client.close()
             return replies
 
-        assert [b"to 0", b"to 1"] == await in_thread(exchange)
+        assert await in_thread(exchange) == [b"to 0", b"to 1"]
 
 
 @pytest.mark.parametrize("protocol", ["tcp", "udp"])
@@ -245,7 +245,7 @@ async def test_killed_forwarder_is_restarted(ports: BoundPorts, server: socket.s
     (process,) = forwarder_pids()
     os.kill(process, signal.SIGKILL)
 
-    assert [b"hello", b"hello"] == [before, await in_thread(greet)]
+    assert [before, await in_thread(greet)] == [b"hello", b"hello"]
 
 
 async def test_port_bound_by_another_process_is_refused(ports: BoundPorts) -> None:

@@ -75,7 +75,7 @@ async def take_snapshot(
 async def test_new_log_is_empty_and_knows_its_member(path: Path) -> None:
     stored = await load_log(path)
 
-    assert RAFT_ID == stored.raft_id
+    assert stored.raft_id == RAFT_ID
     assert stored.is_empty
 
 
@@ -88,7 +88,7 @@ async def test_entries_and_hard_state_are_read_back(path: Path) -> None:
     stored = await load_log(path)
 
     assert [*entries(1, 2), change] == stored.entries
-    assert HardState(term=2, vote=RAFT_ID, commit=1) == stored.hard_state
+    assert stored.hard_state == HardState(term=2, vote=RAFT_ID, commit=1)
 
 
 async def test_conflicting_entries_replace_the_log_suffix(path: Path) -> None:
@@ -106,10 +106,10 @@ async def test_snapshot_then_compaction_keeps_the_tail(path: Path) -> None:
         await log.compact(EntryId(index=1500, term=1))
 
     async with open_storage(path) as (log, stored):
-        assert EntryId(index=1500, term=1) == stored.start
+        assert stored.start == EntryId(index=1500, term=1)
         assert entries(1501, 2000) == stored.entries
         assert snapshot == stored.snapshot
-        assert [b"one", b"two"] == [await log.read_chunk(snapshot.handle, n) for n in range(2)]
+        assert [await log.read_chunk(snapshot.handle, n) for n in range(2)] == [b"one", b"two"]
 
 
 async def test_received_snapshot_replaces_the_log(path: Path) -> None:
@@ -124,8 +124,8 @@ async def test_received_snapshot_replaces_the_log(path: Path) -> None:
 
     stored = await load_log(path)
 
-    assert EntryId(index=50, term=3) == stored.start
-    assert [after] == stored.entries
+    assert stored.start == EntryId(index=50, term=3)
+    assert stored.entries == [after]
     assert snapshot == stored.snapshot
 
 
@@ -136,7 +136,7 @@ async def test_older_chunks_can_be_read_until_dropped(path: Path) -> None:
         old = await take_snapshot(log, 3, [b"x"] * 10)
         await take_snapshot(log, 6, [b"y"])
 
-        assert b"x" == await log.read_chunk(old.handle, 9)
+        assert await log.read_chunk(old.handle, 9) == b"x"
         await log.delete_chunks(old.handle)
 
         with pytest.raises(LookupError):
@@ -150,7 +150,7 @@ async def test_chunks_of_an_unfinished_snapshot_are_gone_after_a_restart(path: P
         await log.write_chunk(handle, 0, b"half")
 
     async with open_storage(path) as (log, stored):
-        assert 0 == stored.snapshot.chunk_count
+        assert stored.snapshot.chunk_count == 0
         with pytest.raises(LookupError):
             await log.read_chunk(handle, 0)
 
@@ -167,7 +167,7 @@ async def test_interrupted_creation_is_repeated(tmp_path: Path) -> None:
 
     await create_log(path, OneKeyCipher(), 7)
 
-    assert 7 == (await load_log(path)).raft_id
+    assert (await load_log(path)).raft_id == 7
 
 
 async def test_missing_file_is_refused_and_not_created(path: Path) -> None:
@@ -210,7 +210,7 @@ async def test_reencrypted_log_does_not_need_the_old_key(path: Path) -> None:
     log, stored = await open_log(path, OneKeyCipher(ring.new))
     assert entries(1, 402) == stored.entries
     assert snapshot == stored.snapshot
-    assert [b"one", b"two"] == [await log.read_chunk(snapshot.handle, n) for n in range(2)]
+    assert [await log.read_chunk(snapshot.handle, n) for n in range(2)] == [b"one", b"two"]
     await log.close()
 
 
@@ -368,7 +368,7 @@ def check_flipped_bytes(directory: Path, name: str, expected: StoredLog) -> None
         except LogDamaged:
             pass
         else:
-            assert expected == loaded, f"byte {offset} of {name}"
+            assert loaded == expected, f"byte {offset} of {name}"
         shutil.rmtree(copy)
 
 

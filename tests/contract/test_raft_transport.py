@@ -153,7 +153,7 @@ async def test_messages_arrive_in_order_after_handshake(sender: Sender) -> None:
         await until(lambda: len(receiver.received) == 3000, "all messages")
         await until(lambda: len(receiver.handshakes) >= STREAMS_PER_PEER, "both streams")
 
-    assert list(range(3000)) == [message.index for message in receiver.received]
+    assert [message.index for message in receiver.received] == list(range(3000))
     assert receiver.handshakes == [(1, 2, "here:1")] * STREAMS_PER_PEER
 
 
@@ -221,7 +221,7 @@ async def test_unreachable_peer_is_reported_and_reconnected(sender: Sender) -> N
             return bool(receiver.received)
 
         await until(arrives, "a message")
-    assert 2 == receiver.received[0].index, "lost messages are not resent"
+    assert receiver.received[0].index == 2, "lost messages are not resent"
 
 
 async def test_silent_peer_is_logged_once(sender: Sender, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -242,7 +242,7 @@ async def test_silent_peer_is_logged_once(sender: Sender, monkeypatch: pytest.Mo
 async def test_unknown_peer_is_reported_unreachable(sender: Sender) -> None:
     sender.send(1)
 
-    assert [2] == sender.events.unreachable
+    assert sender.events.unreachable == [2]
 
 
 async def test_full_queue_reports_unreachable_without_blocking(sender: Sender) -> None:
@@ -272,7 +272,7 @@ async def test_messages_go_to_peers_new_address(sender: Sender) -> None:
             return bool(new.received)
 
         await until(arrives, "a message at the new address")
-    assert [1] == [message.index for message in old.received]
+    assert [message.index for message in old.received] == [1]
 
 
 async def test_removed_peer_gets_no_messages(sender: Sender) -> None:
@@ -284,8 +284,8 @@ async def test_removed_peer_gets_no_messages(sender: Sender) -> None:
         sender.peers.set_addresses({})
         sender.send(2)
 
-    assert [2] == sender.events.unreachable
-    assert [1] == [message.index for message in receiver.received]
+    assert sender.events.unreachable == [2]
+    assert [message.index for message in receiver.received] == [1]
 
 
 async def test_sender_learns_of_its_removal(sender: Sender) -> None:
@@ -330,7 +330,7 @@ async def test_snapshot_arrives_chunk_by_chunk(sender: Sender) -> None:
             snapshot_message(), iter_chunks(b"one", bytes(1 << 20), b"three")
         )
 
-    assert [b"one", bytes(1 << 20), b"three"] == receiver.chunks
+    assert receiver.chunks == [b"one", bytes(1 << 20), b"three"]
     assert [snapshot_message()] == receiver.received
 
 

@@ -29,8 +29,8 @@ async def test_records_are_loaded_by_kind(records: Records) -> None:
         [RecordChange("volume", "data", b"{}"), RecordChange("image", "data", b"[]")]
     )
 
-    assert {"data": b"{}"} == await records.load("volume")
-    assert {"data": b"[]"} == await records.load("image")
+    assert await records.load("volume") == {"data": b"{}"}
+    assert await records.load("image") == {"data": b"[]"}
 
 
 async def test_later_document_replaces_earlier(records: Records) -> None:
@@ -39,7 +39,7 @@ async def test_later_document_replaces_earlier(records: Records) -> None:
     )
     await records.apply([RecordChange("volume", "data", b"3")])
 
-    assert {"data": b"3"} == await records.load("volume")
+    assert await records.load("volume") == {"data": b"3"}
 
 
 async def test_order_within_a_call_is_kept(records: Records) -> None:
@@ -54,7 +54,7 @@ async def test_order_within_a_call_is_kept(records: Records) -> None:
         ]
     )
 
-    assert {"a": b"2"} == await records.load("volume")
+    assert await records.load("volume") == {"a": b"2"}
 
 
 async def test_concurrent_calls_are_kept_in_order(records: Records) -> None:
@@ -67,14 +67,14 @@ async def test_concurrent_calls_are_kept_in_order(records: Records) -> None:
     )
 
     documents = await records.load("container")
-    assert b"199" == documents["one"]
-    assert 201 == len(documents)
+    assert documents["one"] == b"199"
+    assert len(documents) == 201
 
 
 async def test_deleting_missing_record_succeeds(records: Records) -> None:
     await records.apply([RecordChange("volume", "none", None)])
 
-    assert {} == await records.load("volume")
+    assert await records.load("volume") == {}
 
 
 async def test_arbitrary_bytes_round_trip(records: Records) -> None:
@@ -82,4 +82,4 @@ async def test_arbitrary_bytes_round_trip(records: Records) -> None:
 
     await records.apply([RecordChange("blob", 'na"me \u00e4', document)])
 
-    assert {'na"me \u00e4': document} == await records.load("blob")
+    assert await records.load("blob") == {'na"me \u00e4': document}

@@ -54,11 +54,11 @@ async def test_token_is_cached(client: Registry, server: TokenRegistry) -> None:
     first = await client.manifest(image(server), ANN)
     await client.manifest(image(server), ANN)
 
-    assert MANIFEST == first.document
+    assert first.document == MANIFEST
     assert digest_of(MANIFEST) == first.digest
     tokens = [path for path, _ in server.requests if path.startswith("/token")]
-    assert ["/token?account=ann&scope=repository%3Ax%3Apull&service=test"] == tokens
-    assert 4 == len(server.requests)
+    assert tokens == ["/token?account=ann&scope=repository%3Ax%3Apull&service=test"]
+    assert len(server.requests) == 4
 
 
 async def test_private_image_hidden_from_anonymous_is_pulled_with_credentials(
@@ -71,7 +71,7 @@ async def test_private_image_hidden_from_anonymous_is_pulled_with_credentials(
 
     manifest = await client.manifest(image(server), ANN)
 
-    assert MANIFEST == manifest.document
+    assert manifest.document == MANIFEST
 
 
 async def test_a_users_token_is_not_used_for_another(
@@ -91,8 +91,8 @@ async def test_an_identity_token_is_exchanged(client: Registry, server: TokenReg
 
     manifest = await client.manifest(image(server), AuthConfig(identitytoken=identity))
 
-    assert "kept" == identity
-    assert MANIFEST == manifest.document
+    assert identity == "kept"
+    assert manifest.document == MANIFEST
 
 
 async def test_a_login_that_fails_is_401(client: Registry, server: TokenRegistry) -> None:
@@ -117,7 +117,7 @@ async def test_a_redirect_gets_no_credentials(
 
         await client.download(image(server), blob, ANN, tmp_path / "blob", lambda _: None)
 
-        assert [("/elsewhere/blob?signed=1", "")] == storage.requests
+        assert storage.requests == [("/elsewhere/blob?signed=1", "")]
     assert content == (tmp_path / "blob").read_bytes()
 
 
@@ -130,8 +130,8 @@ async def test_blob_size_follows_redirect(client: Registry, server: TokenRegistr
 
         size = await client.blob_size(image(server), digest_of(b"12345"), ANN)
 
-        assert [("/elsewhere/blob?signed=1", "")] == storage.requests
-    assert 5 == size
+        assert storage.requests == [("/elsewhere/blob?signed=1", "")]
+    assert size == 5
 
 
 async def test_refused_cross_repository_mount_returns_nothing(
@@ -140,7 +140,7 @@ async def test_refused_cross_repository_mount_returns_nothing(
     """The token request has one scope parameter for each repository."""
     server.responses = {}
 
-    assert "" == await client.mount(image(server), digest_of(b""), ["gone", "y"], ANN)
+    assert await client.mount(image(server), digest_of(b""), ["gone", "y"], ANN) == ""
 
     tokens = [unquote(path) for path, _ in server.requests if path.startswith("/token")]
     assert "&scope=repository:x:pull,push&scope=repository:gone:pull&" in tokens[0]
@@ -223,7 +223,7 @@ async def test_tags_are_listed(client: Registry, server: TokenRegistry) -> None:
     """`docker pull --all-tags` needs the list."""
     server.responses = {"/v2/x/tags/list": json.dumps({"tags": ["a", "b"]}).encode()}
 
-    assert ["a", "b"] == await client.tags(image(server), ANN)
+    assert await client.tags(image(server), ANN) == ["a", "b"]
 
 
 async def test_tags_are_listed_page_by_page(client: Registry, server: TokenRegistry) -> None:
@@ -232,10 +232,10 @@ async def test_tags_are_listed_page_by_page(client: Registry, server: TokenRegis
     server.responses = {path: b'{"tags":["a","b"]}', f"{path}?last=b": b'{"tags":["c"]}'}
     server.links = {path: "https://inner.invalid/x?last=b", f"{path}?last=b": f"{path}?n=9"}
 
-    assert ["a", "b", "c"] == await client.tags(image(server), ANN)
+    assert await client.tags(image(server), ANN) == ["a", "b", "c"]
 
     paths = [target for target, _ in server.requests if target.startswith(path)]
-    assert [path, f"{path}?last=b", f"{path}?n=9"] == paths
+    assert paths == [path, f"{path}?last=b", f"{path}?n=9"]
 
 
 async def test_search_uses_v1_api(client: Registry, server: TokenRegistry) -> None:
@@ -247,8 +247,8 @@ async def test_search_uses_v1_api(client: Registry, server: TokenRegistry) -> No
     server.allows_anonymous = True
     (result,) = await client.search(server.host, "q=a&n=25", None)
 
-    assert "found" == result.name
-    assert "/v1/search?q=a&n=25" == server.requests[-1][0]
+    assert result.name == "found"
+    assert server.requests[-1][0] == "/v1/search?q=a&n=25"
 
 
 async def test_manifest_is_verified_with_its_digests_algorithm(
@@ -262,7 +262,7 @@ async def test_manifest_is_verified_with_its_digests_algorithm(
 
     manifest = await client.manifest(image(server).bare().with_digest(right_digest), ANN)
 
-    assert (right_digest, MANIFEST) == (manifest.digest, manifest.document)
+    assert (manifest.digest, manifest.document) == (right_digest, MANIFEST)
     with pytest.raises(InvalidArgument, match="manifest verification failed for digest sha512"):
         await client.manifest(image(server).bare().with_digest(wrong_digest), ANN)
 

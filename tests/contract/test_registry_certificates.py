@@ -83,7 +83,7 @@ async def test_client_certificate_is_presented_once_installed(
     manifest = await client.manifest(name, None)
     await client.close()
 
-    assert MANIFEST == manifest.document
+    assert manifest.document == MANIFEST
 
 
 async def test_ca_is_trusted_only_for_its_host(host: str, keys: Path, tmp_path: Path) -> None:
@@ -94,14 +94,14 @@ async def test_ca_is_trusted_only_for_its_host(host: str, keys: Path, tmp_path: 
     context = await certificates.context_for(host, verify=True)
 
     assert isinstance(context, ssl.SSLContext)
-    assert ssl.CERT_REQUIRED == context.verify_mode
+    assert context.verify_mode == ssl.CERT_REQUIRED
     subjects = [certificate["subject"] for certificate in context.get_ca_certs()]
     assert ((("commonName", "ca"),),) in subjects
     assert await certificates.context_for(host, verify=True) is context
     other = await certificates.context_for("other:5000", verify=True)
     assert subjects != [certificate["subject"] for certificate in other.get_ca_certs()]
     assert await certificates.context_for("another", verify=True) is other
-    assert ssl.CERT_NONE == (await certificates.context_for("..", verify=False)).verify_mode
+    assert (await certificates.context_for("..", verify=False)).verify_mode == ssl.CERT_NONE
 
 
 @pytest.mark.parametrize("trusted", ["issuing.pem", "below.pem"])
@@ -121,7 +121,7 @@ async def test_partial_chain_is_trusted(keys: Path, tmp_path: Path, trusted: str
 
         async with ClientSession() as session:
             async with session.get(url, ssl=tls) as response:
-                assert MANIFEST == await response.read()
+                assert await response.read() == MANIFEST
             with pytest.raises(ClientConnectorCertificateError):
                 await session.get(url, ssl=default_tls)
 

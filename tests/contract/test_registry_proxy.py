@@ -64,7 +64,7 @@ async def test_loopback_registry_bypasses_proxy(
         port = server.host.partition(":")[2]
 
         for host in (server.host, f"localhost:{port}"):
-            assert MANIFEST == await fetch_manifest(host, AuthConfig(username="ann", password="pw"))
+            assert await fetch_manifest(host, AuthConfig(username="ann", password="pw")) == MANIFEST
 
     assert not proxy.requests
 
@@ -76,11 +76,11 @@ async def test_remote_registry_uses_proxy(
     environment.setenv("HTTPS_PROXY", "http://127.0.0.1:1")
     environment.setenv("HTTP_PROXY", f"http://me:secret@{proxy.host}")
 
-    assert MANIFEST == await fetch_manifest("registry.invalid:5000")
+    assert await fetch_manifest("registry.invalid:5000") == MANIFEST
 
-    assert ["/v2/x/manifests/latest"] == [path for path, _ in proxy.requests]
+    assert [path for path, _ in proxy.requests] == ["/v2/x/manifests/latest"]
     assert "Basic " + base64.b64encode(b"me:secret").decode() == proxy.proxy_authorization
-    assert [""] == [authorization for _, authorization in proxy.requests]
+    assert [authorization for _, authorization in proxy.requests] == [""]
 
 
 async def test_tls_goes_through_a_tunnel(environment: pytest.MonkeyPatch, tmp_path: Path) -> None:
@@ -93,11 +93,11 @@ async def test_tls_goes_through_a_tunnel(environment: pytest.MonkeyPatch, tmp_pa
         server.allows_anonymous = True
         environment.setenv("HTTPS_PROXY", f"http://me:secret@{proxy.host}")
 
-        assert MANIFEST == await fetch_manifest("registry.invalid:5000")
+        assert await fetch_manifest("registry.invalid:5000") == MANIFEST
 
     assert b"CONNECT registry.invalid:5000 HTTP/1.1" in proxy.heads[0]
     assert base64.b64encode(b"me:secret") in proxy.heads[0]
-    assert "" == server.proxy_authorization
+    assert server.proxy_authorization == ""
 
 
 @dataclass

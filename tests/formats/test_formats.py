@@ -93,7 +93,7 @@ def _added_fields(before: Shape, now: Shape) -> set[str]:
 def test_released_fields_keep_their_names_and_types(release: Path, name: str) -> None:
     before, now = read_shapes(release)[name], shape_of(FORMATS[name])
 
-    assert {} == {field: kind for field, kind in before.items() if now.get(field) != kind}
+    assert {field: kind for field, kind in before.items() if now.get(field) != kind} == {}
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.stem)

@@ -80,7 +80,7 @@ def _helm(values: dict[str, Any], *flags: str) -> subprocess.CompletedProcess[st
 def _render(values: dict[str, Any], *flags: str) -> dict[tuple[str, str], dict[str, Any]]:
     """Return the objects by kind and name."""
     result = _helm(values, *flags)
-    assert 0 == result.returncode, result.stderr
+    assert result.returncode == 0, result.stderr
     manifests = [manifest for manifest in yaml.safe_load_all(result.stdout) if manifest]
     return {(manifest["kind"], manifest["metadata"]["name"]): manifest for manifest in manifests}
 
@@ -148,7 +148,7 @@ def test_every_manager_gets_all_peers(replicas: int) -> None:
     assert f"--advertise=$(POD_NAME).{domain}" in arguments
     assert replicas == stateful["replicas"]
     service = objects["Service", "hive-skep-peers"]["spec"]
-    assert ("None", True) == (service["clusterIP"], service["publishNotReadyAddresses"])
+    assert (service["clusterIP"], service["publishNotReadyAddresses"]) == ("None", True)
 
 
 @pytest.mark.parametrize(("before", "retired"), [(5, [4, 3]), (3, []), (1, [])])
@@ -205,7 +205,7 @@ def test_manager_accepts_the_charts_flags() -> None:
         [argument.replace("$(POD_NAME)", "hive-skep-0") for argument in arguments]
     )
 
-    assert 5 == len(options.peers)
+    assert len(options.peers) == 5
     assert options.advertise == options.peers[0]
 
 
@@ -218,12 +218,12 @@ def test_token_secrets_are_rendered_without_data() -> None:
     for name in ("hive-skep-managers", "hive-skep-agents"):
         assert "data" not in objects["Secret", name]
     annotations = objects["Secret", "hive-skep-managers"]["metadata"]["annotations"]
-    assert {"helm.sh/resource-policy": "keep"} == annotations  # it unlocks the retained volumes
-    assert [["patch"]] == [rule["verbs"] for rule in rules]
-    assert ["hive-skep-managers", "hive-skep-agents"] == rules[0]["resourceNames"]
-    assert ["hive-skep-agents"] == [
+    assert annotations == {"helm.sh/resource-policy": "keep"}  # it unlocks the retained volumes
+    assert [rule["verbs"] for rule in rules] == [["patch"]]
+    assert rules[0]["resourceNames"] == ["hive-skep-managers", "hive-skep-agents"]
+    assert [
         volume["secret"]["secretName"] for volume in agents["volumes"] if "secret" in volume
-    ]
+    ] == ["hive-skep-agents"]
 
 
 def test_certificates_share_one_ca_and_name_the_service() -> None:
@@ -292,5 +292,5 @@ def test_provided_certificates_are_used_and_none_are_generated() -> None:
 def test_wrong_values_are_refused(values: dict[str, Any], problem: str) -> None:
     result = _helm(values)
 
-    assert 0 != result.returncode
+    assert result.returncode != 0
     assert problem in result.stderr

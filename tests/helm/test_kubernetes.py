@@ -86,7 +86,7 @@ def test_upgrade_of_agents_leaves_tasks_running(cluster):
 
     wait_for_managers(cluster, 3)
     assert before == tasks(cluster)
-    assert {"hello"} == {fetch_page(cluster) for _ in range(20)}
+    assert {fetch_page(cluster) for _ in range(20)} == {"hello"}
 
 
 def test_first_manager_joins_again_after_the_loss_of_its_volume(cluster):

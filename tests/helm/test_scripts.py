@@ -111,7 +111,7 @@ def test_secrets_follow_the_clusters_tokens(
         }
 
         target = f"/swarm/update?version={swarm['Version']['Index']}&rotateWorkerToken=1"
-        assert 200 == manager.request("POST", target, swarm["Spec"]).status
+        assert manager.request("POST", target, swarm["Spec"]).status == 200
 
         new = manager.get("/swarm")["JoinTokens"]["Worker"]
         assert new != tokens["Worker"]
@@ -144,9 +144,9 @@ def _run(script: str, *arguments: str | Path) -> int:
 def test_check_succeeds_only_with_all_managers(manager: ManagerProcess, files: Path) -> None:
     api = _start_with_api(manager, files)
 
-    assert 0 == _run("check_cluster.py", *api, "1")
-    assert 1 == _run("check_cluster.py", *api, "3")
-    assert [] == manager.get("/configs")
+    assert _run("check_cluster.py", *api, "1") == 0
+    assert _run("check_cluster.py", *api, "3") == 1
+    assert manager.get("/configs") == []
 
 
 def test_backup_is_verified_and_replaces_the_oldest(manager: ManagerProcess, files: Path) -> None:
@@ -180,11 +180,11 @@ def test_retired_managers_leave_no_node(
         assert second.start(*peers, "--join-token-file", str(token))["ready"]
         wait_until(lambda: is_settled(manager, 2))
 
-        assert 0 == _run("retire_managers.py", *api, second.address)
+        assert _run("retire_managers.py", *api, second.address) == 0
 
         assert [manager.address] == [
             node["ManagerStatus"]["Addr"] for node in manager.get("/nodes")
         ]
-        assert 0 == _run("retire_managers.py", *api, second.address)
+        assert _run("retire_managers.py", *api, second.address) == 0
     finally:
         second.kill()

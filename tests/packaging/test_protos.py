@@ -34,31 +34,31 @@ def run_protos(repository: Path, *arguments: str) -> subprocess.CompletedProcess
 def test_missing_stub_is_named(repository: Path) -> None:
     result = run_protos(repository, "--check")
 
-    assert 1 == result.returncode
+    assert result.returncode == 1
     assert "protos/skep/v1/beat_pb2.py is not fresh: run make protos" in result.stderr
 
 
 def test_generated_stubs_are_fresh_until_the_source_changes(repository: Path) -> None:
-    assert 0 == run_protos(repository).returncode
-    assert 0 == run_protos(repository, "--check").returncode
+    assert run_protos(repository).returncode == 0
+    assert run_protos(repository, "--check").returncode == 0
 
     source = repository / "protos/skep/v1/beat.proto"
     source.write_text(SOURCE.replace("term", "epoch"))
 
-    assert 1 == run_protos(repository, "--check").returncode
+    assert run_protos(repository, "--check").returncode == 1
 
 
 def test_stub_without_source_is_named(repository: Path) -> None:
-    assert 0 == run_protos(repository).returncode
+    assert run_protos(repository).returncode == 0
     (repository / "protos/skep/v1/beat.proto").unlink()
 
     result = run_protos(repository, "--check")
 
-    assert 1 == result.returncode
+    assert result.returncode == 1
     assert "beat_pb2.py has no .proto any more" in result.stderr
 
 
 def test_check_passes_without_any_proto(repository: Path) -> None:
     (repository / "protos/skep/v1/beat.proto").unlink()
 
-    assert 0 == run_protos(repository, "--check").returncode
+    assert run_protos(repository, "--check").returncode == 0

@@ -16,7 +16,7 @@ async def test_token_rotated_during_a_join_is_an_invalid_token(is_connected):
     async def join(server):
         async with open_join_channel(server.address, server.token, open_channel) as channel:
             if is_connected:
-                assert CertificateRole.JOIN == await call_method(channel)
+                assert await call_method(channel) == CertificateRole.JOIN
             server.set_trust(TrustStore(server.trust.roots, ()))
             await call_method(channel)
 

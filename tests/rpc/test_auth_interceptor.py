@@ -58,7 +58,7 @@ async def test_node_is_identified_by_its_certificate(
 async def test_join_token_allows_only_join_methods(server: AuthServer) -> None:
     join_certificate = derive_join_credentials(server.token, to_pem(server.root.certificate))
 
-    assert CertificateRole.JOIN == await server.call(join_certificate)
+    assert await server.call(join_certificate) == CertificateRole.JOIN
     for method in ("/t/Nodes", "/t/Managers"):
         with pytest.raises(Forbidden):
             await server.call(join_certificate, method)
@@ -70,7 +70,7 @@ async def test_token_holder_cannot_forge_a_role(server: AuthServer) -> None:
     server.set_trust(TrustStore((server.root.certificate,), (holder.certificate,)))
     forged = holder.issue(MANAGER).credentials(server.root.certificate)
 
-    assert CertificateRole.JOIN == await server.call(forged)
+    assert await server.call(forged) == CertificateRole.JOIN
     with pytest.raises(Forbidden):
         await server.call(forged, "/t/Managers")
 
@@ -136,7 +136,7 @@ async def test_expired_certificate_fails_the_handshake(server: AuthServer) -> No
 
 async def test_connection_does_not_outlive_its_certificate(server: AuthServer) -> None:
     async with open_channel(server.address, credentials_for(server, WORKER)) as channel:
-        assert CertificateRole.WORKER == await call_method(channel)
+        assert await call_method(channel) == CertificateRole.WORKER
 
         server.now = datetime.now(UTC) + 2 * DAY
 
@@ -152,17 +152,17 @@ async def test_nodes_are_accepted_again_after_a_clock_jump_is_corrected(server: 
 
         server.now = None
 
-        assert CertificateRole.WORKER == await call_method(channel)
+        assert await call_method(channel) == CertificateRole.WORKER
 
 
 async def test_rotated_token_is_refused_and_the_new_one_works(server: AuthServer) -> None:
     root = server.root.certificate
     old, new = server.token, new_join_token(to_der(root))
-    assert CertificateRole.JOIN == await server.call(derive_join_credentials(old, to_pem(root)))
+    assert await server.call(derive_join_credentials(old, to_pem(root))) == CertificateRole.JOIN
 
     server.set_trust(TrustStore((root,), (derive_join_ca(new),)))
 
-    assert CertificateRole.JOIN == await server.call(derive_join_credentials(new, to_pem(root)))
+    assert await server.call(derive_join_credentials(new, to_pem(root))) == CertificateRole.JOIN
     with pytest.raises(Unavailable):
         await server.call(derive_join_credentials(old, to_pem(root)))
 
@@ -172,7 +172,7 @@ async def test_rotated_token_is_refused_on_an_open_connection(server: AuthServer
     async with open_channel(
         server.address, derive_join_credentials(server.token, to_pem(root))
     ) as channel:
-        assert CertificateRole.JOIN == await call_method(channel)
+        assert await call_method(channel) == CertificateRole.JOIN
 
         server.set_trust(TrustStore((root,), ()))
 
@@ -182,7 +182,7 @@ async def test_rotated_token_is_refused_on_an_open_connection(server: AuthServer
 
 async def test_removed_node_is_refused_on_an_open_connection(server: AuthServer) -> None:
     async with open_channel(server.address, credentials_for(server, WORKER)) as channel:
-        assert CertificateRole.WORKER == await call_method(channel)
+        assert await call_method(channel) == CertificateRole.WORKER
 
         server.members.removed.add(WORKER.node_id)
 
@@ -194,7 +194,7 @@ async def test_demoted_manager_has_a_workers_rights(server: AuthServer) -> None:
     """The certificate keeps the manager role until the node renews it."""
     server.members.workers.add(MANAGER.node_id)
 
-    assert CertificateRole.WORKER == await server.call(credentials_for(server, MANAGER))
+    assert await server.call(credentials_for(server, MANAGER)) == CertificateRole.WORKER
     with pytest.raises(Forbidden):
         await server.call(credentials_for(server, MANAGER), "/t/Managers")
 
@@ -203,14 +203,14 @@ async def test_server_changes_its_root_and_certificate_while_it_serves(server: A
     old, new = server.root, Authority("next")
     both = TrustStore((old.certificate, new.certificate))
     async with open_channel(server.address, credentials_for(server, WORKER)) as channel:
-        assert CertificateRole.WORKER == await call_method(channel)
+        assert await call_method(channel) == CertificateRole.WORKER
 
         server.set_trust(both, new.issue(MANAGER).credentials(*both.roots))
 
         renewed = new.issue(WORKER).credentials(new.certificate)
-        assert CertificateRole.WORKER == await server.call(renewed)
-        assert CertificateRole.WORKER == await call_method(
-            channel
+        assert await server.call(renewed) == CertificateRole.WORKER
+        assert (
+            await call_method(channel) == CertificateRole.WORKER
         )  # the open connection stays usable
 
         server.set_trust(TrustStore((new.certificate,)))
@@ -238,7 +238,7 @@ async def test_client_refuses_a_manager_of_another_root(server: AuthServer) -> N
 
 async def test_stream_knows_its_caller_and_its_role_is_checked(server: AuthServer) -> None:
     async with open_channel(server.address, credentials_for(server, MANAGER)) as channel:
-        assert ["manager1"] * 3 == await call_stream(channel)
+        assert await call_stream(channel) == ["manager1"] * 3
 
     async with open_channel(server.address, credentials_for(server, WORKER)) as channel:
         with pytest.raises(Forbidden):

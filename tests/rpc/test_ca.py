@@ -91,7 +91,7 @@ async def test_token_determines_the_role_of_the_new_node(
 
     (member,) = cluster.members
     assert (node.certificates.node_id, role) == (member.id, member.role)
-    assert (role.value, "active") == (member.spec.Role, member.spec.Availability)
+    assert (member.spec.Role, member.spec.Availability) == (role.value, "active")
     assert role is node.certificates.role
 
 
@@ -103,7 +103,7 @@ async def test_retried_join_returns_the_same_node(cluster: CaCluster) -> None:
     second = await request_certificate(cluster.leader, token_credentials(cluster, token), request)
 
     assert first.node_id == second.node_id
-    assert 1 == len(cluster.members)
+    assert len(cluster.members) == 1
 
 
 async def test_rotated_token_is_refused_and_makes_no_member(
@@ -125,7 +125,7 @@ async def test_rotated_token_is_refused_and_makes_no_member(
             )
     with pytest.raises(InvalidJoinToken):
         await node.join(token)
-    assert [] == cluster.members
+    assert cluster.members == []
 
 
 async def test_valid_connection_with_another_token_in_the_request_is_refused(
@@ -139,7 +139,7 @@ async def test_valid_connection_with_another_token_in_the_request_is_refused(
             await request_certificate(
                 cluster.leader, token_credentials(cluster, root.worker_token), new_request(token)
             )
-    assert [] == cluster.members
+    assert cluster.members == []
 
 
 async def test_token_of_another_cluster_is_a_mismatch(
@@ -168,12 +168,12 @@ async def test_identity_and_extensions_in_the_csr_are_ignored(
     )
 
     certificate = load_certificate(response.chain)
-    assert Identity(response.node_id, CertificateRole.WORKER, CLUSTER) == parse_identity(
-        certificate
+    assert parse_identity(certificate) == Identity(
+        response.node_id, CertificateRole.WORKER, CLUSTER
     )
-    assert "m1" != response.node_id
+    assert response.node_id != "m1"
     names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    assert ["swarm-worker", response.node_id] == names.get_values_for_type(x509.DNSName)
+    assert names.get_values_for_type(x509.DNSName) == ["swarm-worker", response.node_id]
 
 
 @pytest.mark.parametrize(
@@ -192,7 +192,7 @@ async def test_unusable_request_is_refused_and_makes_no_member(
         await request_certificate(
             cluster.leader, token_credentials(cluster, token), new_request(token, request)
         )
-    assert [] == cluster.members
+    assert cluster.members == []
 
 
 async def test_huge_request_is_refused(cluster: CaCluster) -> None:
@@ -203,7 +203,7 @@ async def test_huge_request_is_refused(cluster: CaCluster) -> None:
             await request_certificate(
                 cluster.leader, token_credentials(cluster, token), new_request(token, b"A" * size)
             )
-    assert [] == cluster.members
+    assert cluster.members == []
 
 
 async def test_unknown_availability_is_refused(cluster: CaCluster) -> None:
@@ -213,7 +213,7 @@ async def test_unknown_availability_is_refused(cluster: CaCluster) -> None:
 
     with pytest.raises(InvalidArgument):
         await request_certificate(cluster.leader, token_credentials(cluster, token), request)
-    assert [] == cluster.members
+    assert cluster.members == []
 
 
 async def test_renewal_uses_the_callers_node_id_and_current_role(
@@ -230,8 +230,8 @@ async def test_renewal_uses_the_callers_node_id_and_current_role(
     )
 
     expected = Identity(node.certificates.node_id, CertificateRole.WORKER, CLUSTER)
-    assert expected == parse_identity(load_certificate(response.chain))
-    assert 1 == len(cluster.members)
+    assert parse_identity(load_certificate(response.chain)) == expected
+    assert len(cluster.members) == 1
 
 
 async def test_promoted_node_gets_a_managers_certificate(
@@ -244,7 +244,7 @@ async def test_promoted_node_gets_a_managers_certificate(
     node.certificates.request_renewal()
     await node.until(lambda: node.certificates.role is NodeRole.MANAGER)
 
-    assert 1 == len(cluster.members)
+    assert len(cluster.members) == 1
 
 
 async def update_node(cluster: CaCluster, node: JoiningNode, transform: object) -> None:
@@ -389,7 +389,7 @@ async def test_follower_forwards_requests_to_the_leader(tmp_path: Path) -> None:
         node.start(follower)
         node.certificates.request_renewal()
         await node.until(lambda: node.certificates.credentials != first)
-        assert [node.certificates.node_id] == [member.id for member in cluster.members]
+        assert [member.id for member in cluster.members] == [node.certificates.node_id]
 
 
 async def test_follower_without_a_leader_fails_immediately(tmp_path: Path) -> None:

@@ -95,7 +95,7 @@ def test_cancelled_handshake_logs_no_traceback(address: str) -> None:
     """The end of a session can cancel the diagnosis at any point of the handshake."""
     credentials = ROOT.issue(WORKER).credentials(ROOT.certificate)
 
-    assert [] == uvloop.run(_cancel_repeatedly(address, credentials))
+    assert uvloop.run(_cancel_repeatedly(address, credentials)) == []
 
 
 async def _cancel_repeatedly(address: str, credentials: Credentials) -> list[str]:

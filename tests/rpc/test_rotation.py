@@ -77,7 +77,7 @@ async def test_all_nodes_renew_and_the_tokens_pin_the_new_root(
         before.worker_token,
         before.manager_token,
     }
-    assert 1 == len({issuer_of(node) for node in nodes})
+    assert len({issuer_of(node) for node in nodes}) == 1
     await until(
         lambda: all(node.certificates.tls_info().TrustRoot == after.certificate for node in nodes)
     )
@@ -89,7 +89,7 @@ async def test_old_token_works_until_the_rotation_completes(
     token = cluster.record.root.worker_token
     await nodes[0].stop()
     await cluster.rotate()
-    await until(lambda: 1 == len({issuer_of(node) for node in nodes[1:]} - {issuer_of(nodes[0])}))
+    await until(lambda: len({issuer_of(node) for node in nodes[1:]} - {issuer_of(nodes[0])}) == 1)
 
     async with joining_nodes(cluster, "during", "after", "late") as (during, after, late):
         await during.join(token)
@@ -161,7 +161,7 @@ async def test_diagnosis_distinguishes_rejection_from_no_response(
 
     assert isinstance(rejected, CertificateRejected)
     assert isinstance(other, UntrustedManager)
-    assert (None, None) == (unreachable, healthy)
+    assert (unreachable, healthy) == (None, None)
 
 
 async def test_rotation_is_superseded_by_another(
@@ -183,7 +183,7 @@ async def test_rotation_is_superseded_by_another(
 
     assert dropped is not None
     assert cluster.record.root.certificate not in (dropped.certificate,)
-    assert 1 == len({issuer_of(node) for node in nodes})
+    assert len({issuer_of(node) for node in nodes}) == 1
 
 
 async def test_node_with_a_certificate_of_a_superseded_root_recovers(
@@ -203,7 +203,7 @@ async def test_node_with_a_certificate_of_a_superseded_root_recovers(
     await offline.restart()
     await wait_for_rotation(cluster)
 
-    assert 1 == len({issuer_of(node) for node in nodes})
+    assert len({issuer_of(node) for node in nodes}) == 1
 
 
 async def test_rotation_can_be_reverted(cluster: CaCluster, nodes: list[JoiningNode]) -> None:
@@ -242,8 +242,8 @@ async def test_rotation_to_a_user_supplied_root(
         cluster.record.root.certificate,
         cluster.record.root.key,
     )
-    assert "" == cluster.record.spec.CAConfig.SigningCAKey
-    assert 1 == len({issuer_of(node) for node in nodes})
+    assert cluster.record.spec.CAConfig.SigningCAKey == ""
+    assert len({issuer_of(node) for node in nodes}) == 1
 
 
 async def test_rotation_without_nodes_completes_immediately(tmp_path: Path) -> None:

@@ -159,7 +159,7 @@ async def test_node_receives_only_its_own_assignments(harness: Harness) -> None:
 
     first = await _first(harness.thief.assignments(session))
 
-    assert ([], True) == ([*first.items], first.is_complete)
+    assert ([*first.items], first.is_complete) == ([], True)
 
 
 async def test_tasks_of_other_nodes_cannot_be_reported_on(harness: Harness) -> None:
@@ -233,8 +233,8 @@ async def test_stale_call_does_not_close_the_current_assignment_stream(harness: 
     )
     async with asyncio.timeout(10):
         message = await anext(stream)
-    assert ["here"] == [
-        item.ServiceName for item in message.items if isinstance(item, AssignedTask)
+    assert [item.ServiceName for item in message.items if isinstance(item, AssignedTask)] == [
+        "here"
     ]
 
 

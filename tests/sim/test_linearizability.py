@@ -77,7 +77,7 @@ def test_violation_names_the_register_and_its_operations() -> None:
     violation = check([write(9, 0, 1), *stale])
 
     assert violation is not None
-    assert "b" == violation.key
+    assert violation.key == "b"
     assert set(stale) == set(violation.operations)
 
 

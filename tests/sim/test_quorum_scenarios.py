@@ -61,4 +61,4 @@ def test_quorum_matches_the_etcd_table(path: Path) -> None:
         actual = _committed(command) if command.name == "committed" else _vote(command)
 
         expected = command.expected.splitlines()[-1].removeprefix("<empty majority quorum>")
-        assert expected == actual, f"{path.name}:{command.line}"
+        assert actual == expected, f"{path.name}:{command.line}"

@@ -176,7 +176,7 @@ def test_init_with_autolock_requires_the_key_after_a_restart(node: Host) -> None
     assert "invalid key provided" in unlock(node, "SWMKEY-1-" + "A" * 43)
     assert is_locked(node)
 
-    assert "" == unlock(node, key)
+    assert unlock(node, key) == ""
     wait_until(lambda: is_ready(node), "the node to be ready")
 
 
@@ -199,7 +199,7 @@ def test_unlock_key_is_rotated_and_autolock_is_disabled(node: Host) -> None:
     restart_by_crash(node)
     wait_until(lambda: is_locked(node), "the lock")
     assert "invalid key provided" in unlock(node, old)
-    assert "" == unlock(node, new)
+    assert unlock(node, new) == ""
     wait_until(lambda: is_ready(node), "the node to be ready")
 
     node.docker("swarm", "update", "--autolock=false")
@@ -230,9 +230,9 @@ def test_disk_of_a_locked_manager_has_no_plaintext_secrets(node: Host) -> None:
     raw = base64.b64decode(key.removeprefix("SWMKEY-1-") + "=")
     secrets = [token.rpartition("-")[2].encode() for token in tokens]
     for needle in (key[9:].encode(), raw, b"correct horse battery", b"BEGIN EC", *secrets):
-        assert [] == [name for name, content in files.items() if needle in content]
+        assert [name for name, content in files.items() if needle in content] == []
         assert needle not in logs
     assert b"BEGIN ENCRYPTED PRIVATE KEY" in files["node.key"]
     keys = [name for name, content in files.items() if b"BEGIN PRIVATE KEY" in content]
-    assert [] == keys
+    assert keys == []
     node.start()

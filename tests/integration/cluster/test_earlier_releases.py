@@ -65,10 +65,10 @@ def check_objects(first: UpgradableHost, except_service: str = "") -> None:
         now = {name: actual[kind].get(name) for name in before}
         assert without_empty(now) == without_empty(before), kind
     docker = first.docker
-    assert "3" == docker("inspect", "-f", "{{.State.ExitCode}}", "ended").stdout.strip()
-    assert "out\n" == docker("logs", "ended").stdout
+    assert docker("inspect", "-f", "{{.State.ExitCode}}", "ended").stdout.strip() == "3"
+    assert docker("logs", "ended").stdout == "out\n"
     wait_until(lambda: first.inspect("running")["State"]["Running"], "the restart at boot", 60)
-    assert "kept\n" == docker("exec", "running", "cat", "/rows/file").stdout
+    assert docker("exec", "running", "cat", "/rows/file").stdout == "kept\n"
     docker("run", "--rm", "committed:1", "ls", "/own")
     assert all(
         row["Descriptor"] and row["Manifests"] for row in first.get("/images/json?manifests=1")
@@ -78,7 +78,7 @@ def check_objects(first: UpgradableHost, except_service: str = "") -> None:
     for service, count in (("web", 2), ("everywhere", 1)):
         wait_for_tasks(first, service, count)
     files = read_in_task(first, "web", "/run/secrets/password", "/settings")
-    assert "hush\ncolour = blue\n" == files
+    assert files == "hush\ncolour = blue\n"
 
 
 def is_subset(before: Any, now: Any) -> bool:

@@ -88,7 +88,7 @@ def test_partitioned_worker_is_replaced_and_stalled_worker_is_not(swarm: Cluster
 
         wait_for_node_state(first, lost, "Down")
         wait_for_tasks(first, "count", 5)
-        assert "Ready" == nodes(first)[slow.hostname]["Status"]
+        assert nodes(first)[slow.hostname]["Status"] == "Ready"
         survivors = [task for task in before if task["NodeID"] != lost_id]
         assert {task["ID"] for task in survivors} <= {
             task["ID"] for task in running_tasks(first, "count")
@@ -136,12 +136,12 @@ def test_update_continues_under_new_leader_after_partition(swarm: Cluster) -> No
 
         leader_of(followers)
         wait_until(lambda: update_state(manager) == "completed", "the update to end", 60)
-        assert 6 == count_updated_tasks(manager)
+        assert count_updated_tasks(manager) == 6
         leader.network.heal()
         wait_for_node_state(manager, leader, "Ready")
         wait_for_managers(manager, MANAGERS)
         wait_for_one_container_per_slot([*others, leader], "web", 6)
-        assert 6 == count_updated_tasks(leader)
+        assert count_updated_tasks(leader) == 6
         wait_for_new_log_lines(
             logs, [task_name(task, "web") for task in running_tasks(manager, "web")]
         )
@@ -184,7 +184,7 @@ def test_leaving_node_drops_swarm_resources_and_can_rejoin(swarm: Cluster) -> No
 
     leaving.docker("swarm", "leave")
 
-    assert {"mine", "guest"} == {*leaving.docker("ps", "--format", "{{.Names}}").stdout.split()}
+    assert {*leaving.docker("ps", "--format", "{{.Names}}").stdout.split()} == {"mine", "guest"}
     assert not find_swarm_leftovers(leaving)
     wait_for_node_state(manager, leaving, "Down")
     manager.docker("node", "rm", node_id)

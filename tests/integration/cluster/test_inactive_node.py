@@ -31,7 +31,7 @@ def host() -> Iterator[Host]:
 def test_manager_commands_are_refused(host: Host, command: str) -> None:
     result = host.docker(*command.split(), check=False)
 
-    assert 1 == result.returncode
+    assert result.returncode == 1
     assert (
         "Error response from daemon: This node is not a swarm manager. Use "
         '"docker swarm init" or "docker swarm join" to connect this node to swarm and try again.'
@@ -42,7 +42,7 @@ def test_manager_commands_are_refused(host: Host, command: str) -> None:
 def test_leave_is_refused_outside_a_swarm(host: Host) -> None:
     result = host.docker("swarm", "leave", check=False)
 
-    assert "Error response from daemon: This node is not part of a swarm\n" == result.stderr
+    assert result.stderr == "Error response from daemon: This node is not part of a swarm\n"
 
 
 def test_init_with_several_addresses_requires_advertise_addr(host: Host) -> None:
@@ -50,9 +50,10 @@ def test_init_with_several_addresses_requires_advertise_addr(host: Host) -> None
     result = host.docker("swarm", "init", check=False)
 
     assert (
-        "Error response from daemon: could not choose an IP address to advertise since this "
+        result.stderr
+        == "Error response from daemon: could not choose an IP address to advertise since this "
         "system has multiple addresses on interface eth0 (10.231.0.11 and 10.231.1.1) - specify "
-        "one with --advertise-addr\n" == result.stderr
+        "one with --advertise-addr\n"
     )
 
 
@@ -69,7 +70,7 @@ def test_join_with_invalid_token_is_refused(host: Host) -> None:
     )
 
     assert "invalid join token" in result.stderr
-    assert "inactive" == host.info()["LocalNodeState"]
+    assert host.info()["LocalNodeState"] == "inactive"
 
 
 def test_join_with_unreachable_manager_fails_and_leaves_no_state(host: Host) -> None:
@@ -81,7 +82,7 @@ def test_join_with_unreachable_manager_fails_and_leaves_no_state(host: Host) -> 
     )  # fmt: skip
 
     assert "could not reach a manager at 10.231.0.11:2377: Connection refused" in result.stderr
-    assert "inactive" == host.info()["LocalNodeState"]
+    assert host.info()["LocalNodeState"] == "inactive"
     assert not (host.root / "data" / "swarm").exists()
 
 
@@ -107,11 +108,11 @@ def test_node_and_service_metrics_share_one_endpoint(host: Host) -> None:
     in_swarm = scrape_metrics(host)
 
     host.docker("swarm", "leave", "--force")
-    assert 0 < before_init["skep_disk_free_bytes", str(host.root / "data")]
-    assert 0 == before_init["engine_daemon_container_states_containers", "running"]
-    assert 2 == in_swarm["engine_daemon_container_states_containers", "running"]
-    assert 2 == in_swarm["skep_service_tasks_wanted", "web"]
-    assert 2 == in_swarm["skep_service_tasks_running", "web"]
+    assert before_init["skep_disk_free_bytes", str(host.root / "data")] > 0
+    assert before_init["engine_daemon_container_states_containers", "running"] == 0
+    assert in_swarm["engine_daemon_container_states_containers", "running"] == 2
+    assert in_swarm["skep_service_tasks_wanted", "web"] == 2
+    assert in_swarm["skep_service_tasks_running", "web"] == 2
     days = (in_swarm["skep_certificate_end_timestamp_seconds",] - time.time()) / 86400
     assert 89 < days < 91
 
@@ -126,7 +127,7 @@ def test_last_manager_leaving_removes_all_swarm_resources(
     before = host.leftovers()
     host.docker("swarm", "init", "--advertise-addr", "10.231.0.11")
     host.skep("cluster", "label", "skep.rebalance=auto")
-    assert {"skep.rebalance": "auto"} == host.get("/swarm")["Spec"]["Labels"]
+    assert host.get("/swarm")["Spec"]["Labels"] == {"skep.rebalance": "auto"}
     host.docker("network", "create", "-d", "overlay", "--attachable", "net")
     host.docker("secret", "create", "word", "-", stdin=b"correct horse")
     create_service(
@@ -140,12 +141,12 @@ def test_last_manager_leaving_removes_all_swarm_resources(
     host.docker("swarm", "leave", "--force")
 
     assert "Removing the last manager erases all current state of the swarm" in refused.stderr
-    assert {"mine", "guest"} == {*host.docker("ps", "-a", "--format", "{{.Names}}").stdout.split()}
-    assert "" == host.docker("volume", "ls", "-q").stdout
+    assert {*host.docker("ps", "-a", "--format", "{{.Names}}").stdout.split()} == {"mine", "guest"}
+    assert host.docker("volume", "ls", "-q").stdout == ""
     assert not find_swarm_leftovers(host)
     host.docker("rm", "-f", "guest")
     assert before == host.leftovers()
     host.docker("swarm", "init", "--advertise-addr", "10.231.0.11")
-    assert "" == host.docker("service", "ls", "-q").stdout
+    assert host.docker("service", "ls", "-q").stdout == ""
     host.docker("swarm", "leave", "--force")
     host.docker("rm", "-f", "mine")

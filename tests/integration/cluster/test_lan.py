@@ -75,7 +75,7 @@ def test_hosts_have_separate_containers_and_hostnames() -> None:
 
         names = [host.docker("info", "-f", "{{.Name}}").stdout.strip() for host in hosts]
 
-        assert ["host0", "host1"] == names
+        assert names == ["host0", "host1"]
 
 
 def test_crashed_hosts_with_containers_are_cleaned_up() -> None:
@@ -88,7 +88,7 @@ def test_crashed_hosts_with_containers_are_cleaned_up() -> None:
         host.crash()
         raise ZeroDivisionError
 
-    assert {} == find_leftovers(host.name)
+    assert find_leftovers(host.name) == {}
 
 
 def test_process_started_during_the_cleanup_does_not_survive_it() -> None:

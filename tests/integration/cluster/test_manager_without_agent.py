@@ -74,13 +74,13 @@ def test_tasks_run_only_on_joined_nodes_and_are_reached_through_the_manager(
         join_script.wait()
     subprocess.run([sys.executable, _SCRIPT, "--check", node.socket], check=True)
 
-    assert 400 == _activate(manager).status
+    assert _activate(manager).status == 400
     spec = {
         "Name": "web",
         "TaskTemplate": {"ContainerSpec": {"Image": "busybox", "Command": ["sleep", "600"]}},
         "Mode": {"Global": {}},
     }
-    assert 201 == manager.request("POST", "/services/create", spec).status
+    assert manager.request("POST", "/services/create", spec).status == 201
 
     def states() -> list[tuple[str, str]]:
         return [(task["NodeID"], task["Status"]["State"]) for task in manager.get("/tasks")]

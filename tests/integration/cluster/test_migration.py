@@ -128,13 +128,13 @@ def test_compose_project_is_migrated_and_compose_adopts_it(daemons, tmp_path):
     output = migrate(docker, skep)
 
     assert 'restart policy becomes "no" for: shop-db-1\n' in output
-    assert ([], ["shop-db-1", "shop-sidecar-1", "shop-web-1"]) == (
+    assert (
         running_names(docker),
         running_names(skep),
-    )
-    assert "rows\n" == skep.run("curl", "-s", "--noproxy", "*", "http://127.0.0.1:8080/rows")
-    assert "kept\n" == shell(skep, "shop-sidecar-1", "cat /anonymous/file")
-    assert "7:8\n" == shell(skep, "shop-web-1", "stat -c %u:%g /etc/shop/own")
+    ) == ([], ["shop-db-1", "shop-sidecar-1", "shop-web-1"])
+    assert skep.run("curl", "-s", "--noproxy", "*", "http://127.0.0.1:8080/rows") == "rows\n"
+    assert shell(skep, "shop-sidecar-1", "cat /anonymous/file") == "kept\n"
+    assert shell(skep, "shop-web-1", "stat -c %u:%g /etc/shop/own") == "7:8\n"
     before = skep.inspect("shop-db-1")["Id"]
     skep.docker(*compose, "up", "-d", environment=plugins)
     assert before == skep.inspect("shop-db-1")["Id"]
@@ -151,9 +151,9 @@ def test_container_keeps_its_image_after_the_tag_moved(daemons):
 
     run_example(docker, skep, example("install.md", "migrate"))
 
-    assert ["1\n", "2\n"] == [shell(skep, name, "cat /version") for name in ("db1", "db2")]
-    assert "db" == skep.inspect("db2")["Config"]["Image"]
-    assert "Everything has been transferred already.\n" == migrate(docker, skep)
+    assert [shell(skep, name, "cat /version") for name in ("db1", "db2")] == ["1\n", "2\n"]
+    assert skep.inspect("db2")["Config"]["Image"] == "db"
+    assert migrate(docker, skep) == "Everything has been transferred already.\n"
 
 
 def test_volume_keeps_owners_attributes_and_holes_and_is_never_copied_over_new_data(daemons):
@@ -169,12 +169,12 @@ def test_volume_keeps_owners_attributes_and_holes_and_is_never_copied_over_new_d
 
     copy = volume_path(skep, "data") / "disk"
     stat = copy.stat()
-    assert (7, 8, 1 << 30) == (stat.st_uid, stat.st_gid, stat.st_size)
+    assert (stat.st_uid, stat.st_gid, stat.st_size) == (7, 8, 1 << 30)
     assert stat.st_blocks < 1000
-    assert b"sparse" == os.getxattr(copy, "user.kind")
+    assert os.getxattr(copy, "user.kind") == b"sparse"
     copy.write_text("newer")
     migrate(docker, skep)
-    assert "newer" == copy.read_text()
+    assert copy.read_text() == "newer"
 
 
 def test_links_macvlan_addresses_pauses_and_symlinked_mounts_are_migrated(daemons, tmp_path):
@@ -196,12 +196,12 @@ def test_links_macvlan_addresses_pauses_and_symlinked_mounts_are_migrated(daemon
     migrate(docker, skep)
 
     dns = skep.inspect("dns")
-    assert "10.231.0.53" == dns["NetworkSettings"]["Networks"]["lan"]["IPAddress"]
+    assert dns["NetworkSettings"]["Networks"]["lan"]["IPAddress"] == "10.231.0.53"
     assert dns["State"]["Paused"]
     assert shell(skep, "db", "hostname") == hostname
-    assert "rows\n" == shell(skep, "db", "cat /data/rows")
-    assert "host" == shell(skep, "web", "ping -c1 sql >/dev/null; cat /tmp/host/file")
-    assert ["passing"] == running_names(docker)
+    assert shell(skep, "db", "cat /data/rows") == "rows\n"
+    assert shell(skep, "web", "ping -c1 sql >/dev/null; cat /tmp/host/file") == "host"
+    assert running_names(docker) == ["passing"]
     skep.remove_containers()
 
 
@@ -214,11 +214,11 @@ def test_whole_group_rolls_back_on_failure_and_migrates_on_retry(daemons, tmp_pa
 
     migrate(docker, skep, code=1)
 
-    assert (["db", "web"], []) == (running_names(docker), skep.get("/containers/json?all=1"))
-    assert "always" == docker.inspect("db")["HostConfig"]["RestartPolicy"]["Name"]
+    assert (running_names(docker), skep.get("/containers/json?all=1")) == (["db", "web"], [])
+    assert docker.inspect("db")["HostConfig"]["RestartPolicy"]["Name"] == "always"
     shell(docker, "db", "mv /data/stale /data/well")
     migrate(docker, skep)
-    assert "well\n" == shell(skep, "db", "ls /data")
+    assert shell(skep, "db", "ls /data") == "well\n"
 
 
 @pytest.mark.parametrize("signal_number", [signal.SIGKILL, signal.SIGTERM])
@@ -239,22 +239,22 @@ def test_migration_interrupted_before_container_start_is_undone_and_repeated(
 
     migrate(docker, skep)
 
-    assert ([], ["db", "slow"]) == (running_names(docker), running_names(skep))
-    assert "asked\ngo\nready\n" == shell(skep, "db", "ls /data")
+    assert (running_names(docker), running_names(skep)) == ([], ["db", "slow"])
+    assert shell(skep, "db", "ls /data") == "asked\ngo\nready\n"
 
 
 def test_migration_killed_after_container_start_keeps_the_new_data(daemons):
     docker, skep = daemons
     start_container(docker, "db", "-v=data:/data", "--health-cmd=true", "--health-interval=1h")
     with subprocess.Popen(migrate_command(docker, skep)) as first:
-        wait_until(lambda: ["db"] == running_names(skep), "the successor")
+        wait_until(lambda: running_names(skep) == ["db"], "the successor")
         first.kill()
     shell(skep, "db", "echo acknowledged >/data/row")
 
     output = migrate(docker, skep)
 
     assert "db: now on Skep" in output
-    assert ([], "acknowledged\n") == (running_names(docker), shell(skep, "db", "cat /data/row"))
+    assert (running_names(docker), shell(skep, "db", "cat /data/row")) == ([], "acknowledged\n")
 
 
 def test_stack_is_migrated_with_its_secret_config_and_volume(daemons, tmp_path):
@@ -277,10 +277,10 @@ def test_stack_is_migrated_with_its_secret_config_and_volume(daemons, tmp_path):
 
     wait_until(lambda: bool(running_names(skep)), "the new task")
     script = "cat /run/secrets/key /site /data/rows; echo $PRICE"
-    assert "secret config rows 5$ 🐝\n" == shell(skep, running_names(skep)[0], script)
+    assert shell(skep, running_names(skep)[0], script) == "secret config rows 5$ 🐝\n"
     assert shell(skep, running_names(skep)[0], 'printf %s "$ODD"') == "a\x7f\x85\u2028b"
-    assert 0 == skep.get("/services/shop_idle")["Spec"]["Mode"]["Replicated"]["Replicas"]
-    assert 0o600 == (tmp_path / "s.json.files/secret-key").stat().st_mode & 0o777
+    assert skep.get("/services/shop_idle")["Spec"]["Mode"]["Replicated"]["Replicas"] == 0
+    assert (tmp_path / "s.json.files/secret-key").stat().st_mode & 0o777 == 0o600
 
 
 def test_saved_swarm_is_loaded_with_unchanged_specs(daemons):

@@ -177,8 +177,8 @@ def test_ingress_network_is_recreated_with_another_subnet(swarm: Cluster) -> Non
     create_service(manager, "web", "--replicas", "2", "-p", "8083:80", *HOSTNAME_SERVER)
     wait_until(
         lambda: (
-            ["ingress network is missing"] * 2
-            == [task["Status"].get("Err", "")[-26:] for task in tasks(manager, "web")]
+            [task["Status"].get("Err", "")[-26:] for task in tasks(manager, "web")]
+            == ["ingress network is missing"] * 2
         ),
         "the tasks to wait",
     )
@@ -293,7 +293,7 @@ def test_standalone_containers_join_attachable_networks(swarm: Cluster) -> None:
     assert "not manually attachable" in refused.stderr
     verbose = json.loads(manager.docker("network", "inspect", "--verbose", "open_net").stdout)[0]
     tasks_by_service = {name: service["Tasks"] for name, service in verbose["Services"].items()}
-    assert ["one"] == [task["Name"] for task in tasks_by_service[""]]
+    assert [task["Name"] for task in tasks_by_service[""]] == ["one"]
     assert worker.address == tasks_by_service[""][0]["Info"]["Host IP"]
     assert tasks_by_service["api"][0]["Name"].startswith("api.1.")
     # Network names are unique across local and swarm scope.

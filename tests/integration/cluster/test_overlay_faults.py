@@ -74,8 +74,8 @@ def test_networks_are_fully_connected_and_isolated(swarm: Cluster) -> None:
         wait_until(
             lambda members=members: find_unreachable(members, members, 5) == [], "all to be reached"
         )
-    assert {1, 2} == {len(peer.addresses) for peer in (*plain, *dual)}
-    assert [] == find_reachable(plain, dual) + find_reachable(dual, plain)
+    assert {len(peer.addresses) for peer in (*plain, *dual)} == {1, 2}
+    assert find_reachable(plain, dual) + find_reachable(dual, plain) == []
     assert resolve(plain[0].netns, "dual") == resolve(dual[0].netns, "alone") == []
     assert "mtu 1300" in run("nsenter", f"--net={plain[0].netns}", "ip", "link", "show", "eth0")
     wait_until_doctor_passes(swarm)
@@ -364,4 +364,4 @@ def test_stack_is_served_by_every_node_during_drain_and_node_failure(
     # IP forwarding stays enabled, so the tables that restrict it stay too.
     tables = set(drained.run("nft", "list", "tables").splitlines())
     guards = {f"table {family} skep-{drained.name}-router" for family in ("ip", "ip6")}
-    assert {f"table inet skep-{drained.name}"} == tables - guards
+    assert tables - guards == {f"table inet skep-{drained.name}"}

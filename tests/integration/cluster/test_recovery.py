@@ -50,8 +50,10 @@ def test_force_new_cluster_recovers_from_one_surviving_manager() -> None:
         assert "is now a manager" in output
         assert "kept" in configs(survivor)
         rows = nodes(survivor)
-        assert ["Leader", "", ""] == [
-            rows[f"host{number}"]["ManagerStatus"] for number in (0, 1, 2)
+        assert [rows[f"host{number}"]["ManagerStatus"] for number in (0, 1, 2)] == [
+            "Leader",
+            "",
+            "",
         ]
         wait_for_node_state(survivor, worker, "Ready")
         start_all(lost)
@@ -81,13 +83,13 @@ def test_locked_managers_start_only_with_the_unlock_key() -> None:
         start_all(hosts)
 
         for host in hosts:
-            assert "locked" == host.info()["LocalNodeState"], "known as soon as a daemon answers"
+            assert host.info()["LocalNodeState"] == "locked", "known as soon as a daemon answers"
             assert "Swarm is encrypted and needs to be unlocked" in output_or_error(
                 host, "node", "ls"
             )
         assert "invalid key" in unlock(first, f"SWMKEY-1-{'A' * 43}")
-        assert "" == unlock(first, key)
-        assert "" == unlock(second, key)
+        assert unlock(first, key) == ""
+        assert unlock(second, key) == ""
         wait_for_managers(first, 2)
         assert "kept" in configs(second)
         assert "swarm is not locked" in unlock(first, key)
@@ -131,16 +133,16 @@ def test_backup_restores_the_cluster_on_another_machine() -> None:
             (daily / f"cluster-2020010{day}T000000Z.bak").touch()
         assert "can be restored" in old.skep("backup", str(daily), "--keep=2", f"--key-file={key}")
         backups = sorted(file.name for file in daily.iterdir())
-        assert (2, "cluster-20200102T000000Z.bak") == (len(backups), backups[0])
+        assert (len(backups), backups[0]) == (2, "cluster-20200102T000000Z.bak")
         old.crash()
         new.docker("swarm", "leave", "--force")
 
         assert "is restored" in new.skep("cluster", "restore", str(file), "--key-file", str(key))
 
-        assert {"kept"} == configs(new)
-        assert "Leader" == nodes(new)["host1"]["ManagerStatus"]
+        assert configs(new) == {"kept"}
+        assert nodes(new)["host1"]["ManagerStatus"] == "Leader"
         labels = new.docker("node", "inspect", "self", "-f", "{{json .Spec.Labels}}").stdout
-        assert {"disk": "ssd"} == json.loads(labels)
+        assert json.loads(labels) == {"disk": "ssd"}
 
 
 def test_manager_with_a_full_disk_stops_and_recovers() -> None:
@@ -181,8 +183,9 @@ def test_node_with_a_full_disk_gets_no_tasks_until_space_is_freed() -> None:
         create_service(manager, "web", "--replicas", "2", "--restart-delay", "100ms", *SLEEP)
 
         manager_id = manager.info()["NodeID"]
-        assert [manager_id, manager_id] == [
-            task["NodeID"] for task in wait_for_tasks(manager, "web", 2)
+        assert [task["NodeID"] for task in wait_for_tasks(manager, "web", 2)] == [
+            manager_id,
+            manager_id,
         ]
         wait_for_node_state(manager, full, "Disconnected")
         assert "takes no new tasks" in full.info()["Error"]
@@ -190,7 +193,7 @@ def test_node_with_a_full_disk_gets_no_tasks_until_space_is_freed() -> None:
 
         full.free_disk()
         wait_for_node_state(manager, full, "Ready")
-        assert "" == full.info()["Error"]
+        assert full.info()["Error"] == ""
         create_service(manager, "there", "--constraint", "node.hostname==host1", *SLEEP)
         wait_for_tasks(manager, "there", 1)
 

@@ -85,9 +85,9 @@ def test_canary_gets_its_share_and_abort_loses_no_request(swarm: Cluster) -> Non
     assert stats.lost == []
     for counts in (inside, outside):
         assert 15 < counts["new"] < 70, "about a fifth of 200, chosen at random"
-        assert 200 == counts["new"] + counts["old"]
-    assert {"new": 5} == canary_only
-    assert {"old": 20} == count_responses(*mesh, 20)
+        assert counts["new"] + counts["old"] == 200
+    assert canary_only == {"new": 5}
+    assert count_responses(*mesh, 20) == {"old": 20}
 
 
 def test_blue_green_switch_and_rollback_lose_no_request(swarm: Cluster) -> None:
@@ -112,8 +112,8 @@ def test_blue_green_switch_and_rollback_lose_no_request(swarm: Cluster) -> None:
         wait_until(lambda: len(wait_for_tasks(manager, "web", 4)) == 4, "the old tasks alone")
 
     assert stats.lost == []
-    assert {"new": 5} == preview
-    assert [{"old": 20}, {"new": 20}, {"old": 20}] == [before, after_switch, after_rollback]
+    assert preview == {"new": 5}
+    assert [before, after_switch, after_rollback] == [{"old": 20}, {"new": 20}, {"old": 20}]
 
 
 def test_frozen_node_serves_old_tasks_and_switches_when_it_resumes(
@@ -137,7 +137,7 @@ def test_frozen_node_serves_old_tasks_and_switches_when_it_resumes(
         wait_until(lambda: try_http_get(*mesh).strip() == "new", "the node to follow")
 
     assert stats.lost == []
-    assert {"old": 20} == while_frozen
+    assert while_frozen == {"old": 20}
 
 
 def test_global_service_is_rolled_out_node_by_node_with_checks_and_notifications(

@@ -65,18 +65,18 @@ def test_cli_creates_scales_updates_rolls_back_and_removes_a_service(swarm: Clus
     assert "3/3" in first.docker("service", "ls").stdout
 
     assert "converged" in first.docker("service", "scale", "web=5").stdout
-    assert {1, 2, 3, 4, 5} == {task["Slot"] for task in running_tasks(first, "web")}
+    assert {task["Slot"] for task in running_tasks(first, "web")} == {1, 2, 3, 4, 5}
 
     assert "converged" in first.docker("service", "update", "--env-add", "A=1", "web").stdout
     new_tasks = running_tasks(first, "web")
-    assert [["A=1"]] * 5 == [task["Spec"]["ContainerSpec"]["Env"] for task in new_tasks]
-    assert "completed" == update_state(first, "web")
+    assert [task["Spec"]["ContainerSpec"]["Env"] for task in new_tasks] == [["A=1"]] * 5
+    assert update_state(first, "web") == "completed"
 
     assert "converged" in first.docker("service", "rollback", "web").stdout
     assert all("Env" not in task["Spec"]["ContainerSpec"] for task in running_tasks(first, "web"))
-    assert "rollback_completed" == update_state(first, "web")
+    assert update_state(first, "web") == "rollback_completed"
     first.docker("service", "rm", "web")
-    assert "" == first.docker("service", "ls", "-q").stdout
+    assert first.docker("service", "ls", "-q").stdout == ""
 
 
 def test_label_update_creates_no_new_tasks(swarm: Cluster) -> None:
@@ -101,7 +101,7 @@ def test_failed_update_rolls_back_automatically(swarm: Cluster) -> None:
 
     assert "update rolled back due to failure" in result.stdout
     assert "non-zero exit (1)" in result.stdout
-    assert "rollback_completed" == update_state(first, "web")
+    assert update_state(first, "web") == "rollback_completed"
     service_tasks = wait_for_tasks(first, "web", 2)
     assert all(task["Spec"]["ContainerSpec"]["Args"] == [*SLEEP[1:]] for task in service_tasks)
 
@@ -129,8 +129,8 @@ def test_update_completes_after_the_leader_is_killed(swarm: Cluster) -> None:
     wait_for_managers(first, 3)
     wait_until(lambda: update_state(first, "web") == "completed", "the update to end", timeout_s=60)
     service_tasks = wait_for_tasks(first, "web", 6)
-    assert [["A=1"]] * 6 == [task["Spec"]["ContainerSpec"]["Env"] for task in service_tasks]
-    assert 6 == len({task["Slot"] for task in service_tasks})
+    assert [task["Spec"]["ContainerSpec"]["Env"] for task in service_tasks] == [["A=1"]] * 6
+    assert len({task["Slot"] for task in service_tasks}) == 6
 
 
 @pytest.mark.usefixtures("long_heartbeat")
@@ -151,13 +151,13 @@ def test_graceful_leader_restart_keeps_tasks_and_paused_update(
 
     wait_for_node_state(others[0], leader, "Disconnected")
     assert leader_of(others) in others
-    assert "paused" == update_state(others[0], "web")
+    assert update_state(others[0], "web") == "paused"
     leader.start()
     wait_for_node_state(others[0], leader, "Ready")
     wait_for_managers(others[0], 3)
     assert before == {task["ID"] for task in tasks(others[0], "idle")}
-    assert "paused" == update_state(leader, "web")
-    assert 3 == sum("none-such" not in image_of(task) for task in running_tasks(leader, "web"))
+    assert update_state(leader, "web") == "paused"
+    assert sum("none-such" not in image_of(task) for task in running_tasks(leader, "web")) == 3
 
 
 def image_of(task: dict[str, Any]) -> str:
@@ -190,7 +190,7 @@ def test_replicated_job_runs_to_completion(swarm: Cluster) -> None:
     )  # fmt: skip
 
     assert "job complete" in result.stdout
-    assert ["complete"] * 5 == [task["Status"]["State"] for task in tasks(first, "job")]
+    assert [task["Status"]["State"] for task in tasks(first, "job")] == ["complete"] * 5
 
 
 def test_unsatisfied_constraint_is_reported_and_scheduled_once_met(swarm: Cluster) -> None:
@@ -247,7 +247,7 @@ def test_logs_come_from_all_nodes_with_their_hostnames(swarm: Cluster) -> None:
     wait_until(has_all_lines, "six lines")
     for host in swarm:
         assert sum(f"@{host.hostname} " in line for line in lines) == 2
-    assert 3 == sum(line.startswith("! ") and line.endswith("trouble") for line in lines)
+    assert sum(line.startswith("! ") and line.endswith("trouble") for line in lines) == 3
     task = running_tasks(first, "talk")[0]
     raw = first.docker("service", "logs", "--raw", "--tail", "1", task["ID"])
     assert "hello\n" in raw.stdout + raw.stderr or "trouble\n" in raw.stdout + raw.stderr

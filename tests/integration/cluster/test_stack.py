@@ -87,7 +87,7 @@ def stack(swarm: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
         "the stack's network to go",
     )
     for kind in ("secret", "config"):
-        assert "" == swarm[0].docker(kind, "ls", "-q").stdout
+        assert swarm[0].docker(kind, "ls", "-q").stdout == ""
 
 
 def slots(hosts: list[Host]) -> Counter[str]:
@@ -123,7 +123,7 @@ def replicas(manager: Host) -> dict[str, str]:
 
 
 def test_stack_runs_with_secrets_configs_volumes_and_dns(stack: Cluster) -> None:
-    wait_until(lambda: "0/2 (2/2 completed)" == replicas(stack[0])["shop_migrate"], "the job's end")
+    wait_until(lambda: replicas(stack[0])["shop_migrate"] == "0/2 (2/2 completed)", "the job's end")
     (db,) = containers(stack[1], "db")
     result = stack[1].docker(
         "exec", db, "sh", "-c",
@@ -131,7 +131,7 @@ def test_stack_runs_with_secrets_configs_volumes_and_dns(stack: Cluster) -> None
     )  # fmt: skip
 
     assert result.stdout.startswith(f"{PASSWORD}started\n")
-    assert 2 == result.stdout.count("Name:\ttasks.worker")
+    assert result.stdout.count("Name:\ttasks.worker") == 2
     for host in stack:
         for vote in containers(host, "vote"):
             assert host.docker("exec", vote, "cat", "/settings").stdout.startswith("I am shop_vote")
@@ -214,6 +214,6 @@ def test_scaling_to_50_tasks_and_back_loses_no_log_line(stack: Cluster) -> None:
 
         wait_until(lambda: sum(slots(stack).values()) == sum(SLOTS.values()), "fewer", 60)
         assert logs.interrupt() == ""
-    assert "2/2" == replicas(stack[0])["shop_worker"]
+    assert replicas(stack[0])["shop_worker"] == "2/2"
     for name, numbers in logs.line_numbers().items():
         assert numbers == list(range(1, numbers[-1] + 1)), name

@@ -53,8 +53,8 @@ def test_every_manager_shows_the_same_nodes(swarm: Cluster) -> None:
         for row in rows.values():
             del row["Self"]
     assert listings[0] == listings[1] == listings[2]
-    assert {"host0", "host1", "host2", "host3"} == set(listings[0])
-    assert {"Ready"} == {row["Status"] for row in listings[0].values()}
+    assert set(listings[0]) == {"host0", "host1", "host2", "host3"}
+    assert {row["Status"] for row in listings[0].values()} == {"Ready"}
     assert "Worker nodes can't be used to view or modify cluster state" in output_or_error(
         worker, "node", "ls"
     )
@@ -65,12 +65,12 @@ def test_docker_info_reports_each_nodes_role(swarm: Cluster) -> None:
 
     infos = [host.info() for host in swarm]
 
-    assert ["active"] * 4 == [info["LocalNodeState"] for info in infos]
-    assert [True, True, True, False] == [info["ControlAvailable"] for info in infos]
-    assert [(4, 3)] * 3 == [(info["Nodes"], info["Managers"]) for info in infos[:3]]
+    assert [info["LocalNodeState"] for info in infos] == ["active"] * 4
+    assert [info["ControlAvailable"] for info in infos] == [True, True, True, False]
+    assert [(info["Nodes"], info["Managers"]) for info in infos[:3]] == [(4, 3)] * 3
     for host, info in zip(swarm, infos, strict=True):
         assert host.address == info["NodeAddr"]
-        assert 3 == len(info["RemoteManagers"])
+        assert len(info["RemoteManagers"]) == 3
 
 
 def test_write_at_one_manager_is_immediately_readable_at_the_others(swarm: Cluster) -> None:
@@ -88,12 +88,12 @@ def test_worker_is_promoted_and_demoted(swarm: Cluster) -> None:
 
     change_role(first, "promote", "host3")
     assert [member["IsVoter"] for member in first.get("/cluster/status")["Members"]] == [True] * 4
-    assert "Reachable" == nodes(worker)["host3"]["ManagerStatus"]
+    assert nodes(worker)["host3"]["ManagerStatus"] == "Reachable"
     assert (worker.root / "data/swarm/raft.db").exists()
 
     change_role(worker, "demote", "host3")
     assert not worker.info()["ControlAvailable"]
-    assert "" == nodes(first)["host3"]["ManagerStatus"]
+    assert nodes(first)["host3"]["ManagerStatus"] == ""
     wait_until(lambda: worker.manager_pid() is None, "the manager to exit", 30)
     state_files = [worker.root / "data/swarm" / name for name in ("raft.db", "keys.json")]
     wait_until(lambda: not any(file.exists() for file in state_files), "the state to be gone")
@@ -117,9 +117,9 @@ def test_manager_leaves_by_force_and_rejoins(swarm: Cluster) -> None:
     first, third = swarm[0], swarm[2]
     node_id = third.info()["NodeID"]
 
-    assert "Node left the swarm.\n" == third.docker("swarm", "leave", "--force").stdout
+    assert third.docker("swarm", "leave", "--force").stdout == "Node left the swarm.\n"
 
-    assert "inactive" == third.info()["LocalNodeState"]
+    assert third.info()["LocalNodeState"] == "inactive"
     assert third.manager_pid() is None
     wait_for_managers(first, 2)
     third.stop()
@@ -162,8 +162,8 @@ def test_worker_leaves_is_removed_and_rejoins(swarm: Cluster) -> None:
     node_id = worker.info()["NodeID"]
     assert "is not down and can't be removed" in output_or_error(first, "node", "rm", node_id)
 
-    assert "Node left the swarm.\n" == worker.docker("swarm", "leave").stdout
-    assert "inactive" == worker.info()["LocalNodeState"]
+    assert worker.docker("swarm", "leave").stdout == "Node left the swarm.\n"
+    assert worker.info()["LocalNodeState"] == "inactive"
     first.docker("node", "rm", node_id)
     assert "host3" not in nodes(first)
 
@@ -172,7 +172,7 @@ def test_worker_leaves_is_removed_and_rejoins(swarm: Cluster) -> None:
     worker.run("ip", "address", "add", "198.51.100.7/24", "dev", "other")
     worker.run("ip", "link", "set", "other", "up")
     assert "multiple addresses" in output_or_error(worker, "swarm", "init")
-    assert "This node joined a swarm as a worker.\n" == join(worker, first, "worker")
+    assert join(worker, first, "worker") == "This node joined a swarm as a worker.\n"
     assert node_id != worker.info()["NodeID"]
     assert worker.address == worker.info()["NodeAddr"]
     wait_for_node_state(first, worker, "Ready")
@@ -195,7 +195,7 @@ def test_availability_and_labels_are_stored_and_listed(swarm: Cluster) -> None:
 
     first.docker("node", "update", "--availability", "drain", "--label-add", "zone=a", "host3")
 
-    assert "Drain" == nodes(swarm[1])["host3"]["Availability"]
+    assert nodes(swarm[1])["host3"]["Availability"] == "Drain"
     output = first.docker("node", "ls", "--filter", "node.label=zone=a", "-q").stdout
     assert worker.info()["NodeID"] == output.strip()
     first.docker("node", "update", "--availability", "active", "--label-rm", "zone", "host3")
@@ -237,7 +237,7 @@ def test_rotated_join_token_is_refused(swarm: Cluster) -> None:
     refused = output_or_error(worker, "swarm", "join", "--token", old, f"{first.address}:2377")
 
     assert "A valid join token is necessary to join this cluster" in refused
-    assert "inactive" == worker.info()["LocalNodeState"]
+    assert worker.info()["LocalNodeState"] == "inactive"
     join(worker, first, "worker")
     wait_for_node_state(first, worker, "Ready")
 
@@ -305,7 +305,7 @@ def test_lost_quorum_is_reported_and_recovers(swarm: Cluster) -> None:
             survivor, "config", "create", "c", "/etc/hosts"
         )
         info = survivor.info()
-        assert ("active", True) == (info["LocalNodeState"], info["ControlAvailable"])
+        assert (info["LocalNodeState"], info["ControlAvailable"]) == ("active", True)
         assert "does not have a leader" in info["Error"]
     finally:
         for host in frozen:
@@ -336,14 +336,14 @@ def test_cluster_status_lists_members_leader_and_quorum(swarm: Cluster) -> None:
     status = json.loads(swarm[1].skep("cluster", "status", "--json"))
 
     assert status["HasQuorum"]
-    assert {"host0", "host1", "host2"} == {member["Hostname"] for member in status["Members"]}
-    assert 1 == sum(member["IsLeader"] for member in status["Members"])
+    assert {member["Hostname"] for member in status["Members"]} == {"host0", "host1", "host2"}
+    assert sum(member["IsLeader"] for member in status["Members"]) == 1
 
 
 def test_doctor_passes_and_then_names_an_unresponsive_manager(swarm: Cluster) -> None:
     first, second, third = swarm[:3]
     for host in swarm:
-        assert "This node has no known faults.\n" == host.skep("doctor")
+        assert host.skep("doctor") == "This node has no known faults.\n"
 
     third.freeze()
     try:

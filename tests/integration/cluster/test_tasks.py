@@ -67,12 +67,12 @@ def test_task_containers_have_dockers_names_and_labels(
 
     web_tasks = wait_for_tasks(swarm[0], "web", 3)
 
-    assert 3 == len({task["NodeID"] for task in web_tasks})
+    assert len({task["NodeID"] for task in web_tasks}) == 3
     for task in web_tasks:
         container = container_of(swarm, task)
         name = f"web.{task['Slot']}.{task['ID']}"
-        assert f"/{name}" == container["Name"]
-        assert {
+        assert container["Name"] == f"/{name}"
+        assert container["Config"]["Labels"] == {
             "c": "d",
             "com.docker.swarm.task": "",
             "com.docker.swarm.task.id": task["ID"],
@@ -80,7 +80,7 @@ def test_task_containers_have_dockers_names_and_labels(
             "com.docker.swarm.node.id": task["NodeID"],
             "com.docker.swarm.service.id": task["ServiceID"],
             "com.docker.swarm.service.name": "web",
-        } == container["Config"]["Labels"]
+        }
         assert container["State"]["Pid"] == task["Status"]["ContainerStatus"]["PID"]
 
 
@@ -159,12 +159,12 @@ def test_task_status_has_the_reason_for_a_failure(swarm: Cluster) -> None:
                    "busybox", "sh", "-c", "exec tail -c 100000000 /dev/zero")  # fmt: skip
 
     assert (
-        "task: non-zero exit (7)" == wait_for_task_state(manager, "bad", "failed")["Status"]["Err"]
+        wait_for_task_state(manager, "bad", "failed")["Status"]["Err"] == "task: non-zero exit (7)"
     )
     assert "/no/such/program" in wait_for_task_state(manager, "absent", "failed")["Status"]["Err"]
     assert "127.0.0.1:1" in wait_for_task_state(manager, "lost", "rejected")["Status"]["Err"]
     oom_error = wait_for_task_state(manager, "large", "failed")["Status"]["Err"]
-    assert "task: non-zero exit (137): out of memory" == oom_error
+    assert oom_error == "task: non-zero exit (137): out of memory"
 
 
 def test_unhealthy_task_is_replaced(swarm: Cluster, tmp_path: Path) -> None:
@@ -295,7 +295,7 @@ def test_job_that_exits_before_its_first_health_check_runs_once(swarm: Cluster) 
                            *health_check, "busybox", "true")  # fmt: skip
 
     assert "job complete" in result.stdout
-    assert ["complete"] == [task["Status"]["State"] for task in tasks(swarm[0], "migration")]
+    assert [task["Status"]["State"] for task in tasks(swarm[0], "migration")] == ["complete"]
 
 
 def test_returning_node_never_runs_two_containers_of_one_slot(swarm: Cluster) -> None:
@@ -343,7 +343,7 @@ def test_leaving_worker_removes_its_tasks(swarm: Cluster) -> None:
 
     worker.docker("swarm", "leave")
 
-    assert "" == worker.docker("ps", "-aq").stdout
+    assert worker.docker("ps", "-aq").stdout == ""
     wait_for_tasks(manager, "all", 2)
     manager.docker("node", "rm", "--force", node_id)
     join(worker, manager, "worker")

@@ -139,7 +139,7 @@ def test_nodes_are_upgraded_one_by_one_while_services_run(first_release: Path) -
         wait_until(lambda: _schema(managers[0]) == CLUSTER_SCHEMA, "the new schema")
         managers[0].docker("service", "update", "-d", "--env-add", "ROUND=2", "web")
         rows = managers[1].skep("service", "history", "web").splitlines()
-        assert ["2 (current)", "1"] == [re.split("  +", row)[0] for row in rows[1:]]
+        assert [re.split("  +", row)[0] for row in rows[1:]] == ["2 (current)", "1"]
         assert f"root@{managers[0].hostname}" in rows[1]
 
 

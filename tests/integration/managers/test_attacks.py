@@ -65,7 +65,7 @@ MANAGERS_ONLY = [
 
 
 def test_role_table_lists_exactly_the_rpc_methods() -> None:
-    assert {*ROLES_BY_METHOD} == {*all_rpc_methods()}
+    assert {*all_rpc_methods()} == {*ROLES_BY_METHOD}
 
 
 @pytest.fixture(scope="module")
@@ -103,7 +103,7 @@ def test_worker_and_joining_node_cannot_call_manager_methods(
     for credentials in (worker, token_credentials(cluster)):
         with pytest.raises(Forbidden, match="may not call"):
             asyncio.run(send(cluster.address, credentials, method))
-    assert 200 == cluster.request("GET", "/swarm").status
+    assert cluster.request("GET", "/swarm").status == 200
 
 
 @pytest.mark.parametrize("method", sorted(ROLES_BY_METHOD))
@@ -132,7 +132,7 @@ def test_malformed_message_is_rejected_and_the_manager_survives(
                 asyncio.run(send(cluster.address, credentials, method, garbage))
     assert cluster.process is not None
     assert cluster.process.poll() is None
-    assert 200 == cluster.request("GET", "/swarm").status
+    assert cluster.request("GET", "/swarm").status == 200
 
 
 def manager_credentials(cluster: ManagerProcess) -> Credentials:
@@ -152,7 +152,7 @@ def test_oversized_message_is_refused(cluster: ManagerProcess) -> None:
                 bytes(MESSAGE_LIMIT_BYTES + 1),
             )
         )
-    assert 200 == cluster.request("GET", "/swarm").status
+    assert cluster.request("GET", "/swarm").status == 200
 
 
 @pytest.mark.parametrize(
@@ -195,7 +195,7 @@ def assert_serves(cluster: ManagerProcess) -> None:
     asyncio.run(
         send(cluster.address, manager_credentials(cluster), "/skep.v1.CA/GetRootCertificate")
     )
-    assert 200 == cluster.request("GET", "/swarm").status
+    assert cluster.request("GET", "/swarm").status == 200
 
 
 def test_log_contains_no_keys_or_tokens_after_the_attacks(cluster: ManagerProcess) -> None:
@@ -225,7 +225,7 @@ def test_kill_during_unlock_key_rotation_leaves_a_known_key_valid(
         assert manager.start()["locked"]
         assert any(try_unlock(manager, key) for key in reversed(unlock_keys)), manager.log()
         wait_until(lambda: manager.request("GET", "/secrets").status == 200)
-        assert ["kept"] == [secret["Spec"]["Name"] for secret in manager.get("/secrets")]
+        assert [secret["Spec"]["Name"] for secret in manager.get("/secrets")] == ["kept"]
 
 
 def rotate(manager: ManagerProcess, unlock_keys: list[str]) -> None:

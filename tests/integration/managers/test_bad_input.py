@@ -76,7 +76,7 @@ def test_invalid_spec_is_refused_and_creates_no_service(
 
     assert status == response.status, response.body
     assert message in response.message
-    assert [] == cluster.get("/services")
+    assert cluster.get("/services") == []
 
 
 def test_update_with_a_stale_version_is_refused_with_dockers_message(
@@ -92,13 +92,13 @@ def test_update_with_a_stale_version_is_refused_with_dockers_message(
 
     stale = cluster.request("POST", f"{path}/update?version={version}", spec(Labels={"a": "2"}))
 
-    assert (200, 500) == (fresh.status, stale.status)
-    assert "rpc error: code = Unknown desc = update out of sequence" == stale.message
-    assert {"a": "1"} == cluster.get(path)["Spec"]["Labels"]
+    assert (fresh.status, stale.status) == (200, 500)
+    assert stale.message == "rpc error: code = Unknown desc = update out of sequence"
+    assert cluster.get(path)["Spec"]["Labels"] == {"a": "1"}
     for bad in ("", "x", "-1", str(2**80)):
-        assert 400 == cluster.request("POST", f"{path}/update?version={bad}", spec()).status
+        assert cluster.request("POST", f"{path}/update?version={bad}", spec()).status == 400
     cluster.request("DELETE", path)
-    assert 404 == cluster.request("POST", f"{path}/update?version={version}", spec()).status
+    assert cluster.request("POST", f"{path}/update?version={version}", spec()).status == 404
 
 
 @dataclass
@@ -193,14 +193,14 @@ async def test_invalid_task_status_reports_change_nothing(
             foreign.report(task_id, S.FAILED, agent.session_id), NotFound, "register again"
         )
         await agent.report("nosuchtask", S.RUNNING)
-        assert "assigned" == cluster.get(f"/tasks/{task_id}")["Status"]["State"]
+        assert cluster.get(f"/tasks/{task_id}")["Status"]["State"] == "assigned"
 
         await agent.report(task_id, S.RUNNING)
         for earlier in (S.ACCEPTED, S.PREPARING, S.STARTING):
             await agent.report(task_id, earlier)
 
         stored = cluster.get(f"/tasks/{task_id}")
-        assert ("running", "running") == (stored["Status"]["State"], stored["DesiredState"])
+        assert (stored["Status"]["State"], stored["DesiredState"]) == ("running", "running")
         assert stored["Status"]["Timestamp"] < "2100", "the manager ignores the node's clock"
-        assert 200 == cluster.request("GET", "/services").status
+        assert cluster.request("GET", "/services").status == 200
         cluster.request("DELETE", f"/services/{created.json()['ID']}")

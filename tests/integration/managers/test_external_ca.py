@@ -87,7 +87,7 @@ def test_external_ca_signs_manager_and_worker_certificates(
     for member in (manager, node):
         _, chain = CertificateFiles(member.state).read_certificates()
         assert is_issued_by(load_certificate(chain), root)
-    assert {"manager", "worker"} == {node["Spec"]["Role"] for node in manager.get("/nodes")}
+    assert {node["Spec"]["Role"] for node in manager.get("/nodes")} == {"manager", "worker"}
 
 
 def test_init_reports_the_external_cas_error_and_leaves_no_state(
@@ -98,7 +98,7 @@ def test_init_reports_the_external_cas_error_and_leaves_no_state(
     startup = manager.start("--init", orders={"Request": {"Spec": external_ca.config()}})
 
     assert "closed today" in startup["error"]
-    assert not manager.state.exists() or [] == list(manager.state.iterdir())
+    assert not manager.state.exists() or list(manager.state.iterdir()) == []
 
 
 def test_rotation_to_a_root_without_its_key_requires_an_external_ca(
@@ -115,5 +115,5 @@ def test_rotation_to_a_root_without_its_key_requires_an_external_ca(
 
     external = external_ca.config()["CAConfig"]["ExternalCAs"]
     spec["CAConfig"] = {**spec["CAConfig"], "ExternalCAs": external}
-    assert 200 == manager.request("POST", target, spec).status
+    assert manager.request("POST", target, spec).status == 200
     assert manager.get("/swarm")["RootRotationInProgress"]

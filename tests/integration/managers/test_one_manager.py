@@ -26,34 +26,36 @@ def test_init_creates_a_swarm_with_one_manager(manager: ManagerProcess) -> None:
     startup = manager.init(DefaultAddrPool=["10.20.0.0/16"], SubnetSize=26, Availability="drain")
 
     swarm, [node] = manager.get("/swarm"), manager.get("/nodes")
-    assert (["10.20.0.0/16"], 26, 4789) == (
+    assert (
         swarm["DefaultAddrPool"],
         swarm["SubnetSize"],
         swarm["DataPathPort"],
-    )
-    assert "default" == swarm["Spec"]["Name"]
+    ) == (["10.20.0.0/16"], 26, 4789)
+    assert swarm["Spec"]["Name"] == "default"
     assert swarm["JoinTokens"]["Worker"].startswith("SWMTKN-1-")
     assert startup["node_id"] == node["ID"]
-    assert ("manager", "drain") == (node["Spec"]["Role"], node["Spec"]["Availability"])
-    assert {"Leader": True, "Reachability": "reachable", "Addr": manager.address} == node[
-        "ManagerStatus"
-    ]
+    assert (node["Spec"]["Role"], node["Spec"]["Availability"]) == ("manager", "drain")
+    assert node["ManagerStatus"] == {
+        "Leader": True,
+        "Reachability": "reachable",
+        "Addr": manager.address,
+    }
 
 
 def test_state_survives_a_kill_and_a_graceful_stop(manager: ManagerProcess) -> None:
     manager.init()
     swarm = manager.get("/swarm")
-    assert 201 == manager.request("POST", "/secrets/create", _secret("one")).status
+    assert manager.request("POST", "/secrets/create", _secret("one")).status == 201
 
     manager.kill()
     assert manager.start()["ready"]
 
     assert swarm == manager.get("/swarm")
-    assert ["one"] == [secret["Spec"]["Name"] for secret in manager.get("/secrets")]
+    assert [secret["Spec"]["Name"] for secret in manager.get("/secrets")] == ["one"]
 
-    assert 0 == manager.stop()
+    assert manager.stop() == 0
     assert manager.start()["ready"]
-    assert ["one"] == [secret["Spec"]["Name"] for secret in manager.get("/secrets")]
+    assert [secret["Spec"]["Name"] for secret in manager.get("/secrets")] == ["one"]
 
 
 def test_secrets_are_encrypted_on_disk(manager: ManagerProcess) -> None:
@@ -82,9 +84,9 @@ def test_invalid_init_reports_the_reason_and_leaves_no_state(
 ) -> None:
     startup = manager.start("--init", orders={"Request": request_})
 
-    assert 400 == startup["code"]
+    assert startup["code"] == 400
     assert message in startup["error"]
-    assert [] == [path for path in manager.state.rglob("*") if path.is_file()]
+    assert [path for path in manager.state.rglob("*") if path.is_file()] == []
     assert manager.init()["ready"]
 
 
@@ -94,7 +96,7 @@ def test_init_never_overwrites_a_managers_state(manager: ManagerProcess) -> None
     manager.stop()
 
     startup = manager.start("--init")
-    assert 409 == startup["code"]
+    assert startup["code"] == 409
 
     assert manager.start()["ready"]
     assert swarm == manager.get("/swarm")
@@ -103,7 +105,7 @@ def test_init_never_overwrites_a_managers_state(manager: ManagerProcess) -> None
 def test_manager_without_state_refuses_to_start(manager: ManagerProcess) -> None:
     startup = manager.start()
 
-    assert 409 == startup["code"]
+    assert startup["code"] == 409
     assert "holds no certificate" in startup["error"]
 
 
@@ -117,7 +119,7 @@ def test_port_in_use_is_named_in_the_error(
     startup = second.start("--init")
 
     assert f"cannot listen on {manager.address}" in startup["error"]
-    assert [] == [path for path in second.state.rglob("*") if path.is_file()]
+    assert [path for path in second.state.rglob("*") if path.is_file()] == []
 
 
 def test_corrupt_raft_log_is_refused_and_named(manager: ManagerProcess) -> None:
@@ -144,8 +146,8 @@ def test_metrics_and_health_are_served(manager: ManagerProcess) -> None:
     assert 'skep_store_objects{kind="secret"} 1.0' in text
     assert "skep_raft_is_leader 1.0" in text
     assert "skep_raft_fsync_seconds_count" in text
-    assert {"status": "live"} == manager.get("/health/live")
-    assert {"status": "ready"} == manager.get("/health/ready")
+    assert manager.get("/health/live") == {"status": "live"}
+    assert manager.get("/health/ready") == {"status": "ready"}
 
 
 def test_cluster_status_lists_the_manager(manager: ManagerProcess) -> None:
@@ -153,14 +155,14 @@ def test_cluster_status_lists_the_manager(manager: ManagerProcess) -> None:
 
     status = manager.get("/cluster/status")
 
-    assert (startup["node_id"], True) == (status["LeaderID"], status["HasQuorum"])
+    assert (status["LeaderID"], status["HasQuorum"]) == (startup["node_id"], True)
     [member] = status["Members"]
-    assert ("m1", True, True, 0) == (
+    assert (
         member["Hostname"],
         member["IsLeader"],
         member["IsVoter"],
         member["Lag"],
-    )
+    ) == ("m1", True, True, 0)
 
 
 def test_locked_manager_waits_for_its_key(manager: ManagerProcess) -> None:
@@ -171,11 +173,11 @@ def test_locked_manager_waits_for_its_key(manager: ManagerProcess) -> None:
     assert manager.start()["locked"]
 
     assert "Swarm is encrypted" in manager.request("GET", "/swarm").message
-    assert {"status": "live"} == manager.get("/health/live")
-    assert 503 == manager.request("GET", "/health/ready").status
+    assert manager.get("/health/live") == {"status": "live"}
+    assert manager.request("GET", "/health/ready").status == 503
     wrong = {"UnlockKey": "SWMKEY-1-" + "A" * 43}
     assert "invalid key" in manager.request("POST", "/swarm/unlock", wrong).message
-    assert 200 == manager.request("POST", "/swarm/unlock", {"UnlockKey": key}).status
+    assert manager.request("POST", "/swarm/unlock", {"UnlockKey": key}).status == 200
     # The unlock has taken effect when it is answered.
     assert "not locked" in manager.request("POST", "/swarm/unlock", {"UnlockKey": key}).message
     assert manager.get("/swarm")["Spec"]["EncryptionConfig"]["AutoLockManagers"]
@@ -191,7 +193,7 @@ def test_autolock_follows_the_swarm_spec_and_key_rotation(manager: ManagerProces
     swarm = manager.get("/swarm")
     spec = {**swarm["Spec"], "EncryptionConfig": {"AutoLockManagers": True}}
     version = swarm["Version"]["Index"]
-    assert "" == manager.get("/swarm/unlockkey")["UnlockKey"]
+    assert manager.get("/swarm/unlockkey")["UnlockKey"] == ""
 
     manager.request("POST", f"/swarm/update?version={version}", spec)
     first = manager.get("/swarm/unlockkey")["UnlockKey"]
@@ -204,8 +206,8 @@ def test_autolock_follows_the_swarm_spec_and_key_rotation(manager: ManagerProces
     manager.kill()
 
     assert manager.start()["locked"]
-    assert 401 == manager.request("POST", "/swarm/unlock", {"UnlockKey": first}).status
-    assert 200 == manager.request("POST", "/swarm/unlock", {"UnlockKey": second}).status
+    assert manager.request("POST", "/swarm/unlock", {"UnlockKey": first}).status == 401
+    assert manager.request("POST", "/swarm/unlock", {"UnlockKey": second}).status == 200
     wait_until_serving(manager)
 
     # While it replays its log, the manager must not lock itself with earlier keys.
@@ -225,7 +227,7 @@ def test_join_tokens_are_rotated_separately(manager: ManagerProcess) -> None:
     swarm = manager.get("/swarm")
     target = f"/swarm/update?version={swarm['Version']['Index']}&rotateWorkerToken=1"
 
-    assert 200 == manager.request("POST", target, swarm["Spec"]).status
+    assert manager.request("POST", target, swarm["Spec"]).status == 200
 
     tokens = manager.get("/swarm")["JoinTokens"]
     assert tokens["Worker"] != swarm["JoinTokens"]["Worker"]
@@ -238,9 +240,9 @@ def test_last_manager_leaves_by_force_only(manager: ManagerProcess) -> None:
 
     refused = manager.request("POST", "/swarm/leave")
 
-    assert 503 == refused.status
+    assert refused.status == 503
     assert "Removing the last manager erases all current state" in refused.message
-    assert 200 == manager.request("POST", "/swarm/leave?force=1").status
+    assert manager.request("POST", "/swarm/leave?force=1").status == 200
 
 
 def test_backup_is_restored_on_another_manager(
@@ -262,12 +264,12 @@ def test_backup_is_restored_on_another_manager(
     assert startup["ready"], startup
     restored = second.get("/swarm")
     assert (swarm["ID"], swarm["JoinTokens"]) == (restored["ID"], restored["JoinTokens"])
-    assert ["one"] == [secret["Spec"]["Name"] for secret in second.get("/secrets")]
+    assert [secret["Spec"]["Name"] for secret in second.get("/secrets")] == ["one"]
     assert [startup["node_id"]] == [node["ID"] for node in second.get("/nodes")]
-    assert 201 == second.request("POST", "/secrets/create", _secret("two")).status
+    assert second.request("POST", "/secrets/create", _secret("two")).status == 201
     second.kill()
     assert second.start()["ready"]
-    assert 2 == len(second.get("/secrets"))
+    assert len(second.get("/secrets")) == 2
 
 
 def test_backup_is_checked_without_a_restore(manager: ManagerProcess) -> None:
@@ -282,8 +284,8 @@ def test_backup_is_checked_without_a_restore(manager: ManagerProcess) -> None:
     path.write_bytes(response.body[:-100])
     truncated = subprocess.run(command, input=key, capture_output=True, check=False)
 
-    assert (0, 1) == (intact.returncode, json.loads(intact.stdout)["nodes"])
-    assert 1 == truncated.returncode
+    assert (intact.returncode, json.loads(intact.stdout)["nodes"]) == (0, 1)
+    assert truncated.returncode == 1
     assert "cannot restore the backup" in json.loads(truncated.stdout)["error"]
 
 
@@ -299,4 +301,4 @@ def test_backup_with_another_key_restores_nothing(
     startup = second.start("--init", orders={"Backup": str(path), "BackupKey": key})
 
     assert "not its key" in startup["error"]
-    assert [] == [file for file in second.state.rglob("*") if file.is_file()]
+    assert [file for file in second.state.rglob("*") if file.is_file()] == []

@@ -90,9 +90,9 @@ def _remove(manager: ManagerProcess, other: ManagerProcess) -> None:
     spec = {**node["Spec"], "Role": "worker"}
     target = f"/nodes/{node['ID']}"
     version = node["Version"]["Index"]
-    assert 200 == manager.request("POST", f"{target}/update?version={version}", spec).status
+    assert manager.request("POST", f"{target}/update?version={version}", spec).status == 200
     wait_until(lambda: find() is None, timeout_s=40)
-    assert 200 == manager.request("DELETE", f"{target}?force=1").status
+    assert manager.request("DELETE", f"{target}?force=1").status == 200
 
 
 def _configs(manager: ManagerProcess) -> set[str]:
@@ -112,7 +112,7 @@ def test_killed_managers_restart_with_the_same_flags(standalone: StandaloneClust
         standalone.start(manager)
         standalone.wait_until_settled()
 
-    assert {"without-0", "without-1", "without-2"} == _configs(standalone.managers[0])
+    assert _configs(standalone.managers[0]) == {"without-0", "without-1", "without-2"}
 
 
 def test_lost_state_is_replaced_by_joining_again(standalone: StandaloneCluster) -> None:
@@ -128,8 +128,8 @@ def test_lost_state_is_replaced_by_joining_again(standalone: StandaloneCluster) 
 
     standalone.wait_until_settled()
     after = {node["ID"] for node in standalone.managers[1].get("/nodes")}
-    assert (3, 2) == (len(after), len(before & after))
-    assert {"kept"} == _configs(lost)
+    assert (len(after), len(before & after)) == (3, 2)
+    assert _configs(lost) == {"kept"}
     _create_config(lost, "new")
 
 
@@ -146,7 +146,7 @@ def test_removed_managers_join_again_at_their_next_start(standalone: StandaloneC
     standalone.start(offline)
     for manager in (online, offline):
         wait_until(lambda manager=manager: "joins the cluster as a new node" in manager.log())
-        assert 0 == manager.stop()
+        assert manager.stop() == 0
         standalone.start(manager)
     standalone.wait_until_settled()
 
@@ -168,7 +168,7 @@ def test_survivor_forces_a_new_cluster_and_the_others_join(standalone: Standalon
 
     standalone.wait_until_settled()
     assert not marker.exists()
-    assert {"kept"} == _configs(others[0])
+    assert _configs(others[0]) == {"kept"}
 
 
 def test_interrupted_bootstrap_is_repeated(standalone: StandaloneCluster) -> None:
@@ -233,7 +233,7 @@ def test_certificate_is_renewed_in_a_root_rotation(manager: ManagerProcess) -> N
     spec["CAConfig"] = {**spec.get("CAConfig", {}), "ForceRotate": 1}
 
     version = swarm["Version"]["Index"]
-    assert 200 == manager.request("POST", f"/swarm/update?version={version}", spec).status
+    assert manager.request("POST", f"/swarm/update?version={version}", spec).status == 200
 
     def is_rotated() -> bool:
         now = manager.get("/swarm")
@@ -253,10 +253,10 @@ def test_plaintext_port_serves_only_health_and_metrics(
     flags = ("--peer", manager.address, "--health", f"127.0.0.1:{port}")
     assert manager.start(*flags)["ready"]
 
-    assert 200 == _status(port, "/health/live")
+    assert _status(port, "/health/live") == 200
     wait_until(lambda: _status(port, "/health/ready") == 200)
-    assert 200 == _status(port, "/metrics")
-    assert 404 == _status(port, "/swarm")
+    assert _status(port, "/metrics") == 200
+    assert _status(port, "/swarm") == 404
 
 
 def test_docker_api_requires_a_client_certificate(manager: ManagerProcess, tmp_path: Path) -> None:
@@ -275,7 +275,7 @@ def test_docker_api_requires_a_client_certificate(manager: ManagerProcess, tmp_p
 
     context.load_cert_chain(files / "client.pem", files / "client-key.pem")
     assert _tls_get(port, context, "/v1.47/info")["Swarm"]["ControlAvailable"]
-    assert 1 == len(_tls_get(port, context, "/v1.47/nodes"))
+    assert len(_tls_get(port, context, "/v1.47/nodes")) == 1
     assert "without an engine" in _tls_get(port, context, "/containers/json")["message"]
     spec = {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "busybox"}}}
     headers = {"Content-Type": "application/json", "Skep-Author": "somebody else"}

@@ -69,10 +69,10 @@ def test_every_manager_shows_the_same_nodes_and_takes_writes(three: Managers) ->
     # The leader may still be updating the node that joined last.
     wait_until(lambda: len({json.dumps(manager.get("/nodes")) for manager in three}) == 1)
     nodes = three[0].get("/nodes")
-    assert 1 == sum(node["ManagerStatus"].get("Leader", False) for node in nodes)
+    assert sum(node["ManagerStatus"].get("Leader", False) for node in nodes) == 1
 
     for number, manager in enumerate(three):
-        assert 201 == _create_secret(manager, f"s{number}").status
+        assert _create_secret(manager, f"s{number}").status == 201
         # No wait is needed: an acknowledged write is readable on every manager.
         assert all(f"s{number}" in _secret_names(other) for other in three)
 
@@ -83,14 +83,14 @@ def test_errors_of_forwarded_writes_are_returned_unchanged(three: Managers) -> N
 
     again = _create_secret(follower, "one")
 
-    assert 409 == again.status
+    assert again.status == 409
     assert "secret one already exists" in again.message
 
 
 def test_killed_leader_is_replaced_and_nothing_is_lost(three: Managers) -> None:
     leader = _leader(three)
     rest = [manager for manager in three if manager is not leader]
-    assert all(201 == _create_secret(rest[0], f"before-{number}").status for number in range(10))
+    assert all(_create_secret(rest[0], f"before-{number}").status == 201 for number in range(10))
 
     leader.kill()
     wait_until(lambda: _create_secret(rest[0], "after").status in {201, 409})
@@ -111,9 +111,9 @@ def test_requests_fail_without_quorum_and_succeed_when_it_returns(three: Manager
         ("GET", "/swarm", None),
     ):
         response = three[0].request(method, target, content)
-        assert 503 == response.status
+        assert response.status == 503
         assert "does not have a leader" in response.message or "unknown" in response.message
-    assert 503 == three[0].request("GET", "/health/ready").status
+    assert three[0].request("GET", "/health/ready").status == 503
     assert not three[0].get("/cluster/status")["HasQuorum"]
 
     three[1].start()
@@ -128,13 +128,13 @@ def test_survivor_recovers_with_force_new_cluster(three: Managers) -> None:
     assert three[0].start("--force-new-cluster")["ready"]
 
     wait_until(lambda: three[0].request("GET", "/swarm").status == 200)
-    assert {"kept"} == _secret_names(three[0])
-    wait_until(lambda: 1 == len(three[0].get("/cluster/status")["Members"]))
-    assert 201 == _create_secret(three[0], "new").status
+    assert _secret_names(three[0]) == {"kept"}
+    wait_until(lambda: len(three[0].get("/cluster/status")["Members"]) == 1)
+    assert _create_secret(three[0], "new").status == 201
     three[0].kill()
     assert three[0].start()["ready"]
     wait_until(lambda: three[0].request("GET", "/swarm").status == 200)
-    assert {"kept", "new"} == _secret_names(three[0])
+    assert _secret_names(three[0]) == {"kept", "new"}
 
 
 def test_demoted_manager_leaves_raft_and_can_be_removed(three: Managers) -> None:
@@ -143,31 +143,31 @@ def test_demoted_manager_leaves_raft_and_can_be_removed(three: Managers) -> None
     node = _node(leader, other.address)
     assert "must be demoted" in leader.request("DELETE", f"/nodes/{node['ID']}").message
 
-    assert 200 == _set_role(leader, node, "worker").status
+    assert _set_role(leader, node, "worker").status == 200
 
-    wait_until(lambda: 2 == len(leader.get("/cluster/status")["Members"]))
+    wait_until(lambda: len(leader.get("/cluster/status")["Members"]) == 2)
     wait_until(lambda: "ManagerStatus" not in leader.get(f"/nodes/{node['ID']}"))
     assert other.process is not None
     wait_until(lambda: other.process and other.process.poll() is not None)
-    assert 3 == other.process.returncode
+    assert other.process.returncode == 3
     assert "this manager was removed from the cluster" in other.log()
-    assert 200 == leader.request("DELETE", f"/nodes/{node['ID']}?force=1").status
-    assert 2 == len(leader.get("/nodes"))
+    assert leader.request("DELETE", f"/nodes/{node['ID']}?force=1").status == 200
+    assert len(leader.get("/nodes")) == 2
     rest = next(manager for manager in three if manager not in (leader, other))
-    assert 201 == _create_secret(rest, "x").status
+    assert _create_secret(rest, "x").status == 201
 
 
 def test_demoted_leader_transfers_leadership(three: Managers) -> None:
     leader = _leader(three)
     rest = [manager for manager in three if manager is not leader]
 
-    assert 200 == _set_role(rest[0], _node(rest[0], leader.address), "worker").status
+    assert _set_role(rest[0], _node(rest[0], leader.address), "worker").status == 200
 
     wait_until(lambda: is_settled(rest[0], 2))
     assert leader.address not in {
         member["Address"] for member in rest[0].get("/cluster/status")["Members"]
     }
-    assert 201 == _create_secret(rest[1], "x").status
+    assert _create_secret(rest[1], "x").status == 201
 
 
 def test_demotion_that_would_lose_quorum_is_refused(three: Managers) -> None:
@@ -178,9 +178,9 @@ def test_demotion_that_would_lose_quorum_is_refused(three: Managers) -> None:
 
     refused = _set_role(leader, _node(leader, other.address), "worker")
 
-    assert 400 == refused.status
+    assert refused.status == 400
     assert "this would result in a loss of quorum" in refused.message
-    assert 200 == _set_role(leader, _node(leader, dead.address), "worker").status
+    assert _set_role(leader, _node(leader, dead.address), "worker").status == 200
     wait_until(lambda: is_settled(leader, 2))
 
 
@@ -188,14 +188,14 @@ def test_manager_that_leaves_by_force_is_removed_from_raft(three: Managers) -> N
     leader = _leader(three)
     rest = [manager for manager in three if manager is not leader]
     refused = leader.request("POST", "/swarm/leave")
-    assert 503 == refused.status
+    assert refused.status == 503
     assert "participating as a manager" in refused.message
 
-    assert 200 == leader.request("POST", "/swarm/leave?force=1").status
+    assert leader.request("POST", "/swarm/leave?force=1").status == 200
     leader.stop()
 
     wait_until(lambda: is_settled(rest[0], 2))
-    assert 201 == _create_secret(rest[0], "x").status
+    assert _create_secret(rest[0], "x").status == 201
 
 
 def test_frozen_leader_is_replaced(three: Managers) -> None:
@@ -217,7 +217,7 @@ def test_stopped_leader_transfers_leadership_before_it_exits(three: Managers) ->
     leader = _leader(three)
     rest = [manager for manager in three if manager is not leader]
 
-    assert 0 == leader.stop()
+    assert leader.stop() == 0
 
     *_, last_role = (line for line in leader.log().splitlines() if "raft.role" in line)
     assert "follower" in last_role
@@ -229,7 +229,7 @@ def test_rotated_join_token_is_refused(manager: ManagerProcess, make_manager: Ma
     swarm = manager.get("/swarm")
     version = swarm["Version"]["Index"]
     target = f"/swarm/update?version={version}&rotateManagerToken=1"
-    assert 200 == manager.request("POST", target, swarm["Spec"]).status
+    assert manager.request("POST", target, swarm["Spec"]).status == 200
     second = make_manager()
 
     def is_refused() -> bool:
@@ -251,11 +251,11 @@ def test_promoted_worker_may_become_a_manager(
     worker = make_manager()
     node_id = get_certificate(worker, manager.get("/swarm")["JoinTokens"]["Worker"], manager)
     node = manager.get(f"/nodes/{node_id}")
-    assert ("worker", None) == (node["Spec"]["Role"], node.get("ManagerStatus"))
+    assert (node["Spec"]["Role"], node.get("ManagerStatus")) == ("worker", None)
 
-    assert 200 == _set_role(manager, node, "manager").status
+    assert _set_role(manager, node, "manager").status == 200
 
-    assert "manager" == manager.get(f"/nodes/{node_id}")["Spec"]["Role"]
+    assert manager.get(f"/nodes/{node_id}")["Spec"]["Role"] == "manager"
 
 
 def test_manager_that_joins_a_locked_cluster_locks(
@@ -270,7 +270,7 @@ def test_manager_that_joins_a_locked_cluster_locks(
 
     assert second.start()["locked"]
 
-    assert 200 == second.request("POST", "/swarm/unlock", {"UnlockKey": key}).status
+    assert second.request("POST", "/swarm/unlock", {"UnlockKey": key}).status == 200
     wait_until(lambda: is_settled(second, 2))
 
 
@@ -285,10 +285,10 @@ def test_one_of_two_managers_leaves_and_the_other_keeps_serving(
     refused = manager.request("POST", "/swarm/leave")
     assert "Removing this node leaves 1 managers out of 2" in refused.message
 
-    assert 200 == manager.request("POST", "/swarm/leave?force=1").status
+    assert manager.request("POST", "/swarm/leave?force=1").status == 200
     manager.stop()
 
-    assert 201 == _create_secret(second, "x").status
+    assert _create_secret(second, "x").status == 201
     assert is_settled(second, 1)
 
 

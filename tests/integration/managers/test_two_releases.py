@@ -34,7 +34,7 @@ def _change_release(manager: ManagerProcess, module: str) -> dict[str, object]:
 def _assert_all_accept_writes(managers: list[ManagerProcess]) -> None:
     for member in managers:
         wait_until(lambda manager=member: is_settled(manager, len(managers)))
-        assert 201 == _create_secret(member, f"plain{len(member.get('/secrets'))}").status
+        assert _create_secret(member, f"plain{len(member.get('/secrets'))}").status == 201
 
 
 @pytest.mark.timeout(400)  # five restarts of managers, each waited for
@@ -60,7 +60,7 @@ def test_schema_is_raised_when_the_last_manager_is_upgraded(three: list[ManagerP
     startup = _change_release(last, OLD)
     assert last.process.wait(20) != 0
     assert "upgrade this manager" in str(startup) + last.log()
-    assert 201 == _create_secret(first, "goes-on").status
+    assert _create_secret(first, "goes-on").status == 201
 
 
 def test_outdated_manager_cannot_join(make_manager: MakeManager) -> None:
@@ -74,4 +74,4 @@ def test_outdated_manager_cannot_join(make_manager: MakeManager) -> None:
     startup = old.start("--join", new.address)
 
     assert "install the version that the other managers run" in startup["error"]
-    assert 1 == len(new.get("/cluster/status")["Members"])
+    assert len(new.get("/cluster/status")["Members"]) == 1

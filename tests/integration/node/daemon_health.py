@@ -42,7 +42,7 @@ def assert_stays_healthy(node: Node) -> Iterator[None]:
     yield
 
     assert b"OK" in exchange(node, b"GET /_ping HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
-    assert "well\n" == node.docker(*ECHO).stdout
+    assert node.docker(*ECHO).stdout == "well\n"
     node.remove_containers()
     wait_until(lambda: not any(node.leftovers().values()), "all containers to be gone")
     try:

@@ -32,7 +32,7 @@ def _run(*command: str | Path) -> str:
         check=False,
         cwd=REPOSITORY,
     )
-    assert 0 == result.returncode, result.stdout[-2000:] + result.stderr[-2000:]
+    assert result.returncode == 0, result.stdout[-2000:] + result.stderr[-2000:]
     return result.stdout
 
 

@@ -115,9 +115,9 @@ def test_implemented_operation_responds(daemon: Node, row: dict[str, str]) -> No
 
     status, received = _call(daemon, row["method"], target, content)
 
-    assert 501 != status, received
+    assert status != 501, received
     assert b"page not found" not in received
-    assert 500 != status or b"internal error" not in received
+    assert status != 500 or b"internal error" not in received
 
 
 @pytest.fixture(scope="module")
@@ -139,7 +139,7 @@ def names(daemon: Node) -> Iterator[dict[str, str]]:
     ):
         response = json.loads(_call(daemon, "POST", target, content)[1])
         ids[key] = response.get("Id") or response["Name"]
-    assert 204 == _call(daemon, "POST", f"/containers/{ids['box']}/start")[0]
+    assert _call(daemon, "POST", f"/containers/{ids['box']}/start")[0] == 204
     ids["exec"] = json.loads(
         _call(daemon, "POST", f"/containers/{ids['box']}/exec", {"Cmd": ["true"]})[1]
     )["Id"]
@@ -172,9 +172,9 @@ def test_get_responses_match_the_reference_schema(
 
     status, received = _call(daemon, "GET", target)
 
-    assert 200 == status, received
+    assert status == 200, received
     if target != "/_ping":
-        assert [] == _find_violations(reference, "GET", target, status, received)
+        assert _find_violations(reference, "GET", target, status, received) == []
 
 
 @pytest.mark.parametrize(
@@ -192,9 +192,9 @@ def test_post_responses_match_the_reference_schema(
 ) -> None:
     target = target.format(**names)
     if target.endswith("/wait"):
-        assert 204 == _call(daemon, "POST", f"/containers/{names['box']}/stop?t=0")[0]
+        assert _call(daemon, "POST", f"/containers/{names['box']}/stop?t=0")[0] == 204
 
     status, received = _call(daemon, "POST", target, content)
 
-    assert expected == status, received
-    assert [] == _find_violations(reference, "POST", target, status, received)
+    assert status == expected, received
+    assert _find_violations(reference, "POST", target, status, received) == []

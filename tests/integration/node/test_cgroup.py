@@ -66,4 +66,4 @@ def test_monitor_leaves_the_daemon_cgroup_in_every_hierarchy(
     move_to_cgroup(cgroup, sleeper.pid)
 
     lines = Path(f"/proc/{sleeper.pid}/cgroup").read_text().splitlines()
-    assert {cgroup} == {line.split(":", 2)[2] for line in lines}
+    assert {line.split(":", 2)[2] for line in lines} == {cgroup}

@@ -272,7 +272,7 @@ def test_inspect_shows_masked_paths_and_null_for_unset_limits(daemon: Node) -> N
     assert isinstance(host_config, dict)
     assert "/proc/kcore" in host_config["MaskedPaths"]
     assert "/proc/sys" in host_config["ReadonlyPaths"]
-    assert (None, None) == (host_config["MemorySwappiness"], host_config["PidsLimit"])
+    assert (host_config["MemorySwappiness"], host_config["PidsLimit"]) == (None, None)
 
 
 def test_oom_of_a_child_is_reported_while_the_container_runs(daemon: Node) -> None:

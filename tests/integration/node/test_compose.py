@@ -87,10 +87,10 @@ def test_compose_up_scale_logs_and_down(project: Project) -> None:
     port = project("port", "web", "80").strip()
     wait_until(lambda: _get(f"http://{port}/") == b"hello\n", "the web server")
     script = "wget -qO- http://front/ && ping -c1 db >/dev/null && echo reached"
-    assert "hello\nreached\n" == project("exec", "-T", "web", "sh", "-c", script)
+    assert project("exec", "-T", "web", "sh", "-c", script) == "hello\nreached\n"
 
     project("up", "-d", "--scale", "web=3")
-    assert 3 == len(project("ps", "-q", "web").split())
+    assert len(project("ps", "-q", "web").split()) == 3
     wait_until(lambda: project("logs", "web").count("| up") == 3, "three servers' logs")
     assert "healthy" in project("ps", "db")
 
@@ -100,9 +100,9 @@ def test_compose_up_scale_logs_and_down(project: Project) -> None:
     project("down", "-v")
     assert f"br-{network[:12]}" not in _run("ip", "-o", "link")
     assert before == _state(project.node)
-    assert {} == {
+    assert {
         kind: resources for kind, resources in project.node.leftovers().items() if resources
-    }
+    } == {}
 
 
 def test_volume_data_survives_down_without_v(project: Project) -> None:
@@ -112,7 +112,7 @@ def test_volume_data_survives_down_without_v(project: Project) -> None:
 
     rows = project("exec", "-T", "db", "cat", "/data/rows")
 
-    assert "stored\nstored\n" == rows
+    assert rows == "stored\nstored\n"
     project("down", "-v")
 
 

@@ -32,7 +32,7 @@ def test_duplicate_name_is_refused(daemon: Node) -> None:
     refused = daemon.docker("create", "--name", "taken", "busybox", check=False)
 
     assert f'The container name "/taken" is already in use by container "{first}"' in refused.stderr
-    assert [first] == daemon.docker("ps", "-aq", "--no-trunc").stdout.split()
+    assert daemon.docker("ps", "-aq", "--no-trunc").stdout.split() == [first]
 
 
 @pytest.mark.parametrize(
@@ -168,7 +168,7 @@ def test_joined_namespaces_are_shared(daemon: Node) -> None:
                           "hostname; ps | grep -c '[s]leep 1000'; grep -c $(hostname) /etc/hosts",
                           ).stdout  # fmt: skip
 
-    assert [ref[:12], "1", "1"] == output.split()
+    assert output.split() == [ref[:12], "1", "1"]
 
 
 def test_prune_removes_only_stopped_containers(daemon: Node) -> None:
@@ -178,7 +178,7 @@ def test_prune_removes_only_stopped_containers(daemon: Node) -> None:
     output = daemon.docker("container", "prune", "-f").stdout
 
     assert stopped in output
-    assert [running] == daemon.docker("ps", "-aq", "--no-trunc").stdout.split()
+    assert daemon.docker("ps", "-aq", "--no-trunc").stdout.split() == [running]
 
 
 def test_concurrent_runs_with_published_ports_succeed_and_leak_nothing(daemon: Node) -> None:
@@ -218,7 +218,7 @@ def test_inspect_has_the_fields_that_cli_templates_read(daemon: Node) -> None:
     ).stdout  # fmt: skip
 
     name, running, mode, size, mount, env, address = text.split()
-    assert ("true", "bridge", "/v", "A=b") == (running, mode, mount, env)
+    assert (running, mode, mount, env) == ("true", "bridge", "/v", "A=b")
     assert name.startswith("/")
     assert int(size) > 0
     assert address.count(".") == 3
@@ -240,9 +240,9 @@ def test_container_list_json_has_the_reference_fields(daemon: Node) -> None:
     ).stdout  # fmt: skip
 
     (row,) = json.loads(raw)
-    assert ["/shown"] == row["Names"]
-    assert ("running", "sleep 1000") == (row["State"], row["Command"])
-    assert {80} == {port["PrivatePort"] for port in row["Ports"]}
+    assert row["Names"] == ["/shown"]
+    assert (row["State"], row["Command"]) == ("running", "sleep 1000")
+    assert {port["PrivatePort"] for port in row["Ports"]} == {80}
     assert "Health" not in row
 
 
@@ -257,8 +257,8 @@ def test_dockerenv_exists_but_is_not_part_of_the_diff(daemon: Node) -> None:
     output = daemon.docker("run", "--rm", "busybox", "stat", "-c", "%a %u:%g %s", "/.dockerenv")
     daemon.docker("run", "--name", "marked", "busybox", "sh", "-c", "rm /.dockerenv; touch /new")
 
-    assert "755 0:0 0" == output.stdout.strip()
-    assert "A /new\n" == daemon.docker("diff", "marked").stdout
+    assert output.stdout.strip() == "755 0:0 0"
+    assert daemon.docker("diff", "marked").stdout == "A /new\n"
     daemon.docker("start", "-a", "marked")
     exported = b"".join(daemon.api().containers.get("marked").export())  # type: ignore[arg-type]  # bytes, whatever the stubs say
     with tarfile.open(fileobj=io.BytesIO(exported)) as tar:

@@ -51,8 +51,8 @@ def test_exit_while_the_daemon_is_down_is_reported(killable_daemon: Node, tmp_pa
     killable_daemon.start()
 
     state = killable_daemon.docker("inspect", "-f", "{{.State.Status}} {{.State.ExitCode}}", ref)
-    assert "exited 23\n" == state.stdout
-    assert "bye\n" == killable_daemon.docker("logs", ref).stdout
+    assert state.stdout == "exited 23\n"
+    assert killable_daemon.docker("logs", ref).stdout == "bye\n"
 
 
 def test_published_port_and_restart_policy_survive(killable_daemon: Node) -> None:
@@ -176,7 +176,7 @@ def test_network_connect_and_disconnect_are_atomic_across_a_kill(
 
     if not is_connected:
         killable_daemon.docker("network", "connect", "late", "box")
-    assert ["early", "late"] == _consistent_networks(killable_daemon)
+    assert _consistent_networks(killable_daemon) == ["early", "late"]
     killable_daemon.docker("rm", "-f", "box")
     killable_daemon.docker("network", "rm", "late", "early")
 

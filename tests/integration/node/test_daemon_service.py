@@ -49,15 +49,15 @@ def test_sd_notify_reports_ready_reloading_and_stopping(
     node: Node, notify_socket: socket.socket
 ) -> None:
     node.start()
-    assert b"READY=1" == notify_socket.recv(4096)
+    assert notify_socket.recv(4096) == b"READY=1"
 
     assert node.process is not None
     node.process.send_signal(signal.SIGHUP)
     assert notify_socket.recv(4096).startswith(b"RELOADING=1\nMONOTONIC_USEC=")
-    assert b"READY=1" == notify_socket.recv(4096)
+    assert notify_socket.recv(4096) == b"READY=1"
 
     node.stop()
-    assert b"STOPPING=1" == notify_socket.recv(4096)
+    assert notify_socket.recv(4096) == b"STOPPING=1"
 
 
 @pytest.mark.parametrize("address", ["fd://api", "unix://{path}"])
@@ -83,7 +83,7 @@ def test_socket_activation_serves_early_connections(
         assert client.recv(4096).startswith(b"HTTP/1.1 200 ")
 
     node.process.send_signal(signal.SIGTERM)
-    assert 0 == node.process.wait(30)
+    assert node.process.wait(30) == 0
     assert path.exists()
 
 
@@ -93,7 +93,7 @@ def test_fd_address_without_a_passed_socket_is_an_error(node: Node) -> None:
 
     result = subprocess.run(arguments, capture_output=True, timeout=30, check=False, text=True)
 
-    assert 0 != result.returncode
+    assert result.returncode != 0
     assert "no such socket was passed by systemd" in result.stderr + result.stdout
 
 
@@ -126,14 +126,14 @@ def test_reload_applies_the_configuration_and_emits_an_event(node: Node) -> None
         events.kill()
         events.communicate()
 
-    assert ("daemon", "reload", info["ID"]) == (
+    assert (
         event["Type"], event["Action"], event["Actor"]["ID"],
-    )  # fmt: skip
+    ) == ("daemon", "reload", info["ID"])  # fmt: skip
     attributes = event["Actor"]["Attributes"]
     assert (os.uname().nodename, "true", '["a=b"]') == (
         attributes["name"], attributes["debug"], attributes["labels"],
     )  # fmt: skip
-    assert "[a=b]" == node.docker("info", "--format", "{{.Labels}}").stdout.strip()
+    assert node.docker("info", "--format", "{{.Labels}}").stdout.strip() == "[a=b]"
 
 
 def _count_event_listeners(node: Node) -> int:
@@ -150,4 +150,4 @@ def test_reload_of_an_invalid_configuration_changes_nothing(node: Node) -> None:
 
     wait_until(lambda: "daemon.reload_failed" in node.log.read_text(), "the refusal")
     assert "nonsense" in node.log.read_text()
-    assert "[a=b]" == node.docker("info", "--format", "{{.Labels}}").stdout.strip()
+    assert node.docker("info", "--format", "{{.Labels}}").stdout.strip() == "[a=b]"

@@ -34,7 +34,7 @@ def _docker(machine: SystemdMachine, *arguments: str, stdin: bytes | None = None
         check=False,
         input=stdin,
     )
-    assert 0 == result.returncode, result.stderr.decode()
+    assert result.returncode == 0, result.stderr.decode()
     return result.stdout.decode().strip()
 
 
@@ -97,7 +97,7 @@ def test_containers_stop_by_their_own_signal_at_shutdown_and_start_at_boot(
     machine.power_off()
     machine.boot()
 
-    assert "7" == _docker(machine, "inspect", "-f", "{{.State.ExitCode}}", "database")
+    assert _docker(machine, "inspect", "-f", "{{.State.ExitCode}}", "database") == "7"
     wait_until(lambda: _docker(machine, "ps", "-q", "-f=name=web") != "", "the container at boot")
 
 
@@ -154,8 +154,8 @@ def test_dockers_socket_and_configuration_are_taken_over(machine: SystemdMachine
 
     machine.run("sh", "-ec", example("install.md", "replace-docker"))
 
-    assert "[from=docker]" == _docker(machine, "info", "-f", "{{.Labels}}")
-    assert "/run/skep.sock\n" == machine.run("realpath", "/var/run/docker.sock")
+    assert _docker(machine, "info", "-f", "{{.Labels}}") == "[from=docker]"
+    assert machine.run("realpath", "/var/run/docker.sock") == "/run/skep.sock\n"
     assert machine.run("findmnt", "-no", "OPTIONS", "/var/lib/docker/containers").startswith("ro,")
 
 
@@ -164,10 +164,10 @@ def test_purge_removes_everything_but_the_data(machine: SystemdMachine) -> None:
 
     machine.run("apt-get", "purge", "-y", "skep")
 
-    assert "" == machine.run("pgrep", "-a", "conmon|runc|skep|httpd", check=False)
-    assert "" == machine.run("nft", "list", "ruleset", is_inside=False)
+    assert machine.run("pgrep", "-a", "conmon|runc|skep|httpd", check=False) == ""
+    assert machine.run("nft", "list", "ruleset", is_inside=False) == ""
     links = machine.run("ip", "-o", "link", is_inside=False).splitlines()
-    assert ["1: lo"] == [link[:5] for link in links]
+    assert [link[:5] for link in links] == ["1: lo"]
     assert not [*(machine.mounted_root / "run").glob("skep*")]
     assert not (machine.root / "usr/lib/skep").exists()
     assert machine.run("findmnt", "/var/lib/docker/containers", check=False) == ""
@@ -184,7 +184,7 @@ def test_package_takes_over_a_running_node_of_the_first_release(machine: Systemd
     wait_until(
         lambda: answers_ping(machine.mounted_root / "run/skep.sock"), "the first release", 90
     )
-    assert "0.1.0" == _docker(machine, "version", "-f", "{{.Server.Version}}")
+    assert _docker(machine, "version", "-f", "{{.Server.Version}}") == "0.1.0"
     _docker(machine, "load", stdin=busybox_archive())
     _docker(machine, "run", "-d", "--name=db", "-v=data:/data", "busybox", "sleep", "999")
     _docker(machine, "exec", "db", "touch", "/data/rows")
@@ -195,7 +195,7 @@ def test_package_takes_over_a_running_node_of_the_first_release(machine: Systemd
     template = '{{range .Server.Components}}{{if eq .Name "Skep"}}{{.Version}}{{end}}{{end}}'
     assert _docker(machine, "version", "-f", template) == installed_version()
     assert before == _docker(machine, "inspect", "-f", "{{.State.Pid}}", "db")
-    assert "rows" == _docker(machine, "exec", "db", "ls", "/data")
+    assert _docker(machine, "exec", "db", "ls", "/data") == "rows"
 
 
 @pytest.fixture(scope="module")
@@ -228,7 +228,7 @@ def _run_node_on(host: Node) -> None:
 
     wait_until(lambda: answers_ping(inner.socket), "the daemon in the container", 60)
     inner.docker("load", stdin=busybox_archive())
-    assert "hi\n" == inner.docker("run", "--rm", "-m=32m", "busybox", "echo", "hi").stdout
+    assert inner.docker("run", "--rm", "-m=32m", "busybox", "echo", "hi").stdout == "hi\n"
     inner.docker("swarm", "init", "--advertise-addr=eth0")
     assert "Leader" in inner.docker("node", "ls").stdout
     host.docker(
@@ -236,4 +236,4 @@ def _run_node_on(host: Node) -> None:
     )
     check_installed_dashboard(host.root / "dashboard")
     host.docker("stop", "-t=60", "node")
-    assert 0 == host.inspect("node")["State"]["ExitCode"]
+    assert host.inspect("node")["State"]["ExitCode"] == 0

@@ -81,8 +81,8 @@ def test_daemon_survives_descriptor_exhaustion_by_clients(limited: Node) -> None
         assert peak > LIMIT - 100
 
     wait_until(lambda: count_open_files(limited) <= before + 8, "the descriptors to come back", 60)
-    assert "ok\n" == limited.docker("run", "--rm", "busybox", "echo", "ok").stdout
-    assert "hi\n" == limited.docker("exec", "steady", "echo", "hi").stdout
+    assert limited.docker("run", "--rm", "busybox", "echo", "ok").stdout == "ok\n"
+    assert limited.docker("exec", "steady", "echo", "hi").stdout == "hi\n"
 
 
 def test_many_containers_fit_under_the_limit(limited: Node) -> None:

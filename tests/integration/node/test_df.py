@@ -61,16 +61,16 @@ def test_sizes_are_exact(filled_daemon: Node) -> None:
     images = {image["RepoTags"][0]: image for image in report["ImageUsage"]["Items"]}
     assert busybox + len(EXTRA) == report["ImageUsage"]["TotalSize"]
     assert len(EXTRA) == report["ImageUsage"]["Reclaimable"]
-    assert (1, 0) == (images["busybox:latest"]["Containers"], images["df-more:1"]["Containers"])
+    assert (images["busybox:latest"]["Containers"], images["df-more:1"]["Containers"]) == (1, 0)
     assert busybox == images["busybox:latest"]["SharedSize"] == images["df-more:1"]["SharedSize"]
     written = 100_003 + len("/f")
     containers = report["ContainerUsage"]
-    assert (1, 0, written, written) == tuple(
+    assert tuple(
         containers[key] for key in ("TotalCount", "ActiveCount", "TotalSize", "Reclaimable")
-    )
+    ) == (1, 0, written, written)
     assert written + busybox == containers["Items"][0]["SizeRootFs"]
     (volume,) = report["VolumeUsage"]["Items"]
-    assert {"RefCount": 1, "Size": 5001} == volume["UsageData"]
+    assert volume["UsageData"] == {"RefCount": 1, "Size": 5001}
 
 
 def test_older_api_versions_get_the_full_object_lists(filled_daemon: Node) -> None:
@@ -80,12 +80,12 @@ def test_older_api_versions_get_the_full_object_lists(filled_daemon: Node) -> No
     total = get_usage(filled_daemon, "1.52")["ImageUsage"]["TotalSize"]
     assert old["LayersSize"] == newer["LayersSize"] == total
     assert all(image["VirtualSize"] == image["Size"] for image in old["Images"])
-    assert (0, []) == (old["BuilderSize"], old["BuildCache"])
+    assert (old["BuilderSize"], old["BuildCache"]) == (0, [])
     assert "VirtualSize" not in newer["Images"][0]
     assert "BuilderSize" not in newer
-    assert ["Images"] == [
+    assert [
         key for key in get_usage(filled_daemon, "1.51", "?type=image") if key != "LayersSize"
-    ]
+    ] == ["Images"]
 
 
 def test_system_prune_reclaims_everything_that_df_reports(fresh_daemon: Node) -> None:
@@ -99,14 +99,14 @@ def test_system_prune_reclaims_everything_that_df_reports(fresh_daemon: Node) ->
     assert "df-c" not in fresh_daemon.docker("ps", "-a").stdout
     assert "untagged: df-more:1" in output
     assert before["ImageUsage"]["TotalSize"] > 0
-    assert [0, 0, 0] == [
+    assert [
         after[kind]["TotalSize"] for kind in ("ImageUsage", "ContainerUsage", "VolumeUsage")
-    ]
+    ] == [0, 0, 0]
 
 
 def test_cli_prints_the_usage_table(filled_daemon: Node) -> None:
     lines = filled_daemon.docker("system", "df").stdout.splitlines()
 
-    assert ["Images", "2", "1"] == lines[1].split()[:3]
-    assert ["Containers", "1", "0", "100kB"] == lines[2].split()[:4]
-    assert ["Local", "Volumes", "1", "1", "5.001kB"] == lines[3].split()[:5]
+    assert lines[1].split()[:3] == ["Images", "2", "1"]
+    assert lines[2].split()[:4] == ["Containers", "1", "0", "100kB"]
+    assert lines[3].split()[:5] == ["Local", "Volumes", "1", "1", "5.001kB"]

@@ -72,15 +72,15 @@ def test_sha512_layout_is_loaded_run_and_saved(daemon: Node, *, compress: bool) 
 
     image_id = daemon.docker("image", "inspect", "-f", "{{.Id}}", "long:1").stdout.strip()
     assert image_id.startswith("sha256:")
-    assert "hello\n" == daemon.docker("run", "--rm", "long:1", "echo", "hello").stdout
-    assert 3 == len(list(blobs.iterdir()))
+    assert daemon.docker("run", "--rm", "long:1", "echo", "hello").stdout == "hello\n"
+    assert len(list(blobs.iterdir())) == 3
     saved = b"".join(daemon.api().images.get("long:1").save(named=True))
     daemon.docker("rmi", "long:1")
-    assert [] == list(blobs.iterdir())
+    assert list(blobs.iterdir()) == []
     daemon.docker("load", stdin=saved)
     assert image_id == daemon.docker("image", "inspect", "-f", "{{.Id}}", "long:1").stdout.strip()
     # manifest.json takes precedence over the index, so only the layer keeps its sha512 digest.
-    assert 1 == len(list(blobs.iterdir()))
+    assert len(list(blobs.iterdir())) == 1
     daemon.docker("rmi", "long:1")
 
 
@@ -88,7 +88,7 @@ def test_corrupt_blob_in_a_layout_is_refused(daemon: Node) -> None:
     result = daemon.docker("load", stdin=layout("bad:1", damage=True), check=False)
 
     assert "does not have the digest or size it claims" in result.stderr
-    assert [] == list((daemon.root / "data" / "images" / "blobs" / "sha512").iterdir())
+    assert list((daemon.root / "data" / "images" / "blobs" / "sha512").iterdir()) == []
 
 
 def test_sha512_blobs_are_pulled_and_pushed(daemon: Node, registry: RegistryServer) -> None:
@@ -104,5 +104,5 @@ def test_sha512_blobs_are_pulled_and_pushed(daemon: Node, registry: RegistryServ
     daemon.docker("push", target)
     daemon.docker("rmi", source, target)
 
-    assert "hello\n" == daemon.docker("run", "--rm", target, "echo", "hello").stdout
+    assert daemon.docker("run", "--rm", target, "echo", "hello").stdout == "hello\n"
     daemon.docker("rmi", target)

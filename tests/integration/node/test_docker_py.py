@@ -28,22 +28,22 @@ def client(daemon: Node) -> Iterator[DockerClient]:
 
 def test_ping_version_info(client: DockerClient) -> None:
     assert client.ping() is True
-    assert "linux" == client.version()["Os"]
+    assert client.version()["Os"] == "linux"
     assert "runc" in client.info()["Runtimes"]
 
 
 def test_run_returns_the_output(client: DockerClient) -> None:
     output = client.containers.run("busybox", ["echo", "hello"], remove=True)
 
-    assert b"hello\n" == output
-    assert [] == client.containers.list(all=True)
+    assert output == b"hello\n"
+    assert client.containers.list(all=True) == []
 
 
 def test_failed_run_raises_container_error_with_stderr(client: DockerClient) -> None:
     with pytest.raises(ContainerError) as caught:
         client.containers.run("busybox", ["sh", "-c", "echo why >&2; exit 3"], remove=True)
 
-    assert 3 == caught.value.exit_status
+    assert caught.value.exit_status == 3
     assert "why" in str(caught.value)
 
 
@@ -51,17 +51,17 @@ def test_detached_container_lifecycle(client: DockerClient) -> None:
     container = client.containers.run("busybox", ["sleep", "600"], detach=True, name="py-life")
 
     container.reload()
-    assert "running" == container.status
+    assert container.status == "running"
     assert "sleep 600" in container.top()["Processes"][0][-1]
     container.pause()
     container.reload()
-    assert "paused" == container.status
+    assert container.status == "paused"
     container.unpause()
     container.rename("py-life-2")
     assert client.containers.get("py-life-2").id == container.id
     container.restart(timeout=0)
     container.stop(timeout=0)
-    assert 137 == container.wait()["StatusCode"]
+    assert container.wait()["StatusCode"] == 137
     container.remove()
     with pytest.raises(NotFound):
         client.containers.get(str(container.id))
@@ -72,9 +72,9 @@ def test_logs_can_be_fetched_and_followed(client: DockerClient) -> None:
         "busybox", ["sh", "-c", "for n in 1 2 3; do echo $n; done; echo bad >&2"], detach=True
     )
 
-    assert [b"1\n", b"2\n", b"3\n"] == list(container.logs(stream=True, follow=True, stderr=False))
-    assert b"bad\n" == container.logs(stdout=False, stderr=True)
-    assert b"1\n" == container.logs(stderr=False, tail=4).partition(b"2")[0]
+    assert list(container.logs(stream=True, follow=True, stderr=False)) == [b"1\n", b"2\n", b"3\n"]
+    assert container.logs(stdout=False, stderr=True) == b"bad\n"
+    assert container.logs(stderr=False, tail=4).partition(b"2")[0] == b"1\n"
 
 
 def test_exec_with_demux_env_user_tty_stream_and_detach(client: DockerClient) -> None:
@@ -82,14 +82,14 @@ def test_exec_with_demux_env_user_tty_stream_and_detach(client: DockerClient) ->
     command = ["sh", "-c", "echo out; echo err >&2; exit 4"]
 
     result: Any = container.exec_run(command, demux=True)
-    assert (4, (b"out\n", b"err\n")) == (result.exit_code, result.output)
+    assert (result.exit_code, result.output) == (4, (b"out\n", b"err\n"))
     assert (
-        b"a=b\n" == container.exec_run(["sh", "-c", "env | grep a="], environment={"a": "b"}).output
+        container.exec_run(["sh", "-c", "env | grep a="], environment={"a": "b"}).output == b"a=b\n"
     )
     assert b"uid=33(www)" in container.exec_run("id", user="www").output
-    assert b"/tmp\r\n" == container.exec_run("pwd", tty=True, workdir="/tmp").output
+    assert container.exec_run("pwd", tty=True, workdir="/tmp").output == b"/tmp\r\n"
     chunks: Any = container.exec_run(["seq", "2"], stream=True).output
-    assert b"1\n2\n" == b"".join(chunks)
+    assert b"".join(chunks) == b"1\n2\n"
     # docker-py inspects immediately, and gets None while the command runs.
     assert container.exec_run(["true"], detach=True).exit_code in {None, 0}
 
@@ -102,7 +102,7 @@ def test_exec_over_a_socket(client: DockerClient) -> None:
     raw.sendall(b"typed")
     raw.shutdown(sockets.SHUT_WR)
 
-    assert [(Stream.STDOUT, b"typed")] == _read_frames(raw)
+    assert _read_frames(raw) == [(Stream.STDOUT, b"typed")]
     connection.close()
 
 
@@ -115,8 +115,8 @@ def test_attach_over_a_socket(client: DockerClient) -> None:
     raw.sendall(b"line\n")
     header = raw.recv(8)
 
-    assert (1, 5) == (header[0], header[7])
-    assert b"line\n" == raw.recv(5)
+    assert (header[0], header[7]) == (1, 5)
+    assert raw.recv(5) == b"line\n"
     connection.close()
 
 
@@ -154,13 +154,13 @@ def test_networks(client: DockerClient) -> None:
             "busybox", ["sleep", "600"], detach=True, network="py-net"
         )
         network.reload()
-        assert [container.id] == [attached.id for attached in network.containers]
-        assert ["py-net"] == [
+        assert [attached.id for attached in network.containers] == [container.id]
+        assert [
             listed_network.name for listed_network in client.networks.list(filters={"label": "a=b"})
-        ]
+        ] == ["py-net"]
         with pytest.raises(APIError) as caught:
             network.remove()
-        assert 403 == caught.value.status_code
+        assert caught.value.status_code == 403
         container.remove(force=True)
     finally:
         network.remove()
@@ -176,10 +176,10 @@ def test_volumes(client: DockerClient) -> None:
         mount = Mount("/v", "py-volume", read_only=True)
         output = client.containers.run("busybox", ["cat", "/v/f"], remove=True, mounts=[mount])
 
-        assert b"kept\n" == output
-        assert ["py-volume"] == [
+        assert output == b"kept\n"
+        assert [
             listed_volume.name for listed_volume in client.volumes.list(filters={"label": "a"})
-        ]
+        ] == ["py-volume"]
     finally:
         volume.remove()
 
@@ -200,8 +200,11 @@ def test_events_of_a_run(client: DockerClient) -> None:
     reader.join(20)
     stream.close()
 
-    assert ["create", "start", "die", "destroy"] == [
-        action for action in actions if action in ("create", "start", "die", "destroy")
+    assert [action for action in actions if action in ("create", "start", "die", "destroy")] == [
+        "create",
+        "start",
+        "die",
+        "destroy",
     ]
 
 
@@ -221,12 +224,12 @@ def test_create_with_many_options(client: DockerClient) -> None:
     )  # fmt: skip
 
     host = client.api.inspect_container(str(container.id))["HostConfig"]
-    assert 64 << 20 == host["Memory"]
-    assert ["NET_ADMIN"] == [name.removeprefix("CAP_") for name in host["CapAdd"]]
-    assert {"Name": "on-failure", "MaximumRetryCount": 3} == host["RestartPolicy"]
-    assert [{"Name": "nofile", "Soft": 100, "Hard": 200}] == host["Ulimits"]
+    assert host["Memory"] == 64 << 20
+    assert [name.removeprefix("CAP_") for name in host["CapAdd"]] == ["NET_ADMIN"]
+    assert host["RestartPolicy"] == {"Name": "on-failure", "MaximumRetryCount": 3}
+    assert host["Ulimits"] == [{"Name": "nofile", "Soft": 100, "Hard": 200}]
     container.start()
-    assert 0 == container.wait()["StatusCode"]
+    assert container.wait()["StatusCode"] == 0
 
 
 def test_errors_have_the_expected_class_and_message(client: DockerClient) -> None:
@@ -236,4 +239,4 @@ def test_errors_have_the_expected_class_and_message(client: DockerClient) -> Non
     with pytest.raises(APIError, match="is already in use by container") as caught:
         client.containers.create("busybox", name="py-taken")
 
-    assert 409 == caught.value.status_code
+    assert caught.value.status_code == 409

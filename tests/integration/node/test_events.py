@@ -112,8 +112,8 @@ def test_stop_emits_events_in_docker_order(events: list[dict[str, object]]) -> N
         if event["Type"] == "container" and event["Actor"]["ID"] == container  # type: ignore[index]  # JSON
     ]
 
-    assert ["kill", "die", "stop", "destroy"] == actions[-4:]
-    assert ["create", "start"] == actions[:2]
+    assert actions[-4:] == ["kill", "die", "stop", "destroy"]
+    assert actions[:2] == ["create", "start"]
 
 
 def test_run_rm_emits_events_in_docker_order(daemon: Node) -> None:
@@ -127,11 +127,11 @@ def test_run_rm_emits_events_in_docker_order(daemon: Node) -> None:
     options = ("--since", since, "--until", until, "--format", "{{.Type}} {{.Action}}")
     events = daemon.docker("events", *options).stdout.splitlines()
     assert {"network connect", "volume mount"} <= set(events[: events.index("container start")])
-    assert [
+    assert events[events.index("container start") :] == [
         "container start",
         "container die",
         "network disconnect",
         "volume unmount",
         "volume destroy",
         "container destroy",
-    ] == events[events.index("container start") :]
+    ]

@@ -36,9 +36,9 @@ def test_start_on_a_docker_directory_fails_and_changes_nothing(tmp_path: Path, n
 
     result = subprocess.run(node.command, capture_output=True, text=True, timeout=60, check=False)
 
-    assert 1 == result.returncode
+    assert result.returncode == 1
     assert f"{name}-root: {node.root / name} is not empty and not Skep's" in result.stderr
-    assert DOCKER == _read(node.root / name)
+    assert _read(node.root / name) == DOCKER
 
 
 def test_volume_is_not_created_over_foreign_files(daemon: Node) -> None:
@@ -48,7 +48,7 @@ def test_volume_is_not_created_over_foreign_files(daemon: Node) -> None:
     daemon.docker("volume", "prune", "-af")
 
     assert "contains files that do not belong to a Skep volume" in result.stderr
-    assert {"theirs/_data/table": "precious"} == _read(daemon.root / "data" / "volumes")
+    assert _read(daemon.root / "data" / "volumes") == {"theirs/_data/table": "precious"}
     shutil.rmtree(daemon.root / "data" / "volumes" / "theirs")
 
 

@@ -43,7 +43,7 @@ def assert_usable(node: Node, before: int) -> None:
         lambda: free_space(node) >= before - 8,
         f"the space to come back: {free_space(node)}/{before}",
     )
-    assert "ok\n" == node.docker("run", "--rm", "-v", "/v", "busybox", "echo", "ok").stdout
+    assert node.docker("run", "--rm", "-v", "/v", "busybox", "echo", "ok").stdout == "ok\n"
     node.docker("tag", "busybox", "busybox:other")
     assert "busybox:other" in node.docker("rmi", "busybox:other").stdout
     assert not list((node.root / "data" / "images" / "incoming").iterdir())
@@ -89,7 +89,7 @@ def test_container_that_filled_the_disk_can_be_removed(small_daemon: Node) -> No
         "run", "--name", "filler", "busybox", "sh", "-c", "cat /dev/zero >/f", check=False
     )
 
-    assert "hi\n" == small_daemon.docker("exec", "other", "echo", "hi").stdout
+    assert small_daemon.docker("exec", "other", "echo", "hi").stdout == "hi\n"
     small_daemon.docker("rm", "-f", "other")
     small_daemon.docker("rm", "filler")
 
@@ -118,10 +118,10 @@ def test_logs_that_fill_the_disk_do_not_block_the_container(small_daemon: Node) 
     script = "yes 0123456789012345678901234567890123456789 | head -c 34000000; exit 7"
     small_daemon.docker("run", "-d", "--name", "chatty", "busybox", "sh", "-c", script)
 
-    assert "7\n" == small_daemon.docker("wait", "chatty", timeout_s=30).stdout
+    assert small_daemon.docker("wait", "chatty", timeout_s=30).stdout == "7\n"
     assert (
-        "0123456789012345678901234567890123456789"
-        == (small_daemon.docker("logs", "-n", "3", "chatty").stdout.splitlines()[0][-40:])
+        (small_daemon.docker("logs", "-n", "3", "chatty").stdout.splitlines()[0][-40:])
+        == "0123456789012345678901234567890123456789"
     )
     small_daemon.docker("rm", "chatty")
     assert_usable(small_daemon, before)

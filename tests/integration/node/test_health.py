@@ -56,7 +56,7 @@ def test_health_status_follows_the_probe_results(daemon: Node) -> None:
     assert health_log[0]["ExitCode"] == 1
     assert "(healthy)" in status
     assert none == ""
-    assert ["health_status: unhealthy", "health_status: healthy"] == actions
+    assert actions == ["health_status: unhealthy", "health_status: healthy"]
     assert isinstance(own_execs, list)
     assert len(own_execs) == 1, "probes must not be listed as execs"
 

@@ -38,7 +38,7 @@ class HostNode(Node):
     def execute(self, command: str, namespace: str = "host") -> None:
         """Run a command in a namespace."""
         result = run(*self.enter_prefix(namespace), *command.split())
-        assert 0 == result.returncode, result.stderr
+        assert result.returncode == 0, result.stderr
 
     def can_connect(self, address: str, port: int, namespace: str = "out") -> bool:
         """Return whether a connection from the namespace is accepted."""
@@ -50,12 +50,12 @@ class HostNode(Node):
             address,
             str(port),
         ]
-        return 0 == run(*command).returncode
+        return run(*command).returncode == 0
 
     def create_networks(self) -> None:
         """Create the namespaces and the two veth pairs."""
         for namespace in ("host", "out", "back"):
-            assert 0 == run("ip", "netns", "add", f"{self.prefix}-{namespace}").returncode
+            assert run("ip", "netns", "add", f"{self.prefix}-{namespace}").returncode == 0
             self.execute("ip link set lo up", namespace)
         for namespace, host_address, peer_address in (
             ("out", HOST, OUTSIDE),
@@ -120,7 +120,7 @@ def test_enabling_ip_forward_does_not_turn_the_host_into_a_router(host: HostNode
     """Containers need forwarding, which is a single switch for all interfaces."""
     inner = host.docker("run", "--rm", "busybox", "nc", "-w", "2", BEHIND, "80", stdin=b"")
 
-    assert 0 == inner.returncode
+    assert inner.returncode == 0
     assert not host.can_connect(BEHIND, 80)
 
     host.stop()

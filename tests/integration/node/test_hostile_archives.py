@@ -87,7 +87,7 @@ def test_hostile_archive_is_refused(daemon: Node, name: str) -> None:
         status, response = _post(daemon, "/images/load", content)
 
         assert status >= 400 or "errorDetail" in response, (status, response[:300])
-        assert "" == daemon.docker("images", "-q", "evil").stdout
+        assert daemon.docker("images", "-q", "evil").stdout == ""
 
 
 @pytest.mark.parametrize(
@@ -115,7 +115,7 @@ def test_image_symlinks_cannot_be_used_to_write_to_the_host(daemon: Node, tmp_pa
     daemon.docker("run", "--rm", "evil:1", "sh", "-c", "echo x > /door/planted", check=False)
     daemon.docker("rmi", "-f", "evil:1", check=False)
 
-    assert [] == list(outside.iterdir())
+    assert list(outside.iterdir()) == []
 
 
 def _post(node: Node, target: str, content: bytes) -> tuple[int, str]:

@@ -68,7 +68,7 @@ def test_disconnect_during_attach_leaks_nothing(daemon: Node, reads: bool) -> No
             client = HijackedClient(
                 daemon.socket, f"/containers/{container}/attach?stream=1&stdout=1&stdin=1"
             )
-            assert "HTTP/1.1 101 UPGRADED" == client.status
+            assert client.status == "HTTP/1.1 101 UPGRADED"
             if reads:
                 client.socket.recv(65536)
             client.socket.close()
@@ -85,7 +85,7 @@ def test_disconnect_during_exec_leaks_nothing(daemon: Node) -> None:
                 {"Cmd": ["yes"], "AttachStdout": True, "AttachStdin": True},
             )["Id"]
             client = HijackedClient(daemon.socket, f"/exec/{exec_id}/start", {"Detach": False})
-            assert "HTTP/1.1 101 UPGRADED" == client.status
+            assert client.status == "HTTP/1.1 101 UPGRADED"
             client.socket.recv(65536)
             client.socket.close()
 
@@ -113,7 +113,7 @@ def test_aborted_upload_leaks_nothing(daemon: Node, target: str) -> None:
                 )
                 connection.sendall(part)
 
-    assert "" == daemon.docker("images", "-q", "half").stdout
+    assert daemon.docker("images", "-q", "half").stdout == ""
     wait_until(lambda: _list_files(daemon) == before, f"{_list_files(daemon) ^ before} to be gone")
 
 

@@ -54,7 +54,7 @@ def test_request_smuggling_attempts_are_rejected(daemon: Node, request_name: str
     response = exchange(daemon, SMUGGLED[request_name] + _PING + b"\r\n")
 
     assert response.startswith(b"HTTP/1.1 400 ")
-    assert 1 == response.count(b"HTTP/1.1 ")
+    assert response.count(b"HTTP/1.1 ") == 1
 
 
 def test_h2c_upgrade_is_ignored(daemon: Node) -> None:
@@ -65,7 +65,7 @@ def test_h2c_upgrade_is_ignored(daemon: Node) -> None:
     )
 
     assert response.startswith(b"HTTP/1.1 200 ")
-    assert 1 == response.count(b"HTTP/1.1 ")
+    assert response.count(b"HTTP/1.1 ") == 1
 
 
 def test_http2_preface_after_a_request_is_rejected(daemon: Node) -> None:
@@ -75,8 +75,8 @@ def test_http2_preface_after_a_request_is_rejected(daemon: Node) -> None:
     response = exchange(daemon, _PING + b"\r\n" + preface + _PING + b"\r\n")
 
     assert response.startswith(b"HTTP/1.1 200 ")
-    assert 1 == response.count(b"HTTP/1.1 400 ")
-    assert 2 == response.count(b"HTTP/1.1 ")
+    assert response.count(b"HTTP/1.1 400 ") == 1
+    assert response.count(b"HTTP/1.1 ") == 2
 
 
 @pytest.mark.parametrize(
@@ -109,7 +109,7 @@ def test_ambiguous_paths_are_not_normalized(daemon: Node, target: str, status: i
         daemon, f"GET {target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n".encode()
     )
 
-    assert f"HTTP/1.1 {status} " == response[:13].decode()
+    assert response[:13].decode() == f"HTTP/1.1 {status} "
 
 
 def test_method_override_header_is_ignored(daemon: Node) -> None:
@@ -119,7 +119,7 @@ def test_method_override_header_is_ignored(daemon: Node) -> None:
         b"Content-Length: 0\r\nConnection: close\r\n\r\n",
     )
 
-    assert b"HTTP/1.1 404 " == response[:13]
+    assert response[:13] == b"HTTP/1.1 404 "
 
 
 def _create(node: Node, content: bytes, query: str = "") -> tuple[int, str]:
@@ -161,9 +161,9 @@ def test_ambiguous_or_invalid_json_body_is_rejected(
 ) -> None:
     status, message = _create(daemon, content)
 
-    assert 400 == status
+    assert status == 400
     assert fragment in message
-    assert "" == daemon.docker("ps", "-aq").stdout
+    assert daemon.docker("ps", "-aq").stdout == ""
 
 
 @pytest.mark.parametrize(
@@ -172,7 +172,7 @@ def test_ambiguous_or_invalid_json_body_is_rejected(
 def test_container_name_with_path_characters_is_rejected(daemon: Node, name: str) -> None:
     status, message = _create(daemon, b'{"Image":"busybox"}', f"?name={name}")
 
-    assert 400 == status
+    assert status == 400
     assert "Invalid container name" in message
 
 
@@ -182,7 +182,7 @@ def test_hundred_thousand_labels_are_accepted(daemon: Node) -> None:
     with assert_stays_healthy(daemon):
         status, _ = _create(daemon, json.dumps({"Image": "busybox", "Labels": labels}).encode())
 
-        assert 201 == status
+        assert status == 201
         assert "label-99999" in daemon.docker("ps", "-a", "--format", "{{.Labels}}").stdout
 
 
@@ -222,7 +222,7 @@ def test_thousand_idle_connections_do_not_block_other_clients(daemon: Node) -> N
                 if number % 2:
                     idle[-1].sendall(b"POST /containers/create HTTP/1.1\r\nHost: x\r\nA")
 
-            assert "well\n" == daemon.docker("run", "--rm", "busybox", "echo", "well").stdout
+            assert daemon.docker("run", "--rm", "busybox", "echo", "well").stdout == "well\n"
 
             for connection in idle:
                 connection.close()

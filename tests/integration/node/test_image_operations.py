@@ -157,12 +157,12 @@ async def test_committed_image_reports_its_parent(images: ImageStoreHarness) -> 
     image = await commit_image(images.env, spec, write)
 
     assert base.id == inspect(images.env, "b:1", version=(1, 51)).Parent
-    assert [base.id] == [
+    assert [
         row.ParentId for row in list_images(images.env, {"since": [base.id]}, version=API_VERSION)
-    ]
-    assert ["load", "create", "tag"] == images.actions()
+    ] == [base.id]
+    assert images.actions() == ["load", "create", "tag"]
     await remove(images.env, "a:1")
-    assert "" == inspect(images.env, image.id, version=(1, 51)).Parent
+    assert inspect(images.env, image.id, version=(1, 51)).Parent == ""
 
 
 async def test_image_with_only_a_digest_matches_both_dangling_filters(
@@ -175,7 +175,7 @@ async def test_image_with_only_a_digest_matches_both_dangling_filters(
     await images.env.store.untag(["docker.io/library/a:1"])
 
     for dangling in ("true", "false"):
-        assert 1 == len(list_images(images.env, {"dangling": [dangling]}, version=API_VERSION))
+        assert len(list_images(images.env, {"dangling": [dangling]}, version=API_VERSION)) == 1
 
 
 @pytest.mark.parametrize(

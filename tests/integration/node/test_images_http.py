@@ -90,7 +90,7 @@ async def test_invalid_arguments_get_400_with_a_reason(
 
     refused = await client.request(*request_line.split())
 
-    assert 400 == refused.status
+    assert refused.status == 400
     assert reason in refused.json()["message"]
 
 

@@ -107,7 +107,7 @@ async def test_index_is_listed_once_and_each_platform_can_be_inspected(
 
     manifests = msgspec.to_builtins(row)["Manifests"]
     assert (row.Id, row.RepoTags) == (amd64, ["x:latest"])
-    assert ["image", "image", "attestation"] == [manifest["Kind"] for manifest in manifests]
+    assert [manifest["Kind"] for manifest in manifests] == ["image", "image", "attestation"]
     assert manifests[0]["ID"] == manifests[2]["AttestationData"]["For"]
     assert amd64 == inspect(images.env, "x", version=API_VERSION).Id
     assert arm64 == inspect(images.env, "x", version=API_VERSION, platform=ARM64).Id
@@ -148,7 +148,7 @@ async def test_container_of_any_platform_protects_the_index(images: ImageStoreHa
     await remove(images.env, "x", force=True)
 
     assert report.ImagesDeleted is None
-    assert ["arm64"] == [image.architecture for image in images.env.store.all()]
+    assert [image.architecture for image in images.env.store.all()] == ["arm64"]
     images.uses.clear()
     assert (await prune(images.env, {})).SpaceReclaimed == 9
     assert images.on_disk() == EMPTY_STORE
@@ -158,9 +158,9 @@ async def test_retagging_leaves_the_index_images_dangling(images: ImageStoreHarn
     """`prune` then deletes them, along with the blobs that only the index needed."""
     await images.load(docker_archive([ImageSpec(["x:latest"], [BASE])]))
 
-    assert 3 == len(list_images(images.env, {}, version=API_VERSION))
+    assert len(list_images(images.env, {}, version=API_VERSION)) == 3
     await prune(images.env, {})
-    assert (1, 2) == (len(images.on_disk()["layers"]), len(images.on_disk()["blobs"]))
+    assert (len(images.on_disk()["layers"]), len(images.on_disk()["blobs"])) == (1, 2)
 
 
 async def test_index_broken_by_an_older_release_is_dropped_at_startup(
@@ -175,7 +175,7 @@ async def test_index_broken_by_an_older_release_is_dropped_at_startup(
 
     assert images.env.store.find_index("x") is None
     assert ("index", NAME) not in images.records.documents
-    assert 2 == len(list_images(images.env, {}, version=API_VERSION))
+    assert len(list_images(images.env, {}, version=API_VERSION)) == 2
 
 
 async def save_archive(images: ImageStoreHarness, *platforms: OciPlatform) -> bytes:
@@ -191,7 +191,7 @@ async def test_save_and_load_preserve_the_index(images: ImageStoreHarness) -> No
     index, disk = images.env.store.find_index("x"), images.on_disk()
     await remove(images.env, "x")
 
-    assert [{"stream": "Loaded image: x:latest\n"}] == await images.load(full)
+    assert await images.load(full) == [{"stream": "Loaded image: x:latest\n"}]
 
     assert index == images.env.store.find_index("x")
     assert disk["blobs"] == images.on_disk()["blobs"]
@@ -199,7 +199,7 @@ async def test_save_and_load_preserve_the_index(images: ImageStoreHarness) -> No
     await remove(images.env, "x")
     await images.load(single)
     assert images.env.store.find_index("x") is None
-    assert "arm64" == images.env.store.resolve("x").architecture
+    assert images.env.store.resolve("x").architecture == "arm64"
 
 
 async def test_archive_with_one_corrupt_image_leaves_nothing(images: ImageStoreHarness) -> None:
@@ -228,9 +228,11 @@ async def test_push_uploads_the_whole_index(images: ImageStoreHarness) -> None:
         remote_index = fetch_manifest(registry.host, "all")
         index = images.env.store.find_index("x")
         assert index is not None
-        assert (pushed.digest, OCI_INDEX) == (index.descriptor.digest, remote_index["mediaType"])
-        assert ["amd64", "arm64", "unknown"] == [
-            manifest["platform"]["architecture"] for manifest in remote_index["manifests"]
+        assert (index.descriptor.digest, remote_index["mediaType"]) == (pushed.digest, OCI_INDEX)
+        assert [manifest["platform"]["architecture"] for manifest in remote_index["manifests"]] == [
+            "amd64",
+            "arm64",
+            "unknown",
         ]
         for manifest in remote_index["manifests"]:
             assert fetch_manifest(registry.host, manifest["digest"])["layers"]

@@ -59,12 +59,12 @@ async def test_manifests_are_shown_on_request(tmp_path: Path) -> None:
     )["Manifests"]  # fmt: skip
 
     members = await save_members(images)
-    assert [summary] == inspected
+    assert inspected == [summary]
     assert summary["ID"] == json.loads(members["index.json"])["manifests"][0]["digest"]
     assert stored + summary["Descriptor"]["size"] == summary["Size"]["Content"]
     assert summary["Size"]["Total"] == summary["Size"]["Content"] + row.Size
-    assert ("image", True) == (summary["Kind"], summary["Available"])
-    assert {"architecture": "amd64", "os": "linux"} == summary["ImageData"]["Platform"]
+    assert (summary["Kind"], summary["Available"]) == ("image", True)
+    assert summary["ImageData"]["Platform"] == {"architecture": "amd64", "os": "linux"}
 
 
 async def test_manifests_are_omitted_by_default(tmp_path: Path) -> None:
@@ -101,7 +101,7 @@ async def test_rm_with_another_platform_keeps_the_image(tmp_path: Path) -> None:
     with pytest.raises(NotFound, match="does not match the specified platform"):
         await remove(images.env, "busybox", platforms=[ARM64])
 
-    assert ["busybox:latest"] == list_images(images.env, {}, version=API_VERSION)[0].RepoTags
+    assert list_images(images.env, {}, version=API_VERSION)[0].RepoTags == ["busybox:latest"]
     assert await remove(images.env, "busybox", platforms=[ARM64, AMD64])
 
 
@@ -117,7 +117,7 @@ async def test_load_with_another_platform_is_refused_and_leaves_nothing(
 
     accepted = await stream_load(images.env, stream_chunks(busybox_archive()), [AMD64], quiet=True)
     lines = decode_lines(b"".join([line async for line in accepted]))
-    assert "Loaded image: busybox:latest\n" == lines[-1]["stream"]
+    assert lines[-1]["stream"] == "Loaded image: busybox:latest\n"
 
 
 def test_create_requires_the_requested_platform(daemon: Node) -> None:
@@ -140,4 +140,4 @@ def test_foreign_platform_image_is_accepted_with_a_warning(daemon: Node) -> None
     daemon.docker("rmi", "foreign:1")
 
     assert "platform (linux/riscv64) does not match the detected host" in implicit.stderr
-    assert "" == explicit.stderr
+    assert explicit.stderr == ""

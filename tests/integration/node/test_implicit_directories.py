@@ -88,13 +88,13 @@ async def test_implicit_directory_keeps_its_lower_metadata(stack: LayerStack) ->
 
     rootfs = await stack.mount_container()
 
-    assert (0o1777, 0, 0) == mode_and_owner(rootfs / "tmp")
-    assert (0o711, 0, 0) == mode_and_owner(rootfs / "home")
-    assert (0o2750, 70, 71) == mode_and_owner(rootfs / "home/app")
-    assert (0o755, 0, 0) == mode_and_owner(rootfs / "home/app/made")
-    assert b"v" == os.getxattr(rootfs / "home/app", "user.k")
-    assert 2000.5 == (rootfs / "home/app").stat().st_mtime
-    assert ["made", "new"] == sorted(os.listdir(rootfs / "home/app"))
+    assert mode_and_owner(rootfs / "tmp") == (0o1777, 0, 0)
+    assert mode_and_owner(rootfs / "home") == (0o711, 0, 0)
+    assert mode_and_owner(rootfs / "home/app") == (0o2750, 70, 71)
+    assert mode_and_owner(rootfs / "home/app/made") == (0o755, 0, 0)
+    assert os.getxattr(rootfs / "home/app", "user.k") == b"v"
+    assert (rootfs / "home/app").stat().st_mtime == 2000.5
+    assert sorted(os.listdir(rootfs / "home/app")) == ["made", "new"]
 
 
 async def test_explicit_directory_entry_overrides_lower_metadata(stack: LayerStack) -> None:
@@ -104,7 +104,7 @@ async def test_explicit_directory_entry_overrides_lower_metadata(stack: LayerSta
         make_tar(entry("tmp/y")),
     )  # fmt: skip
 
-    assert (0o700, 5, 0) == mode_and_owner(await stack.mount_container() / "tmp")
+    assert mode_and_owner(await stack.mount_container() / "tmp") == (0o700, 5, 0)
 
 
 async def test_recreated_directory_inherits_nothing(stack: LayerStack) -> None:
@@ -118,27 +118,27 @@ async def test_recreated_directory_inherits_nothing(stack: LayerStack) -> None:
     ):
         await stack.unpack(BASE, layer)
         rootfs = await stack.mount_container(f"box{len(stack.mounted)}")
-        assert (0o755, 0, 0) == mode_and_owner(rootfs / "home/app")
-        assert ["new"] == os.listdir(rootfs / "home/app")
+        assert mode_and_owner(rootfs / "home/app") == (0o755, 0, 0)
+        assert os.listdir(rootfs / "home/app") == ["new"]
     await stack.unpack(BASE, opaque)
     rootfs = await stack.mount_container()
 
-    assert (0o2750, 70, 71) == mode_and_owner(rootfs / "home/app")
-    assert ["new"] == os.listdir(rootfs / "home/app")
+    assert mode_and_owner(rootfs / "home/app") == (0o2750, 70, 71)
+    assert os.listdir(rootfs / "home/app") == ["new"]
 
 
 async def test_redundant_whiteouts_are_removed(stack: LayerStack) -> None:
     """In an opaque directory, they would appear as names without a file."""
     await stack.unpack(BASE, make_tar(entry("home/app/.wh.old"), entry("home/app/.wh..wh..opq")))
 
-    assert [] == os.listdir(await stack.mount_container() / "home/app")
+    assert os.listdir(await stack.mount_container() / "home/app") == []
 
 
 async def test_new_implicit_directories_are_owned_by_root(stack: LayerStack) -> None:
     """The same holds even under a setgid parent."""
     await stack.unpack(make_tar(entry("d", DIRECTORY, mode=0o2750, gid=7), entry("d/made/x")))
 
-    assert (0o755, 0, 0) == mode_and_owner(await stack.mount_container() / "d/made")
+    assert mode_and_owner(await stack.mount_container() / "d/made") == (0o755, 0, 0)
 
 
 async def test_entries_written_through_a_symlink_apply_at_its_target(stack: LayerStack) -> None:
@@ -148,7 +148,7 @@ async def test_entries_written_through_a_symlink_apply_at_its_target(stack: Laye
 
     rootfs = await stack.mount_container()
 
-    assert (0o2750, 70, 71) == mode_and_owner(rootfs / "home/app")
+    assert mode_and_owner(rootfs / "home/app") == (0o2750, 70, 71)
 
 
 async def test_inherited_owners_are_mapped_into_the_user_namespace(tmp_path: Path) -> None:
@@ -159,8 +159,8 @@ async def test_inherited_owners_are_mapped_into_the_user_namespace(tmp_path: Pat
     rootfs = await stack.mount_container()
 
     try:
-        assert (0o2750, 100_070, 100_071) == mode_and_owner(rootfs / "home/app")
-        assert (0o755, 100_000, 100_000) == mode_and_owner(rootfs / "home/app/made")
+        assert mode_and_owner(rootfs / "home/app") == (0o2750, 100_070, 100_071)
+        assert mode_and_owner(rootfs / "home/app/made") == (0o755, 100_000, 100_000)
     finally:
         await stack.store.remove("box")
         stack.store.close()
@@ -184,8 +184,8 @@ async def test_layers_of_the_first_release_are_repaired(stack: LayerStack, conta
         await stack.mount_container("new")
     rootfs = await stack.store.mount(container)
 
-    assert (0o2750, 70, 71) == mode_and_owner(rootfs / "home/app")
-    assert (0o755, 0, 0) == mode_and_owner(rootfs / "tmp")
+    assert mode_and_owner(rootfs / "home/app") == (0o2750, 70, 71)
+    assert mode_and_owner(rootfs / "tmp") == (0o755, 0, 0)
 
 
 async def test_metadata_is_inherited_after_a_restart_before_the_first_container(
@@ -194,14 +194,14 @@ async def test_metadata_is_inherited_after_a_restart_before_the_first_container(
     await stack.unpack(BASE, make_tar(entry("tmp/x")))
     stack.restart()
 
-    assert (0o1777, 0, 0) == mode_and_owner(await stack.mount_container() / "tmp")
+    assert mode_and_owner(await stack.mount_container() / "tmp") == (0o1777, 0, 0)
 
 
 async def test_container_root_directory_is_world_readable(stack: LayerStack) -> None:
     """An archive of a private directory (mktemp -d) names it `./`, with its mode 0700 and owner."""
     await stack.unpack(make_tar(entry("./", DIRECTORY, mode=0o700, uid=1000), entry("x")))
 
-    assert (0o755, 0, 0) == mode_and_owner(await stack.mount_container())
+    assert mode_and_owner(await stack.mount_container()) == (0o755, 0, 0)
 
 
 def test_non_root_user_can_write_to_an_inherited_tmp(daemon: Node) -> None:

@@ -45,15 +45,15 @@ async def test_rootfs_creation_is_atomic(tmp_path):
             break
         with closing(OverlaySnapshotter(tmp_path)) as snapshotter:
             await snapshotter.sweep(snapshotter.layers())
-            assert (set(), []) == (
+            assert (
                 snapshotter.container_ids(),
                 [*(tmp_path / "roots").iterdir()],
-            ), call
+            ) == (set(), []), call
 
     assert call > 0
     with closing(OverlaySnapshotter(tmp_path)) as snapshotter:
         try:
-            assert b"content" == (await snapshotter.mount("tree") / "file").read_bytes()
+            assert (await snapshotter.mount("tree") / "file").read_bytes() == b"content"
         finally:
             await snapshotter.remove("tree")
 

@@ -94,7 +94,7 @@ def test_exec_that_ignores_stdin_still_returns_output_and_exit_code(
             input=bytes(4_000_000), capture_output=True, timeout=60, check=False,
         )  # fmt: skip
 
-        assert (3, b"result\n", b"") == (result.returncode, result.stdout, result.stderr)
+        assert (result.returncode, result.stdout, result.stderr) == (3, b"result\n", b"")
 
 
 def test_detached_exec_keeps_running_and_can_be_inspected(daemon: Node, container_id: str) -> None:

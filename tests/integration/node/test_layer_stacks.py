@@ -107,7 +107,7 @@ async def test_mounted_rootfs_matches_the_layer_model(
         stack = LayerStack(Path(directory))
         try:
             await stack.unpack(*map(make_layer_tar, (base, *uppers)))
-            assert expected == list_rootfs(await stack.mount_container())
+            assert list_rootfs(await stack.mount_container()) == expected
         finally:
             await stack.store.remove("box")
             trash = stack.root / "trash"

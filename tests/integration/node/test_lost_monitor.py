@@ -42,10 +42,10 @@ def test_container_exits_with_137_and_can_start_again(daemon: Node, *, paused: b
 
     _kill_monitor(daemon.root / "exec" / "containers" / ref)
 
-    assert "137\n" == daemon.docker("wait", ref).stdout
+    assert daemon.docker("wait", ref).stdout == "137\n"
     assert start_time(process) is None
     received += attached.communicate(timeout=30)[0]
-    assert 137 == attached.returncode
+    assert attached.returncode == 137
     lines = daemon.docker("logs", ref).stdout
     assert lines.split() == [str(n + 1) for n in range(lines.count("\n"))]
     assert received.decode() in lines
@@ -70,7 +70,7 @@ def test_exec_exits_with_137_and_its_container_keeps_running(daemon: Node) -> No
 
     _kill_monitor(directory)
 
-    assert 137 == command.wait(30)
+    assert command.wait(30) == 137
     wait_until(lambda: not cmdline.exists() or not cmdline.read_bytes(), "the command to exit")
     assert start_time(process)
 
@@ -85,5 +85,5 @@ def test_monitor_killed_with_the_daemon_is_detected_at_the_next_start(
 
     killable_daemon.start()
 
-    assert "137\n" == killable_daemon.docker("wait", ref).stdout
+    assert killable_daemon.docker("wait", ref).stdout == "137\n"
     assert start_time(process) is None

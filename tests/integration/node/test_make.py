@@ -61,7 +61,7 @@ def sandbox(tmp_path: Path) -> Iterator[NodeSandbox]:
 def test_up_runs_the_demo_and_down_leaves_nothing(sandbox: NodeSandbox) -> None:
     up = sandbox.run("up.sh")
 
-    assert 0 == up.returncode, up.stdout + up.stderr
+    assert up.returncode == 0, up.stdout + up.stderr
     assert "Hello from container" in up.stdout
     assert f"docker context create skep --docker host=unix://{sandbox.root}/skep.sock" in up.stdout
 
@@ -69,8 +69,8 @@ def test_up_runs_the_demo_and_down_leaves_nothing(sandbox: NodeSandbox) -> None:
     down = sandbox.run("down.sh", PURGE="1")
 
     assert "answers" in again.stdout
-    assert 0 == down.returncode, down.stdout + down.stderr
-    assert ["none.json", "state"] == sorted(path.name for path in sandbox.root.iterdir())
+    assert down.returncode == 0, down.stdout + down.stderr
+    assert sorted(path.name for path in sandbox.root.iterdir()) == ["none.json", "state"]
     assert str(sandbox.root) not in Path("/proc/self/mountinfo").read_text()
     assert not Path("/sys/class/net", sandbox.name).exists()
     tables = subprocess.run(["nft", "list", "tables"], capture_output=True, text=True, check=True)
@@ -78,7 +78,7 @@ def test_up_runs_the_demo_and_down_leaves_nothing(sandbox: NodeSandbox) -> None:
 
 
 def test_down_without_a_node_succeeds(sandbox: NodeSandbox) -> None:
-    assert 0 == sandbox.run("down.sh").returncode
+    assert sandbox.run("down.sh").returncode == 0
 
 
 def test_down_keeps_a_foreign_data_directory(sandbox: NodeSandbox) -> None:
@@ -94,5 +94,5 @@ def test_down_keeps_a_foreign_data_directory(sandbox: NodeSandbox) -> None:
 def test_up_reports_why_the_daemon_cannot_start(sandbox: NodeSandbox) -> None:
     up = sandbox.run("up.sh", SKEP_FLAGS="--no-such-flag")
 
-    assert 1 == up.returncode
+    assert up.returncode == 1
     assert "no-such-flag" in up.stderr

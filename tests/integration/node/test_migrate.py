@@ -59,18 +59,18 @@ def test_project_is_migrated_with_its_data_and_runs(daemons: tuple[Node, Node]) 
     old, new = daemons
     plan = migrate(old, new, "--dry-run")
     assert "containers   db" in plan
-    assert [] == new.api().containers.list(all=True)
+    assert new.api().containers.list(all=True) == []
 
     migrate(old, new)
 
     moved = new.api().containers.get("db")
     output = moved.exec_run("sh -c 'cat /data/table /own; stat -c %u:%g /data/table'").output
-    assert b"rows\nmine\n7:8\n" == output
-    assert "running" == moved.status
-    assert ["app"] == list(moved.attrs["NetworkSettings"]["Networks"])
-    assert {"of": "db"} == new.api().volumes.get("data").attrs["Labels"]
+    assert output == b"rows\nmine\n7:8\n"
+    assert moved.status == "running"
+    assert list(moved.attrs["NetworkSettings"]["Networks"]) == ["app"]
+    assert new.api().volumes.get("data").attrs["Labels"] == {"of": "db"}
     before = old.api().containers.get("db")
-    assert ("exited", "no") == (before.status, before.attrs["HostConfig"]["RestartPolicy"]["Name"])
+    assert (before.status, before.attrs["HostConfig"]["RestartPolicy"]["Name"]) == ("exited", "no")
     assert "Everything has been transferred already." in migrate(old, new)
 
 
@@ -87,5 +87,5 @@ def test_container_that_is_unhealthy_on_the_target_is_restarted_on_the_source(
 
     assert "container ailing: it does not work on the new side" in output
     unhealthy.reload()
-    assert "running" == unhealthy.status
-    assert ["db"] == [container.name for container in new.api().containers.list(all=True)]
+    assert unhealthy.status == "running"
+    assert [container.name for container in new.api().containers.list(all=True)] == ["db"]

@@ -15,7 +15,7 @@ def test_storage_size_option_is_refused_with_the_docker_message(daemon: Node) ->
 
     message = "--storage-opt is supported only for overlay over xfs with 'pquota' mount option"
     assert message in result.stderr
-    assert "" == daemon.docker("ps", "-aq").stdout
+    assert daemon.docker("ps", "-aq").stdout == ""
 
 
 def test_ignored_selinux_labels_produce_a_warning(daemon: Node) -> None:
@@ -25,7 +25,7 @@ def test_ignored_selinux_labels_produce_a_warning(daemon: Node) -> None:
     no_warning = daemon.docker("create", "--security-opt", "label=disable", "busybox").stderr
 
     assert "the label options type:svirt_t, level:s0:c1 are not applied" in warning
-    assert "" == no_warning
+    assert no_warning == ""
 
 
 @pytest.mark.skipif(
@@ -35,4 +35,4 @@ def test_apparmor_profile_without_kernel_support_produces_a_warning(daemon: Node
     warning = daemon.docker("create", "--security-opt", "apparmor=mine", "busybox").stderr
 
     assert "AppArmor is not enabled on this host: the profile mine is not applied" in warning
-    assert "" == daemon.docker("run", "--rm", "-v", "/tmp:/z:ro,z", "busybox", "true").stderr
+    assert daemon.docker("run", "--rm", "-v", "/tmp:/z:ro,z", "busybox", "true").stderr == ""

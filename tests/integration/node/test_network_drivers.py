@@ -306,10 +306,10 @@ def test_config_from_uses_a_config_only_network(node: Node) -> None:
     node.docker("network", "rm", "made1")
     node.docker("network", "rm", "conf1")
 
-    assert (True, "null") == (template["ConfigOnly"], template["Driver"])
-    assert ({"Network": "conf1"}, {"x": "1"}) == (derived["ConfigFrom"], derived["Labels"])
+    assert (template["ConfigOnly"], template["Driver"]) == (True, "null")
+    assert (derived["ConfigFrom"], derived["Labels"]) == ({"Network": "conf1"}, {"x": "1"})
     assert "10.218.4.0/24" in str(derived["IPAM"])
-    assert {f"{BRIDGE}enable_icc": "false"} == derived["Options"]
+    assert derived["Options"] == {f"{BRIDGE}enable_icc": "false"}
     assert "cannot create endpoint on configuration-only network" in refused
     assert 'configuration network "conf1" is in use' in in_use
     assert "user-specified configurations are not supported" in conflicting.stderr
@@ -327,9 +327,9 @@ def test_inspect_reports_ipam_usage(node: Node) -> None:
         body: dict[str, object] = client.get(f"{client.base_url}/{path}").json()
         return body
 
-    assert {"IPAM": {"Subnets": {"10.218.5.0/29": counts}}} == get_json("networks/full1")["Status"]
+    assert get_json("networks/full1")["Status"] == {"IPAM": {"Subnets": {"10.218.5.0/29": counts}}}
     assert "Status" not in get_json("v1.51/networks/full1")
-    assert "network full1 not found" == get_json("networks/full1?scope=swarm")["message"]
+    assert get_json("networks/full1?scope=swarm")["message"] == "network full1 not found"
 
 
 def test_ipam_respects_ip_range_gateway_and_aux_addresses(node: Node) -> None:

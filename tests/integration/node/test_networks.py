@@ -108,7 +108,7 @@ async def test_published_port_is_reachable_over_ipv6_for_an_ipv4_only_container(
     with pytest.raises(ConnectionRefusedError):
         socket.create_connection(("::1", int(_PORT)))
 
-    assert (True, True) == (before, after)
+    assert (before, after) == (True, True)
     assert PortBinding(host_ip or "::", _PORT) in (sandbox.ports["80/tcp"] or [])
 
 

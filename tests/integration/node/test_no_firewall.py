@@ -25,7 +25,7 @@ def _restart(node: HostNode, *flags: str) -> None:
 
 def test_disabling_iptables_removes_all_rules_of_the_daemon(host: HostNode) -> None:
     """Containers keep running, and the rules of other programs stay untouched."""
-    assert 0 == run(*host.enter_prefix("host"), "nft", _DROP_ALL_TABLE).returncode
+    assert run(*host.enter_prefix("host"), "nft", _DROP_ALL_TABLE).returncode == 0
     wait_until(
         lambda: "accept" in _ruleset(host).partition("table ip mine")[2],
         "the daemon's accept rules",

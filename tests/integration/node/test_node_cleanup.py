@@ -26,6 +26,6 @@ def test_destroy_removes_all_resources_of_a_killed_daemon() -> None:
     links = subprocess.run(["ip", "-o", "link"], capture_output=True, text=True, check=True)
     assert f"br-{network[:12]}" not in links.stdout
     assert not Path("/proc", pid).exists()
-    assert [] == list(Path("/sys/fs/cgroup").glob(f"*/skep/{ref}"))
-    assert [] == node.mounts()
+    assert list(Path("/sys/fs/cgroup").glob(f"*/skep/{ref}")) == []
+    assert node.mounts() == []
     assert not node.root.exists()

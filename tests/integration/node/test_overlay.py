@@ -66,7 +66,7 @@ def test_vni_of_a_removed_network_is_taken_over(pair: list[OverlayNode]) -> None
             for spec in specs:
                 await overlays.close(spec.key)
 
-    assert [set(), {5001}] == node.run(take_over())
+    assert node.run(take_over()) == [set(), {5001}]
 
 
 def test_containers_on_two_nodes_reach_each_other(pair: list[OverlayNode]) -> None:
@@ -226,9 +226,9 @@ def test_conflicting_vni_or_port_is_reported() -> None:
             with pytest.raises(VxlanPortInUse, match="UDP port 4789, which overlay networks need"):
                 node.start("a", "10.0.7.2")
 
-        assert set() == node.run(namespaces.keys()) | node.run(node.env.links.list_namespaces())
+        assert node.run(namespaces.keys()) | node.run(node.env.links.list_namespaces()) == set()
         node.start("a", "10.0.7.2")
-        assert {4097} == node.run(namespaces.list_vnis(NET))
+        assert node.run(namespaces.list_vnis(NET)) == {4097}
 
 
 def test_malformed_and_forged_packets_change_no_tables(pair: list[OverlayNode]) -> None:

@@ -63,7 +63,7 @@ def test_connections_are_counted_only_on_the_client_node(pair: list[OverlayNode]
     assert read_counters(local, local_state, "s") == read_counters(remote, remote_state, "s") == {}
 
     with serve_name(remote, "b"):
-        assert {"b"} == {fetch_name(local, "a", VIP) for _ in range(20)}
+        assert {fetch_name(local, "a", VIP) for _ in range(20)} == {"b"}
     for _ in range(5):
         assert_unreachable(local, "a", VIP, 81, 3)
 

@@ -228,7 +228,7 @@ def test_doctor_reports_changed_source_filters(nodes: list[OverlayNode]) -> None
     prefix = "network web_net: permitted sources: "
     assert f"{prefix}own4 {link} . {mac_from_ipv4(ATTACKER[0])} . {B[0]} is unexpected" in problems
     assert f"{prefix}claims6 {link} . fd07::9 is missing" in problems
-    assert 5 == len(problems)
+    assert len(problems) == 5
     assert node1.run(diagnose(node1.overlay)) == []
 
 

@@ -109,11 +109,11 @@ async def test_pull_by_tag_stores_the_image(env: ImagesEnv, registry: RegistrySe
     lines = await run_pull(env, name)
     again = await run_pull(env, name)
 
-    assert {"status": "Pulling from a/tagged", "id": "latest"} == lines[0]
+    assert lines[0] == {"status": "Pulling from a/tagged", "id": "latest"}
     assert [f"Digest: {pushed.manifest}"] == [s for s in statuses(lines) if s.startswith("Dig")]
-    assert f"Status: Downloaded newer image for {name}:latest" == lines[-1]["status"]
+    assert lines[-1]["status"] == f"Status: Downloaded newer image for {name}:latest"
     assert statuses(lines).count("Pull complete") == 2
-    assert f"Status: Image is up to date for {name}:latest" == again[-1]["status"]
+    assert again[-1]["status"] == f"Status: Image is up to date for {name}:latest"
     assert statuses(again).count("Already exists") == 2
     image = env.store.resolve(f"{name}:latest")
     assert pushed.config == image.id
@@ -142,8 +142,8 @@ async def test_manifest_list_is_pulled_by_platform(
     assert choose_image(env, f"{name}@{index}", arm64).id == images["arm64"].config
     refused = await run_pull(env, name, "latest", "linux/s390x")
     assert (
-        "no matching manifest for linux/s390x in the manifest list entries"
-        == (refused[-1]["error"])
+        (refused[-1]["error"])
+        == "no matching manifest for linux/s390x in the manifest list entries"
     )
 
 
@@ -158,8 +158,8 @@ async def test_distribution_inspect_does_not_pull(env: ImagesEnv, registry: Regi
     multi = await inspect_distribution(env, f"{registry.host}/a/seen:many", None)
 
     assert image.manifest == single["Descriptor"]["digest"]
-    assert [{"architecture": "amd64", "os": "linux"}] == single["Platforms"]
-    assert (index, [AMD64]) == (multi.descriptor.digest, multi.platforms)
+    assert single["Platforms"] == [{"architecture": "amd64", "os": "linux"}]
+    assert (multi.descriptor.digest, multi.platforms) == (index, [AMD64])
     assert not env.store.all()
 
 
@@ -182,9 +182,9 @@ async def test_empty_tag_pulls_all_tags(env: ImagesEnv, registry: RegistryServer
 
     lines = await run_pull(env, name, "")
 
-    assert ["one", "two"] == [ref.rpartition(":")[2] for ref in sorted(env.store.by_reference())
-                              if "@" not in ref]  # fmt: skip
-    assert f"Status: Downloaded newer image for {name}" == lines[-1]["status"]
+    assert [ref.rpartition(":")[2] for ref in sorted(env.store.by_reference())
+                              if "@" not in ref] == ["one", "two"]  # fmt: skip
+    assert lines[-1]["status"] == f"Status: Downloaded newer image for {name}"
 
 
 async def test_missing_image_and_unreachable_registry_use_the_docker_messages(
@@ -354,9 +354,9 @@ async def test_failed_pull_is_rolled_back_and_a_retry_succeeds(
         lines = await run_pull(env, f"{proxy.host}/a/half")
 
     assert "verification failed" in failed[-1]["error"]
-    assert (set(), set()) == leftovers
+    assert leftovers == (set(), set())
     assert lines[-1]["status"].startswith("Status: Downloaded newer image")
-    assert 2 == len(env.snapshotter.layers())
+    assert len(env.snapshotter.layers()) == 2
 
 
 async def test_registry_mirror_replaces_docker_hub(
@@ -372,6 +372,6 @@ async def test_registry_mirror_replaces_docker_hub(
 
         lines = await run_pull(env, "mirrored")
 
-    assert "Status: Downloaded newer image for mirrored:latest" == lines[-1]["status"]
+    assert lines[-1]["status"] == "Status: Downloaded newer image for mirrored:latest"
     assert pushed.config == env.store.resolve("mirrored").id
     assert f"docker.io/library/mirrored@{pushed.manifest}" in env.store.by_reference()

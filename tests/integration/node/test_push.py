@@ -102,14 +102,14 @@ async def test_pushed_image_can_be_pulled_back_unchanged(
 
     lines = await run_push(images, name, "v1")
 
-    assert {"status": f"The push refers to repository [{name}]"} == lines[0]
-    assert {"Preparing", "Pushed"} == layer_statuses(lines)
+    assert lines[0] == {"status": f"The push refers to repository [{name}]"}
+    assert layer_statuses(lines) == {"Preparing", "Pushed"}
     document, media_type = fetch_manifest(registry, "p/back", "v1")
     aux = lines[-1]["aux"]
-    assert f"v1: digest: {aux['Digest']} size: {aux['Size']}" == lines[-2]["status"]
+    assert lines[-2]["status"] == f"v1: digest: {aux['Digest']} size: {aux['Size']}"
     assert DOCKER_MANIFEST == media_type == document["mediaType"]
     assert f"{name}@{aux['Digest']}" in images.env.store.references(image_id)
-    assert "push" == images.actions()[-1]
+    assert images.actions()[-1] == "push"
     await remove(images.env, image_id, force=True)
     await run_pull(images, f"{name}:v1")
     assert image_id == images.env.store.resolve(f"{name}:v1").id
@@ -142,7 +142,7 @@ async def test_second_push_sends_nothing(
 
     second = await run_push(images, name, "latest")
 
-    assert {"Preparing", "Layer already exists"} == layer_statuses(second)
+    assert layer_statuses(second) == {"Preparing", "Layer already exists"}
     assert first[-1] == second[-1]
 
 
@@ -157,7 +157,7 @@ async def test_layers_are_mounted_from_another_repository(
     async with run_faulty_proxy(registry.host):
         lines = await run_push(images, f"{registry.host}/p/mounted", "latest")
 
-    assert {"Preparing", "Mounted from p/origin"} == layer_statuses(lines)
+    assert layer_statuses(lines) == {"Preparing", "Mounted from p/origin"}
 
 
 async def test_push_handles_redirected_head_requests_and_refused_mounts(
@@ -179,8 +179,8 @@ async def test_push_handles_redirected_head_requests_and_refused_mounts(
         first = await run_push(images, f"{host}/p/child", "latest")
         second = await run_push(images, f"{host}/p/child", "latest")
 
-    assert {"Preparing", "Pushed"} == layer_statuses(first)
-    assert {"Preparing", "Layer already exists"} == layer_statuses(second)
+    assert layer_statuses(first) == {"Preparing", "Pushed"}
+    assert layer_statuses(second) == {"Preparing", "Layer already exists"}
     assert "aux" in second[-1]
 
 
@@ -207,7 +207,7 @@ async def test_empty_tag_pushes_all_tags(
 
     lines = await run_push(images, name)
 
-    assert ["one", "two"] == [line["aux"]["Tag"] for line in lines if "aux" in line]
+    assert [line["aux"]["Tag"] for line in lines if "aux" in line] == ["one", "two"]
     assert fetch_manifest(registry, "p/all", "one") == fetch_manifest(registry, "p/all", "two")
 
 
@@ -223,7 +223,7 @@ async def test_push_errors_use_the_docker_messages(
     assert f"An image does not exist locally with the tag: {registry.host}/p/no" == (
         await run_push(images, f"{registry.host}/p/no", "x")
     )[-1]["error"]  # fmt: skip
-    assert f"tag does not exist: {name}:x" == (await run_push(images, name, "x"))[-1]["error"]
+    assert (await run_push(images, name, "x"))[-1]["error"] == f"tag does not exist: {name}:x"
     refused = (await run_push(images, nowhere, "latest"))[-1]["error"]
     assert "dial tcp 127.0.0.1:1: connect: connection refused" in refused
     with pytest.raises(InvalidArgument, match="cannot push a digest reference"):
@@ -257,9 +257,9 @@ async def test_push_to_a_private_registry_needs_valid_credentials(
         wrong = await run_push(images, name, "latest", AuthConfig(username="ann", password="x"))
         right = await run_push(images, name, "latest", AuthConfig(username="ann", password="pw"))
 
-    assert "no basic auth credentials" == none[-1]["error"]
-    assert "unauthorized: authentication required" == wrong[-1]["error"]
-    assert "latest" == right[-1]["aux"]["Tag"]
+    assert none[-1]["error"] == "no basic auth credentials"
+    assert wrong[-1]["error"] == "unauthorized: authentication required"
+    assert right[-1]["aux"]["Tag"] == "latest"
 
 
 async def test_broken_upload_is_retried(
@@ -322,5 +322,5 @@ def test_cli_pushes_and_pulls(daemon: Node, registry: RegistryServer) -> None:
     assert "two: digest: " + digest in pushed
     assert f"Digest: {digest}" in pulled
     assert "tag does not exist: " in missing.stderr
-    assert 1 == missing.returncode
+    assert missing.returncode == 1
     daemon.docker("rmi", f"{name}@{digest}")

@@ -38,8 +38,8 @@ def test_read_only_container_cannot_write_hosts_hostname_or_resolv_conf(daemon: 
 
     result = daemon.docker("run", "--rm", "--read-only", "busybox", "sh", "-c", script)
 
-    assert "" == result.stdout
-    assert 3 == result.stderr.count("Read-only file system")
+    assert result.stdout == ""
+    assert result.stderr.count("Read-only file system") == 3
 
 
 def test_publish_filter_matches_the_host_port(daemon: Node) -> None:
@@ -50,7 +50,7 @@ def test_publish_filter_matches_the_host_port(daemon: Node) -> None:
         daemon.docker("ps", "-q", "--filter", f"publish={port}").stdout for port in ("18089", "80")
     ]
 
-    assert (True, False) == (bool(matches[0]), bool(matches[1]))
+    assert (bool(matches[0]), bool(matches[1])) == (True, False)
 
 
 def test_port_with_an_empty_list_of_bindings_is_published(daemon: Node) -> None:
@@ -60,7 +60,7 @@ def test_port_with_an_empty_list_of_bindings_is_published(daemon: Node) -> None:
     status, response = send_request(daemon, "POST", "/containers/create?name=any", body)
     daemon.docker("start", "any")
 
-    assert 201 == status
+    assert status == 201
     assert "empty list of port-bindings: 81/tcp" in response["Warnings"][0]
     assert daemon.docker("port", "any", "81").stdout
 
@@ -72,7 +72,7 @@ def test_inspect_shows_the_same_defaults_as_docker(daemon: Node) -> None:
     details: Any = daemon.inspect("it")
 
     host = details["HostConfig"]
-    assert ("/tmp", "no") == (details["Config"]["WorkingDir"], host["RestartPolicy"]["Name"])
+    assert (details["Config"]["WorkingDir"], host["RestartPolicy"]["Name"]) == ("/tmp", "no")
     assert host["PidsLimit"] is None
 
 
@@ -116,11 +116,11 @@ def test_link_has_a_name_and_can_be_removed(daemon: Node) -> None:
     daemon.docker("rm", "--link", "/web/sql")
     links.append(links_of(daemon))
 
-    assert (200, store) == (status, details["Id"])
-    assert "store,web/sql\n" == names.stdout
-    assert [["/store:/web/sql"], None] == links
-    assert 404 == send_request(daemon, "GET", "/containers/web/sql/json")[0]
-    assert 2 == len(daemon.docker("ps", "-q").stdout.split())
+    assert (status, details["Id"]) == (200, store)
+    assert names.stdout == "store,web/sql\n"
+    assert links == [["/store:/web/sql"], None]
+    assert send_request(daemon, "GET", "/containers/web/sql/json")[0] == 404
+    assert len(daemon.docker("ps", "-q").stdout.split()) == 2
 
 
 def test_arguments_with_spaces_are_quoted_in_the_list(daemon: Node) -> None:
@@ -148,7 +148,7 @@ def test_old_versions_show_the_names_of_a_container_among_its_aliases(daemon: No
     aliases = [
         container["NetworkSettings"]["Networks"]["aliases"]["Aliases"] for container in details
     ]
-    assert [[container_id[:12], "me"], None] == aliases
+    assert aliases == [[container_id[:12], "me"], None]
 
 
 def _find_disk() -> str:
@@ -181,6 +181,6 @@ def test_update_changes_blkio_limits_of_a_running_container(daemon: Node) -> Non
     both = _read_blkio_limits(daemon, "it")
     send_request(daemon, "POST", "/containers/it/update", {"BlkioDeviceReadBps": []})
 
-    assert 200 == status
-    assert {str(1 << 20), str(2 << 20)} == both
+    assert status == 200
+    assert both == {str(1 << 20), str(2 << 20)}
     assert {str(2 << 20)} == _read_blkio_limits(daemon, "it")

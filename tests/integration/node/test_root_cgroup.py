@@ -24,4 +24,4 @@ def test_all_processes_of_the_container_leave_the_root_cgroup() -> None:
     finally:
         run("rmdir", f"{cgroup}/init", str(cgroup), check=False)
 
-    assert "0::/init\n" == membership
+    assert membership == "0::/init\n"

@@ -44,7 +44,7 @@ async def test_kernel_accepts_each_incremental_change(netns: str) -> None:
     await nft.run("k", netns, mesh.update({}, PORTS))
     nft.close("k")
     assert 2 * len(PORTS) * len(sizes[-1]) == target_count
-    assert 0 == count_targets(netns)
+    assert count_targets(netns) == 0
 
 
 def count_targets(netns: str) -> int:

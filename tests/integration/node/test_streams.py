@@ -15,5 +15,5 @@ def test_no_output_and_no_exit_code_is_lost(killable_daemon: Node) -> None:
 
     asyncio.run(soak.run(range(16), math.inf, workers=4))
 
-    assert [] == soak.failures
-    assert 16 == soak.ends.total()
+    assert soak.failures == []
+    assert soak.ends.total() == 16

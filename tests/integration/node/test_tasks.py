@@ -132,8 +132,8 @@ async def test_task_runs_and_is_shut_down(harness: WorkerHarness) -> None:
 
     status = await harness.wait_for_state(TaskState.SHUTDOWN)
     assert status.ContainerStatus is not None
-    assert 137 == status.ContainerStatus.ExitCode
-    assert "exited" == (await inspect(harness.engine, NAME)).State.Status
+    assert status.ContainerStatus.ExitCode == 137
+    assert (await inspect(harness.engine, NAME)).State.Status == "exited"
 
 
 async def test_missing_executable_fails_the_task(harness: WorkerHarness) -> None:
@@ -155,7 +155,7 @@ async def test_host_mode_port_is_reported(harness: WorkerHarness) -> None:
 
     status = await harness.wait_for_state(TaskState.RUNNING)
     (published,) = status.PortStatus.Ports
-    assert ("tcp", 80, "host") == (published.Protocol, published.TargetPort, published.PublishMode)
+    assert (published.Protocol, published.TargetPort, published.PublishMode) == ("tcp", 80, "host")
     assert published.PublishedPort > 0
 
 
@@ -188,7 +188,7 @@ async def test_secret_is_readable_in_the_task_and_hidden_from_inspect(
 
     await harness.wait_for_state(TaskState.COMPLETE)
     container = await inspect(harness.engine, NAME)
-    assert [] == container.Mounts
+    assert container.Mounts == []
     assert "hunter2" not in str(container)
 
 
@@ -237,16 +237,16 @@ async def test_task_files_are_on_tmpfs_and_removed_with_their_task(tmp_path: Pat
 
     placed = await files.write("t", [TaskFile("/a", 0, 0, 0o400, content)] * 2)
 
-    assert ["/a", "/a"] == [file.target for file in placed]
-    assert (content, 0o400) == read_content_and_mode(placed[1].source)
+    assert [file.target for file in placed] == ["/a", "/a"]
+    assert read_content_and_mode(placed[1].source) == (content, 0o400)
     mounts, _ = read_content_and_mode("/proc/self/mountinfo")
     assert f"{tmp_path}/tasks/t rw,nosuid,nodev" in mounts.decode()
-    assert {"t"} == await files.list_task_ids()
+    assert await files.list_task_ids() == {"t"}
     assert [await files.exists(task_id) for task_id in ("t", "other")] == [True, False]
 
     await files.remove("t")
-    assert set() == await files.list_task_ids()
-    assert [] == list((tmp_path / "tasks").iterdir())
+    assert await files.list_task_ids() == set()
+    assert list((tmp_path / "tasks").iterdir()) == []
 
 
 async def test_task_database_survives_a_restart(tmp_path: Path) -> None:
@@ -260,7 +260,7 @@ async def test_task_database_survives_a_restart(tmp_path: Path) -> None:
 
     again = TaskDatabase(tmp_path / "tasks.db")
     loaded = await again.load()
-    assert ({"t": record}, {"net": network}) == (loaded.tasks, loaded.networks)
+    assert (loaded.tasks, loaded.networks) == ({"t": record}, {"net": network})
     await again.remove(["t"], ["net"])
-    assert {} == (await again.load()).tasks
+    assert (await again.load()).tasks == {}
     await again.close()

@@ -42,8 +42,8 @@ def test_server_container_with_ports_logs_and_exec(docker_host: Node) -> None:
         status, output = container.exec(["sh", "-c", "echo $COLOUR"])
         stdout, stderr = container.get_logs()
 
-    assert (0, b"blue\n") == (status, output)
-    assert (b"serving\n", b"") == (stdout, stderr)
+    assert (status, output) == (0, b"blue\n")
+    assert (stdout, stderr) == (b"serving\n", b"")
     assert "tc-server" not in docker_host.docker("ps", "-a").stdout
 
 
@@ -62,7 +62,7 @@ def test_containers_on_a_network_resolve_each_other_by_alias(docker_host: Node) 
                 "run", "--rm", "--network", net.name, "busybox", "wget", "-qO-", "http://server/"
             )
 
-    assert "hello\n" == result.stdout
+    assert result.stdout == "hello\n"
     assert net.name not in docker_host.docker("network", "ls").stdout
 
 
@@ -77,7 +77,7 @@ def test_volume_mapping_is_read_only_by_default(docker_host: Node, tmp_path: Pat
         read = container.exec("cat /seed/seed.sql")
         written = container.exec("touch /seed/other")
 
-    assert (0, b"create table t;") == tuple(read)
+    assert tuple(read) == (0, b"create table t;")
     assert written.exit_code != 0
     assert "busybox" in docker_host.docker("images").stdout
 

@@ -76,7 +76,7 @@ def test_exit_code_is_returned_although_stdin_was_not_read(remote: TlsDaemon) ->
         "run", "--rm", "-i", "busybox", "sh", "-c", "echo result; exit 3", stdin=bytes(4_000_000)
     )
 
-    assert (3, b"result\n", b"") == (result.returncode, result.stdout, result.stderr)
+    assert (result.returncode, result.stdout, result.stderr) == (3, b"result\n", b"")
 
 
 def test_output_continues_after_stdin_is_closed(remote: TlsDaemon) -> None:
@@ -88,7 +88,7 @@ def test_output_continues_after_stdin_is_closed(remote: TlsDaemon) -> None:
         stdin=text,
     )  # fmt: skip
 
-    assert (0, True) == (result.returncode, text == result.stdout), result.stderr
+    assert (result.returncode, text == result.stdout) == (0, True), result.stderr
 
 
 def test_large_streams_pass_in_both_directions_concurrently(remote: TlsDaemon) -> None:
@@ -96,7 +96,7 @@ def test_large_streams_pass_in_both_directions_concurrently(remote: TlsDaemon) -
 
     result = remote.run("run", "--rm", "-i", "busybox", "cat", stdin=content)
 
-    assert (0, True) == (result.returncode, content == result.stdout), result.stderr
+    assert (result.returncode, content == result.stdout) == (0, True), result.stderr
 
 
 def test_terminal(remote: TlsDaemon) -> None:
@@ -106,7 +106,7 @@ def test_terminal(remote: TlsDaemon) -> None:
     terminal.wait_for("30 100")
     terminal.type("exit 7\r")
 
-    assert 7 == terminal.finish()
+    assert terminal.finish() == 7
 
 
 def test_exec_and_followed_logs(remote: TlsDaemon) -> None:
@@ -117,12 +117,12 @@ def test_exec_and_followed_logs(remote: TlsDaemon) -> None:
     )
 
     assert follower.stdout is not None
-    assert "one\n" == follower.stdout.readline()
+    assert follower.stdout.readline() == "one\n"
     result = remote.run("exec", "-i", "tls", "cat", stdin=b"given")
     remote.run("kill", "--signal", "USR1", "tls")
 
-    assert (0, b"given") == (result.returncode, result.stdout)
-    assert "two\n" == follower.communicate(timeout=20)[0]
+    assert (result.returncode, result.stdout) == (0, b"given")
+    assert follower.communicate(timeout=20)[0] == "two\n"
     remote.run("rm", "-f", "tls")
 
 
@@ -137,7 +137,7 @@ def test_untrusted_clients_are_rejected(remote: TlsDaemon, client: str, tmp_path
 
     result = untrusted.run("version", client="client" if client else "")
 
-    assert 0 != result.returncode
+    assert result.returncode != 0
     assert b"tls" in result.stderr.lower() or b"certificate" in result.stderr.lower()
     assert b"Server" not in result.stdout
 
@@ -160,7 +160,7 @@ def test_disconnected_clients_leak_no_descriptors(remote: TlsDaemon) -> None:
         connection.close()
 
     wait_until(lambda: len(list(fds.iterdir())) <= before, "the descriptors to be closed")
-    assert 0 == remote.run("rm", "-f", "held").returncode
+    assert remote.run("rm", "-f", "held").returncode == 0
 
 
 @needs_plugins

@@ -34,7 +34,7 @@ def test_update_changes_a_running_container_immediately(daemon: Node) -> None:
     after = limits_of(daemon, "it")
     daemon.docker("update", "--pids-limit", "-1", "it")
 
-    assert {"memory": str(48 << 20), "pids": "20"} == after
+    assert after == {"memory": str(48 << 20), "pids": "20"}
     assert limits_of(daemon, "it")["pids"] == "max"
     host: Any = daemon.inspect("it")["HostConfig"]
     assert host["Memory"] == 48 << 20

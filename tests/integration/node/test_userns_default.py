@@ -47,7 +47,7 @@ def test_default_creates_dockremap_with_a_free_id_range(tmp_path: Path) -> None:
         tmp_path, "ann:100000:65536\nbob:200000:70000\n", "default", "default"
     )
 
-    assert "0:270000:65536;0:270000:65536; 270000.270000" == first
+    assert first == "0:270000:65536;0:270000:65536; 270000.270000"
     assert first == second
     assert "dockremap:270000:65536" in (tmp_path / "upper" / "subuid").read_text()
     assert "dockremap" in (tmp_path / "upper" / "passwd").read_text()
@@ -60,7 +60,7 @@ def test_users_and_groups_are_accepted_by_name_and_number(tmp_path: Path) -> Non
     results = resolve_specs(tmp_path, lines, "daemon", "daemon:root", "1", "1:0", "1:daemon")
 
     ranges = "0:400000:1000,1000:500000:1000"
-    assert [f"{ranges};{ranges}; 400000.400000"] * 5 == results
+    assert results == [f"{ranges};{ranges}; 400000.400000"] * 5
 
 
 @pytest.mark.parametrize(

@@ -80,11 +80,11 @@ def test_container_root_maps_to_a_subordinate_uid(node: Node, ids: SubordinateId
     node.docker("run", "-d", "--name", "box", *_SLEEP)
 
     assert ids.first == Path(f"/proc/{pid_of(node, 'box')}").stat().st_uid
-    assert "0" == node.docker("exec", "box", "id", "-u").stdout.strip()
-    assert "33" == node.docker("exec", "-u", "www", "box", "id", "-u").stdout.strip()
+    assert node.docker("exec", "box", "id", "-u").stdout.strip() == "0"
+    assert node.docker("exec", "-u", "www", "box", "id", "-u").stdout.strip() == "33"
     table = node.docker("exec", "box", "cat", "/proc/self/gid_map").stdout.split()
-    assert ["0", str(ids.first), "65536"] == table
-    assert 0 == Path("/dev/null").stat().st_uid
+    assert table == ["0", str(ids.first), "65536"]
+    assert Path("/dev/null").stat().st_uid == 0
 
 
 def test_container_starts_while_the_daemon_has_many_open_files(node: Node) -> None:
@@ -98,7 +98,7 @@ def test_container_starts_while_the_daemon_has_many_open_files(node: Node) -> No
             client.sendall(b"GET /_ping HTTP/1.1\r\nHost: x\r\n\r\n")
             assert client.recv(1)
 
-        assert "ok\n" == node.docker("run", "--rm", "busybox", "echo", "ok").stdout
+        assert node.docker("run", "--rm", "busybox", "echo", "ok").stdout == "ok\n"
 
 
 def test_mounted_api_socket_is_replaced_after_daemon_restart(node: Node) -> None:
@@ -124,7 +124,7 @@ def test_container_sees_root_owned_files_as_root(node: Node) -> None:
         "/", "/bin/busybox", "/etc/hosts", "/etc/resolv.conf", "/tmp", "/dev/shm",
     ).stdout.split("\n")  # fmt: skip
 
-    assert {"0:0"} == {line.split()[0] for line in output if line}
+    assert {line.split()[0] for line in output if line} == {"0:0"}
 
 
 def test_written_files_have_remapped_owners_on_the_host(
@@ -143,7 +143,7 @@ def test_written_files_have_remapped_owners_on_the_host(
     assert ids.first + _WWW == (volume / "f").stat().st_uid
     owners = [path.stat().st_uid for path in (bind_source, bind_source.parent, bind_source / "f")]
     shutil.rmtree(bind_source.parent)
-    assert [ids.first] * 3 == owners
+    assert owners == [ids.first] * 3
 
 
 def test_volume_copy_up_maps_owners_only_once(node: Node) -> None:
@@ -152,7 +152,7 @@ def test_volume_copy_up_maps_owners_only_once(node: Node) -> None:
 
     output = node.docker("run", "--rm", "-v", "/data", "filled:1", "stat", "-c", "%u:%g", "/data/f")
 
-    assert "33:33" == output.stdout.strip()
+    assert output.stdout.strip() == "33:33"
 
 
 @pytest.mark.parametrize("is_running", [True, False])
@@ -167,10 +167,10 @@ def test_cp_and_export_use_container_ids(node: Node, size: int, *, is_running: b
 
     member = archive_of(node, "box", "/tmp/f").getmembers()[0]
 
-    assert (_WWW, _WWW, size) == (member.uid, member.gid, member.size)
+    assert (member.uid, member.gid, member.size) == (_WWW, _WWW, size)
     chunks: Iterator[bytes] = node.api().containers.get("box").export()  # type: ignore[assignment]  # the stubs say str
     with tarfile.open(fileobj=io.BytesIO(b"".join(chunks))) as tar:
-        assert _WWW == tar.getmember("tmp/f").uid
+        assert tar.getmember("tmp/f").uid == _WWW
 
 
 def test_owner_beyond_the_range_is_refused(node: Node) -> None:
@@ -197,9 +197,9 @@ def test_commit_stores_container_ids(node: Node, ids: SubordinateIds) -> None:
     output = node.docker("run", "--rm", "made:1", "stat", "-c", "%u:%g", "/a", "/b").stdout.split()
     saved = b"".join(node.api().images.get("made:1").save())
 
-    assert ["0:0", "33:29"] == output
+    assert output == ["0:0", "33:29"]
     assert b"%o" % ids.first not in saved
-    assert ["A /a", "A /b"] == node.docker("diff", "box").stdout.splitlines()
+    assert node.docker("diff", "box").stdout.splitlines() == ["A /a", "A /b"]
 
 
 def test_file_capabilities_work_in_the_namespace_and_survive_export(node: Node) -> None:
@@ -211,10 +211,10 @@ def test_file_capabilities_work_in_the_namespace_and_survive_export(node: Node) 
     command = ("/bin/busybox-setuid", "grep", "CapEff", "/proc/self/status")
     status = node.docker("run", "--rm", "-u", "www", "able:1", *command).stdout
 
-    assert 1 << 7 == int(status.split()[1], 16)
+    assert int(status.split()[1], 16) == 1 << 7
     member = archive_of(node, "box", "/bin/busybox-setuid").getmembers()[0]
     exported = member.pax_headers["SCHILY.xattr.security.capability"]
-    assert _CAPABILITY == exported.encode("utf-8", "surrogateescape")
+    assert exported.encode("utf-8", "surrogateescape") == _CAPABILITY
 
 
 def _is_serving(url: str) -> bool:
@@ -234,7 +234,7 @@ def test_published_ports_and_joined_namespaces_work(node: Node) -> None:
 
     wait_until(lambda: _is_serving(f"http://127.0.0.1:{port}/"), "the server to answer")
     joined = ("run", "--rm", "--network", "container:web", "busybox")
-    assert "hello\n" == node.docker(*joined, "wget", "-qO-", "127.0.0.1").stdout
+    assert node.docker(*joined, "wget", "-qO-", "127.0.0.1").stdout == "hello\n"
     processes = node.docker("run", "--rm", "--pid", "container:web", "busybox", "ps").stdout
     assert "httpd -f" in processes
 
@@ -289,11 +289,11 @@ def test_userns_host_disables_the_remapping(node: Node, ids: SubordinateIds) -> 
     ).stdout.split()
     node.docker("commit", "plain", "plain:1")
 
-    assert 0 == Path(f"/proc/{pid_of(node, 'plain')}").stat().st_uid
-    assert [str(ids.first), "0"] == owners
-    assert "host" == node.docker("inspect", "-f", "{{.HostConfig.UsernsMode}}", "plain").stdout[:-1]
+    assert Path(f"/proc/{pid_of(node, 'plain')}").stat().st_uid == 0
+    assert owners == [str(ids.first), "0"]
+    assert node.docker("inspect", "-f", "{{.HostConfig.UsernsMode}}", "plain").stdout[:-1] == "host"
     output = node.docker("run", "--rm", "plain:1", "stat", "-c", "%u", "/mine").stdout.strip()
-    assert "0" == output
+    assert output == "0"
     result = node.docker("run", "--rm", "--pid", "container:plain", "busybox", "true", check=False)
     assert "is in the host's user namespace" in result.stderr
 
@@ -306,10 +306,10 @@ def test_remapped_containers_survive_a_daemon_crash(ids: SubordinateIds) -> None
         node.start()
 
         assert pid == pid_of(node, "box")
-        assert "0" == node.docker("exec", "box", "id", "-u").stdout.strip()
+        assert node.docker("exec", "box", "id", "-u").stdout.strip() == "0"
         node.docker("restart", "-t", "0", "box")
         node.docker("rm", "-f", "box")
-        assert [] == os.listdir(node.root / "exec" / "userns")
+        assert os.listdir(node.root / "exec" / "userns") == []
         assert not any(node.leftovers().values())
 
 
@@ -325,7 +325,7 @@ def test_remap_setting_cannot_change_while_containers_run(ids: SubordinateIds) -
         node.flags = ("--userns-remap", ids.user)
         node.start()
 
-        assert "true" == node.docker("inspect", "-f", "{{.State.Running}}", "box").stdout.strip()
+        assert node.docker("inspect", "-f", "{{.State.Running}}", "box").stdout.strip() == "true"
 
 
 def test_remapped_root_can_write_only_container_files(node: Node, ids: SubordinateIds) -> None:
@@ -337,9 +337,9 @@ def test_remapped_root_can_write_only_container_files(node: Node, ids: Subordina
     writable = _accessible_paths(ids.first, _walk(node.root), os.W_OK)
 
     assert writable
-    assert [] == [
+    assert [
         path for path in writable if not any(path.is_relative_to(root) for root in writable_roots)
-    ]
+    ] == []
 
 
 def test_other_users_cannot_traverse_the_data_root(node: Node, ids: SubordinateIds) -> None:
@@ -349,7 +349,7 @@ def test_other_users_cannot_traverse_the_data_root(node: Node, ids: SubordinateI
 
     accessible = _accessible_paths(65534, _walk(data), os.F_OK)
 
-    assert [data] == accessible
+    assert accessible == [data]
 
 
 def _layer_of(file: ImageFile, capability: bytes = b"") -> bytes:
@@ -415,8 +415,8 @@ def test_cp_has_no_more_privileges_than_container_root(node: Node) -> None:
     with pytest.raises(APIError, match="file: Permission denied"):
         node.api().containers.get("box").put_archive("/trap", upload)
 
-    assert "the host's" == (host_dir / "file").read_text()
-    assert (0, 0) == ((host_dir / "file").stat().st_uid, host_dir.stat().st_uid)
+    assert (host_dir / "file").read_text() == "the host's"
+    assert ((host_dir / "file").stat().st_uid, host_dir.stat().st_uid) == (0, 0)
 
 
 @needs_plugins
@@ -434,4 +434,4 @@ def test_built_files_belong_to_users_of_the_container(node: Node, tmp_path: Path
     script = "stat -c '%n %u:%g' /f /g /made; cat /shown"
 
     output = node.docker("run", "--rm", image, "sh", "-c", script).stdout
-    assert "/f 0:0\n/g 33:34\n/made 0:0\n0 644\n" == output
+    assert output == "/f 0:0\n/g 33:34\n/made 0:0\n0 644\n"

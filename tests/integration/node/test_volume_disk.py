@@ -82,11 +82,11 @@ async def test_copy_up_preserves_all_metadata(
         assert [getattr(expected, field) for field in fields] == [
             getattr(actual, field) for field in fields
         ], path
-    assert "hello" == (copy / "deep/er/third-page").read_text()
+    assert (copy / "deep/er/third-page").read_text() == "hello"
     assert (copy / "page").stat().st_ino == (copy / "deep/er/third-page").stat().st_ino
-    assert "/etc/passwd" == os.readlink(copy / "link")
-    assert CAPABILITY == os.getxattr(copy / "tool", "security.capability")
-    assert b"kept" == os.getxattr(copy / "deep", "user.note")
+    assert os.readlink(copy / "link") == "/etc/passwd"
+    assert os.getxattr(copy / "tool", "security.capability") == CAPABILITY
+    assert os.getxattr(copy / "deep", "user.note") == b"kept"
 
 
 async def test_large_copy_up_runs_in_a_child_process(disk: LocalVolumeDisk, image: Path) -> None:
@@ -122,7 +122,7 @@ async def test_sparse_files_stay_sparse(disk: LocalVolumeDisk, image: Path) -> N
     copy = await copy_up_www(disk, image)
 
     actual = (copy / "sparse").stat()
-    assert (8 << 20) + 3 == actual.st_size
+    assert actual.st_size == (8 << 20) + 3
     assert actual.st_blocks * 512 < 1 << 20
     assert (image / "var/www/sparse").read_bytes() == (copy / "sparse").read_bytes()
 
@@ -133,7 +133,7 @@ async def test_copy_up_skips_a_non_empty_volume(disk: LocalVolumeDisk, image: Pa
 
     await disk.copy_up("data", "", image, "/var/www", is_exclusive=True)
 
-    assert ["mine"] == os.listdir(disk.mountpoint("data"))
+    assert os.listdir(disk.mountpoint("data")) == ["mine"]
 
 
 async def test_empty_source_gives_owner_and_mode(disk: LocalVolumeDisk, tmp_path: Path) -> None:
@@ -146,7 +146,7 @@ async def test_empty_source_gives_owner_and_mode(disk: LocalVolumeDisk, tmp_path
     await disk.copy_up("data", "", tmp_path / "root", "/data", is_exclusive=True)
 
     actual = disk.mountpoint("data").stat()
-    assert (999, 998, 0o1770) == (actual.st_uid, actual.st_gid, stat.S_IMODE(actual.st_mode))
+    assert (actual.st_uid, actual.st_gid, stat.S_IMODE(actual.st_mode)) == (999, 998, 0o1770)
 
 
 async def test_missing_source_changes_nothing(disk: LocalVolumeDisk, tmp_path: Path) -> None:
@@ -154,7 +154,7 @@ async def test_missing_source_changes_nothing(disk: LocalVolumeDisk, tmp_path: P
 
     await disk.copy_up("data", "", tmp_path, "/none", is_exclusive=True)
 
-    assert [] == os.listdir(disk.mountpoint("data"))
+    assert os.listdir(disk.mountpoint("data")) == []
 
 
 @pytest.mark.parametrize("target", ["/etc", "../../../../../../etc", "../etc"])
@@ -170,7 +170,7 @@ async def test_image_symlink_cannot_reach_the_host(
 
     await disk.copy_up("data", "", root, "/data", is_exclusive=True)
 
-    assert ["of-image"] == os.listdir(disk.mountpoint("data"))
+    assert os.listdir(disk.mountpoint("data")) == ["of-image"]
 
 
 async def test_interrupted_copy_leaves_the_volume_empty(
@@ -193,8 +193,8 @@ async def test_interrupted_copy_leaves_the_volume_empty(
     with pytest.raises(Internal, match=r"nest deeper|too many levels"):
         await disk.copy_up("data", "", root, "/data", is_exclusive=True)
 
-    assert [] == os.listdir(disk.mountpoint("data"))
-    assert [] == os.listdir(disk.mountpoint("data").parents[1] / ".staging")
+    assert os.listdir(disk.mountpoint("data")) == []
+    assert os.listdir(disk.mountpoint("data").parents[1] / ".staging") == []
 
 
 async def test_other_users_cannot_traverse_volumes(disk: LocalVolumeDisk, image: Path) -> None:
@@ -202,8 +202,8 @@ async def test_other_users_cannot_traverse_volumes(disk: LocalVolumeDisk, image:
     await copy_up_www(disk, image)
 
     home = disk.mountpoint("data").parent
-    assert 0 == home.stat().st_mode & 0o066
-    assert 0 == home.parent.stat().st_mode & 0o066
+    assert home.stat().st_mode & 0o066 == 0
+    assert home.parent.stat().st_mode & 0o066 == 0
 
 
 async def test_tmpfs_is_mounted_once_and_unmounted(disk: LocalVolumeDisk) -> None:
@@ -214,10 +214,10 @@ async def test_tmpfs_is_mounted_once_and_unmounted(disk: LocalVolumeDisk) -> Non
     await disk.mount("scratch", options)
 
     point = disk.mountpoint("scratch")
-    assert 1 == count_mounts(point)
-    assert 1 << 20 == os.statvfs(point).f_blocks * os.statvfs(point).f_frsize
+    assert count_mounts(point) == 1
+    assert os.statvfs(point).f_blocks * os.statvfs(point).f_frsize == 1 << 20
     await disk.unmount("scratch")
-    assert 0 == count_mounts(point)
+    assert count_mounts(point) == 0
 
 
 async def test_read_only_bind_is_read_only(disk: LocalVolumeDisk, tmp_path: Path) -> None:
@@ -227,7 +227,7 @@ async def test_read_only_bind_is_read_only(disk: LocalVolumeDisk, tmp_path: Path
 
     await disk.mount("shown", {"type": "none", "device": str(tmp_path / "shown"), "o": "bind,ro"})
 
-    assert "seen" == (disk.mountpoint("shown") / "file").read_text()
+    assert (disk.mountpoint("shown") / "file").read_text() == "seen"
     with pytest.raises(OSError, match="Read-only"):
         (disk.mountpoint("shown") / "new").write_text("")
 
@@ -258,7 +258,7 @@ async def test_removal_follows_no_link(disk: LocalVolumeDisk, tmp_path: Path) ->
 
     assert (outside / "precious").exists()
     assert not disk.mountpoint("data").parent.exists()
-    assert [] == os.listdir(disk.mountpoint("data").parents[1] / ".trash")
+    assert os.listdir(disk.mountpoint("data").parents[1] / ".trash") == []
 
 
 async def test_leftovers_are_swept(disk: LocalVolumeDisk) -> None:
@@ -269,8 +269,8 @@ async def test_leftovers_are_swept(disk: LocalVolumeDisk) -> None:
 
     await disk.sweep()
 
-    assert [] == os.listdir(root / ".trash")
-    assert [] == os.listdir(root / ".staging")
+    assert os.listdir(root / ".trash") == []
+    assert os.listdir(root / ".staging") == []
     assert disk.mountpoint("data").is_dir()
 
 
@@ -280,7 +280,7 @@ async def test_usage_counts_bytes_and_hard_links_once(disk: LocalVolumeDisk) -> 
     (content / "big").write_bytes(b"x" * (1 << 20))
     os.link(content / "big", content / "again")
 
-    assert 1 << 20 == await disk.usage("data")
+    assert await disk.usage("data") == 1 << 20
 
 
 async def test_network_volume_host_is_resolved_at_each_mount(

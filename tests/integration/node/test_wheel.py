@@ -33,7 +33,7 @@ def test_installation_from_a_git_url_runs_a_container(tmp_path: Path, monkeypatc
     monkeypatch.setattr(sys, "executable", python)
 
     with with_busybox(new_node()) as node:
-        assert "hi\n" == node.docker("run", "--rm", "busybox", "echo", "hi").stdout
+        assert node.docker("run", "--rm", "busybox", "echo", "hi").stdout == "hi\n"
 
     assert run(python, "-c", "import agent; print(agent.__file__)").startswith(str(home))
     assert "Skep can run here." in run(str(home / "bin/skep"), "check")

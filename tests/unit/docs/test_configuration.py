@@ -13,15 +13,15 @@ DOCS = Path(__file__).parents[3] / "docs"
 def test_every_key_of_daemon_json_is_documented() -> None:
     documented = set(re.findall(r"`([a-z0-9-]+)`", (DOCS / "configuration.md").read_text()))
 
-    assert set() == set(KEYS) - documented
+    assert set(KEYS) - documented == set()
 
 
 def test_every_decision_is_in_the_index() -> None:
     index = (DOCS / "decisions/README.md").read_text()
 
-    assert [] == [
+    assert [
         page.name for page in (DOCS / "decisions").glob("0*.md") if f"({page.name})" not in index
-    ]
+    ] == []
 
 
 def test_relative_links_in_the_docs_resolve() -> None:

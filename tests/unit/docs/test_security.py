@@ -21,4 +21,4 @@ def test_every_named_test_exists() -> None:
     ]
 
     assert references
-    assert [] == missing
+    assert missing == []

@@ -102,8 +102,8 @@ MESSAGE = wire.OverlayMessage(
 
 
 def test_update_wire_format_is_stable() -> None:
-    assert MESSAGE == to_wire(UPDATE)
-    assert UPDATE == from_wire(MESSAGE)
+    assert to_wire(UPDATE) == MESSAGE
+    assert from_wire(MESSAGE) == UPDATE
 
 
 def test_unchanged_keys_differ_from_empty_keys() -> None:
@@ -119,7 +119,7 @@ def test_port_protocol_defaults_to_tcp() -> None:
 
     (decoded,) = from_wire(to_wire(update)).networks[0].services
 
-    assert ["tcp"] == [port.Protocol for port in decoded.ports]
+    assert [port.Protocol for port in decoded.ports] == ["tcp"]
 
 
 def test_attachment_round_trip() -> None:

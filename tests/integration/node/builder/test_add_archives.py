@@ -55,9 +55,9 @@ async def test_archive_is_detected_by_content_not_by_name(
 
     await fileops.copy("some", "/new/", unpack=None, lower=lower)
 
-    assert {"d": "/", "d/x": "x"} == read_files(fileops.upper / "new")
-    assert ("750", 7, 8) == mode_and_owner(fileops.upper / "new/d")
-    assert ["upper"] == os.listdir(fileops.root / "step")
+    assert read_files(fileops.upper / "new") == {"d": "/", "d/x": "x"}
+    assert mode_and_owner(fileops.upper / "new/d") == ("750", 7, 8)
+    assert os.listdir(fileops.root / "step") == ["upper"]
 
 
 async def test_archive_is_merged_with_lower_layers(fileops: FileOpsHarness) -> None:
@@ -71,9 +71,9 @@ async def test_archive_is_merged_with_lower_layers(fileops: FileOpsHarness) -> N
     await fileops.copy("a.tar", "/", unpack=None)
 
     with fileops.merged() as root:
-        assert {"old": "old", "new": "n"} == read_files(root / "usr/lib")
-        assert "->usr/lib" == read_files(root)["lib"]
-        assert "file" == (root / "d").read_text()
+        assert read_files(root / "usr/lib") == {"old": "old", "new": "n"}
+        assert read_files(root)["lib"] == "->usr/lib"
+        assert (root / "d").read_text() == "file"
 
 
 async def test_later_source_sees_a_directory_that_an_archive_replaced(
@@ -101,7 +101,7 @@ async def test_chown_and_userns_remap_apply_to_all_archive_entries(fileops: File
         mode_and_owner(fileops.upper / name / "x")[1:]
         for name in ("own", "given", "mapped", "both")
     ]
-    assert [(7, 8), (33, 44), (100_007, 100_008), (100_033, 100_044)] == owners
+    assert owners == [(7, 8), (33, 44), (100_007, 100_008), (100_033, 100_044)]
 
 
 async def test_file_that_is_not_an_archive_is_copied(fileops: FileOpsHarness) -> None:
@@ -111,7 +111,7 @@ async def test_file_that_is_not_an_archive_is_copied(fileops: FileOpsHarness) ->
 
     await fileops.copy("text", "empty", "text.gz", "none.tar", "/d/", unpack=None)
 
-    assert ["empty", "none.tar", "text", "text.gz"] == sorted(os.listdir(fileops.upper / "d"))
+    assert sorted(os.listdir(fileops.upper / "d")) == ["empty", "none.tar", "text", "text.gz"]
 
 
 async def test_remote_archive_is_unpacked_only_on_request(fileops: FileOpsHarness) -> None:
@@ -138,7 +138,7 @@ async def test_archive_cannot_escape_the_layer(fileops: FileOpsHarness) -> None:
         with pytest.raises(InvalidArgument, match=message):
             await fileops.copy(name, "/", unpack=None)
 
-    assert [] == os.listdir(outside)
+    assert os.listdir(outside) == []
 
 
 async def test_damaged_archive_is_an_error(fileops: FileOpsHarness) -> None:
@@ -148,7 +148,7 @@ async def test_damaged_archive_is_an_error(fileops: FileOpsHarness) -> None:
     with pytest.raises(InvalidArgument, match="cannot unpack"):
         await fileops.copy("a.tar.gz", "/", unpack=None)
 
-    assert ["upper"] == os.listdir(fileops.root / "step")
+    assert os.listdir(fileops.root / "step") == ["upper"]
 
 
 async def test_cancelled_add_stops_its_process_and_leaves_no_temporary_files(
@@ -170,7 +170,7 @@ async def test_cancelled_add_stops_its_process_and_leaves_no_temporary_files(
     with pytest.raises(asyncio.CancelledError):
         await copy_task
 
-    assert ["upper"] == os.listdir(fileops.root / "step")
+    assert os.listdir(fileops.root / "step") == ["upper"]
     wait_until(
         lambda: not find_pids_with_open_file(fileops.context / "a.tar.gz"), "the processes to exit"
     )

@@ -63,12 +63,12 @@ async def test_exported_archive_loads_and_export_leaves_the_image_store_unchange
     assert blobs == harness.env.images.blobs.digests()
     archive = harness.client.tars[3]
     [item] = read_json_members(archive)["manifest.json"]
-    assert ["some:1", "other:latest"] == item["RepoTags"]
+    assert item["RepoTags"] == ["some:1", "other:latest"]
     async for _ in load(harness.env.images, stream_chunks(archive)):
         pass
     image = harness.env.images.store.resolve("some:1")
     assert response["containerimage.config.digest"] == image.id
-    assert ["B=c"] == [variable for variable in image.config.Env or [] if variable.startswith("B=")]
+    assert [variable for variable in image.config.Env or [] if variable.startswith("B=")] == ["B=c"]
     for name in ("some:1", "other"):
         await remove(harness.env.images, name)
 
@@ -83,7 +83,7 @@ async def test_compression_option_selects_the_layer_media_type(harness: BuildHar
         {layer["mediaType"].rpartition("+")[2] for layer in read_manifest(archive)["layers"]}
         for archive in (compressed, plain)
     ]
-    assert [{"gzip"}, {"application/vnd.oci.image.layer.v1.tar"}] == media_types
+    assert media_types == [{"gzip"}, {"application/vnd.oci.image.layer.v1.tar"}]
     with pytest.raises(Unsupported, match="unsupported layer compression type: lz4"):
         await build_and_export(harness, "oci", compression="lz4")
 

@@ -49,11 +49,11 @@ def test_local_exporter_writes_attestations_next_to_the_files(every_client: Proj
     names = ["provenance.json", "result", "sbom-tools.spdx.json", "sbom.spdx.json"]
     assert names == sorted(path.name for path in out.iterdir())
     sbom = json.loads((out / "sbom.spdx.json").read_text())
-    assert [{"name": "result"}] == sbom["predicate"]["packages"]
-    assert ["result"] == [subject["name"] for subject in sbom["subject"]]
+    assert sbom["predicate"]["packages"] == [{"name": "result"}]
+    assert [subject["name"] for subject in sbom["subject"]] == ["result"]
     assert (
-        "https://slsa.dev/provenance/v1"
-        == json.loads((out / names[0]).read_text())["predicateType"]
+        json.loads((out / names[0]).read_text())["predicateType"]
+        == "https://slsa.dev/provenance/v1"
     )
 
 
@@ -82,15 +82,15 @@ def test_pushed_image_includes_its_attestations(
 
     for name in (pushed, stored):
         full, packages = fetch_attestations(every_client, name)
-        assert "hello" == full["invocation"]["parameters"]["args"]["build-arg:WORD"]
+        assert full["invocation"]["parameters"]["args"]["build-arg:WORD"] == "hello"
         assert {"name": "f"} in packages["SPDX"]["packages"]
     minimal, _ = fetch_attestations(every_client, plain)
     assert "buildConfig" not in minimal
     assert minimal["materials"][0]["uri"].startswith("pkg:docker/busybox@latest")
     ids = {(every_client.directory / name).read_text() for name in ("pushed", "kept", "plain")}
-    assert 1 == len(ids)
+    assert len(ids) == 1
     every_client.docker("image", "rm", pushed, stored, plain)
-    assert "hello\n" == every_client.run(pushed, "cat /f")
+    assert every_client.run(pushed, "cat /f") == "hello\n"
 
 
 def fetch_attestations(project: Project, image: str) -> tuple[Any, Any]:
@@ -115,7 +115,7 @@ def test_oci_archive_has_attestations_only_on_request(project: Project) -> None:
         }
         for name in ("asked.tar", "plain.tar")
     }
-    assert {"asked.tar": {"linux", "unknown"}, "plain.tar": set()} == systems
+    assert systems == {"asked.tar": {"linux", "unknown"}, "plain.tar": set()}
 
 
 def read_index_manifests(archive: Path) -> list[Any]:
@@ -145,8 +145,8 @@ def test_history_and_metadata_file_list_the_build_materials(project: Project) ->
     inspection = project.docker("buildx", "history", "inspect", ref, "--format=json")
 
     materials = metadata["buildx.build.provenance"]["materials"]
-    assert ["pkg:docker/busybox@latest?platform=linux%2Famd64"] == [
-        material["uri"] for material in materials
+    assert [material["uri"] for material in materials] == [
+        "pkg:docker/busybox@latest?platform=linux%2Famd64"
     ]
     assert [material["uri"] for material in materials] == [
         material["URI"] for material in json.loads(inspection.out)["Materials"]

@@ -51,8 +51,8 @@ def test_bake_uses_one_target_as_the_context_of_another(every_client: Project) -
 
     printed = every_client.docker("buildx", "bake", "--progress=plain", "lower", "upper")
 
-    assert 0 == printed.code, printed.err
-    assert "lower\n" == every_client.run("upper", "cat /upper")
+    assert printed.code == 0, printed.err
+    assert every_client.run("upper", "cat /upper") == "lower\n"
 
 
 def test_compose_builds_its_services(every_client: Project) -> None:
@@ -61,16 +61,16 @@ def test_compose_builds_its_services(every_client: Project) -> None:
 
     printed = every_client.docker("compose", "build")
 
-    assert 0 == printed.code, printed.err
-    assert "text" == every_client.run("one", "cat /g")
-    assert "text" == every_client.run("two", "cat /f")
+    assert printed.code == 0, printed.err
+    assert every_client.run("one", "cat /g") == "text"
+    assert every_client.run("two", "cat /f") == "text"
 
 
 def test_compose_up_builds_and_watch_syncs_and_rebuilds(every_client: Project) -> None:
     project, log = every_client, every_client.directory.parent / "log"
     project.write("FROM busybox\nCOPY src /src\nCOPY version /\n", src__page="1", version="1")
     (project.directory / "compose.yaml").write_text(WATCHED)
-    assert 0 == project.docker("compose", "up", "--build", "-d").code
+    assert project.docker("compose", "up", "--build", "-d").code == 0
 
     def read_files() -> str:
         return project.docker("exec", "watched", "cat", "/src/page", "/version").out

@@ -33,8 +33,8 @@ def test_cache_key_covers_content_and_mode_but_not_mtime(project: Project) -> No
     (project.directory / "f").chmod(0o700)
     changed = project.build().steps()
 
-    assert (True, True) == (touched[COPY], touched[RUN])
-    assert (False, False) == (changed[COPY], changed[RUN])
+    assert (touched[COPY], touched[RUN]) == (True, True)
+    assert (changed[COPY], changed[RUN]) == (False, False)
 
 
 def test_build_arg_invalidates_only_the_steps_after_its_declaration(project: Project) -> None:
@@ -43,7 +43,7 @@ def test_build_arg_invalidates_only_the_steps_after_its_declaration(project: Pro
 
     other = project.build("--build-arg", "V=2").steps()
 
-    assert (True, False) == (other[COPY], other[RUN])
+    assert (other[COPY], other[RUN]) == (True, False)
 
 
 def test_unused_stage_is_skipped(project: Project) -> None:
@@ -54,7 +54,7 @@ def test_unused_stage_is_skipped(project: Project) -> None:
 
     steps = project.build().steps()
 
-    assert {"RUN echo first", "RUN echo third"} == {name for name in steps if "RUN" in name}
+    assert {name for name in steps if "RUN" in name} == {"RUN echo first", "RUN echo third"}
 
 
 def test_builder_prune_reclaims_space(project: Project) -> None:
@@ -78,4 +78,4 @@ def test_no_cache_filter_rebuilds_only_the_named_stage(project: Project) -> None
 
     steps = project.build("--no-cache-filter=b").steps()
 
-    assert (True, False) == (steps["RUN echo kept"], steps["RUN echo again"])
+    assert (steps["RUN echo kept"], steps["RUN echo again"]) == (True, False)

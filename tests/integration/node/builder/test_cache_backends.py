@@ -21,14 +21,14 @@ def test_inline_cache_of_a_pushed_image_is_imported(every_client: Project) -> No
         every_client.build("--cache-to", "type=inline", "-t", name)
         timestamp = every_client.run(name, "cat /t")
         for arguments in (["push", name], ["rmi", name], ["builder", "prune", "-af"]):
-            assert 0 == every_client.docker(*arguments).code
+            assert every_client.docker(*arguments).code == 0
 
         again = every_client.build("--cache-from", name, "-t", name)
 
         cached = [
             cached for step, cached in again.steps().items() if "COPY" in step or "RUN" in step
         ]
-        assert [True, True] == cached
+        assert cached == [True, True]
         assert timestamp == every_client.run(name, "cat /t")
         every_client.docker("rmi", name)
 
@@ -44,7 +44,7 @@ def test_local_cache_in_max_mode_covers_all_stages(every_client: Project) -> Non
     again = every_client.build("--cache-from", f"type=local,src={directory}", "-t", "second")
 
     cached = [cached for step, cached in again.steps().items() if "COPY" in step or "RUN" in step]
-    assert [True, True] == cached
+    assert cached == [True, True]
     assert every_client.run("first", "cat /t") == every_client.run("second", "cat /t")
 
 
@@ -63,7 +63,7 @@ def test_local_cache_survives_an_export_that_fills_the_disk(project: Project) ->
         again = project.build("--cache-from", f"type=local,src={directory}")
 
         assert "no space left on device" in failed.err
-        assert [True] == [cached for step, cached in again.steps().items() if "RUN" in step]
-        assert [] == list((directory / "ingest").iterdir())
+        assert [cached for step, cached in again.steps().items() if "RUN" in step] == [True]
+        assert list((directory / "ingest").iterdir()) == []
     finally:
         subprocess.run(["umount", directory], check=True)

@@ -14,7 +14,7 @@ def test_lint_warning_is_reported_by_check_and_by_build(project: Project) -> Non
     checked = project.docker("build", "--check", ".")
     built = project.build()
 
-    assert 1 == checked.code
+    assert checked.code == 1
     assert "JSONArgsRecommended" in checked.out + checked.err
     assert "1 warning found" in built.err
 
@@ -24,5 +24,5 @@ def test_clean_dockerfile_passes_the_check(project: Project) -> None:
 
     checked = project.docker("build", "--check", ".")
 
-    assert 0 == checked.code
+    assert checked.code == 0
     assert "no warnings found" in checked.out + checked.err

@@ -51,10 +51,10 @@ def test_docker_py_builds_an_image(client: DockerClient, context: Path) -> None:
         path=str(context), tag="py:1", buildargs={"WORD": "said"}, labels={"by": "test"}, rm=True
     )
 
-    assert ["py:1"] == image.tags
-    assert "test" == image.labels["by"]
-    assert b"said\n" == client.containers.run(image, remove=True)
-    assert b"kept\n" == client.containers.run(image, "ls /all", remove=True)
+    assert image.tags == ["py:1"]
+    assert image.labels["by"] == "test"
+    assert client.containers.run(image, remove=True) == b"said\n"
+    assert client.containers.run(image, "ls /all", remove=True) == b"kept\n"
     output = "".join(line.get("stream", "") for line in lines)
     assert "Step 1/9 : FROM $BASE AS make\n" in output
     assert output.endswith(f"Successfully built {image.id[7:19]}\nSuccessfully tagged py:1\n")
@@ -63,7 +63,7 @@ def test_docker_py_builds_an_image(client: DockerClient, context: Path) -> None:
 def test_docker_py_builds_from_a_dockerfile_without_a_context(client: DockerClient) -> None:
     image, _ = client.images.build(fileobj=io.BytesIO(b"FROM busybox\nRUN touch /x\n"))
 
-    assert b"/x\n" == client.containers.run(image, "ls /x", remove=True)
+    assert client.containers.run(image, "ls /x", remove=True) == b"/x\n"
 
 
 def test_docker_py_raises_build_and_parse_errors(client: DockerClient) -> None:
@@ -75,7 +75,7 @@ def test_docker_py_raises_build_and_parse_errors(client: DockerClient) -> None:
 
     assert "returned a non-zero code: 3" in failed.value.msg
     assert "why\n" in [line.get("stream") for line in failed.value.build_log]
-    assert 400 == refused.value.status_code
+    assert refused.value.status_code == 400
     assert "unknown instruction: RUNN (did you mean RUN?)" in refused.value.explanation
 
 
@@ -85,18 +85,18 @@ def test_cli_builds_without_buildkit(daemon: Node, context: Path) -> None:
     second = daemon.docker("build", "-q", "-t", "cli:2", str(context), environment=CLASSIC)
 
     assert "Successfully tagged cli:1\n" in first.stdout
-    assert "sha256:" == second.stdout[:7]
-    assert "none\n" == daemon.docker("run", "--rm", "cli:2").stdout
-    assert "kept\nother\n" == daemon.docker("run", "--rm", "cli:2", "ls").stdout
+    assert second.stdout[:7] == "sha256:"
+    assert daemon.docker("run", "--rm", "cli:2").stdout == "none\n"
+    assert daemon.docker("run", "--rm", "cli:2", "ls").stdout == "kept\nother\n"
 
 
 def test_second_build_uses_the_cache(daemon: Node, context: Path) -> None:
     daemon.docker("build", "-t", "cached:1", str(context), environment=CLASSIC)
     second = daemon.docker("build", "-t", "cached:2", str(context), environment=CLASSIC)
 
-    assert 7 == second.stdout.count(" ---> Using cache\n")
+    assert second.stdout.count(" ---> Using cache\n") == 7
     ids = daemon.docker("images", "-q", "--no-trunc", "cached").stdout.split()
-    assert 1 == len(set(ids))
+    assert len(set(ids)) == 1
 
 
 def test_dockerfile_may_be_outside_the_context_or_on_stdin(
@@ -115,7 +115,7 @@ def test_dockerfile_may_be_outside_the_context_or_on_stdin(
     )
 
     for tag in ("o:1", "o:2", "o:3"):
-        assert "/kept\n" == daemon.docker("run", "--rm", tag, "ls", "/kept").stdout
+        assert daemon.docker("run", "--rm", tag, "ls", "/kept").stdout == "/kept\n"
 
 
 @pytest.mark.parametrize("compress", [gzip.compress, lzma.compress, zstandard.compress])
@@ -126,7 +126,7 @@ def test_compressed_contexts_are_accepted(
 
     image, _ = client.images.build(fileobj=content, custom_context=True)
 
-    assert b"found\n" == client.containers.run(image, "cat /x", remove=True)
+    assert client.containers.run(image, "cat /x", remove=True) == b"found\n"
 
 
 def test_prune_frees_cache_that_no_image_uses(client: DockerClient) -> None:
@@ -181,5 +181,5 @@ def test_remote_context_is_fetched_from_a_url(
         (f"{server_url}/r.git#main:sub", b"three\n"),
     ):
         image, lines = client.images.build(path=url)
-        assert expected == client.containers.run(image, "cat /x", remove=True)
+        assert client.containers.run(image, "cat /x", remove=True) == expected
         assert any(line.get("stream", "").startswith("Step 1/2 : FROM") for line in lines)

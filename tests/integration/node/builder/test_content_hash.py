@@ -138,7 +138,7 @@ async def test_hash_cache_of_a_deleted_directory_is_removed_at_startup(
 
     FileOps(fileops.root / "memory")
 
-    assert [] == list((fileops.root / "memory").iterdir())
+    assert list((fileops.root / "memory").iterdir()) == []
 
 
 async def test_owners_affect_the_digest_only_on_request(fileops: FileOpsHarness) -> None:
@@ -154,7 +154,7 @@ async def test_owners_affect_the_digest_only_on_request(fileops: FileOpsHarness)
     before = await digests()
     os.chown(fileops.context / "a", 7, 8)
 
-    assert [True, False] == [old == new for old, new in zip(before, await digests(), strict=True)]
+    assert [old == new for old, new in zip(before, await digests(), strict=True)] == [True, False]
 
 
 def wait_for_the_next_tick(path: Path) -> None:

@@ -26,7 +26,7 @@ def test_dockerignore_excludes_files(project: Project) -> None:
 
     project.build("-t", "ignoring")
 
-    assert "/c/a\n/c/d/b\n" == project.run("ignoring", "find /c -type f ! -name '*ocker*' | sort")
+    assert project.run("ignoring", "find /c -type f ! -name '*ocker*' | sort") == "/c/a\n/c/d/b\n"
 
 
 def test_tar_context_is_read_from_stdin(every_client: Project) -> None:
@@ -39,7 +39,7 @@ def test_tar_context_is_read_from_stdin(every_client: Project) -> None:
 
     every_client.build("-t", "packed", context="-", stdin=archive.getvalue().decode())
 
-    assert "packed" == every_client.run("packed", "cat /f")
+    assert every_client.run("packed", "cat /f") == "packed"
 
 
 def test_dockerfile_is_read_from_stdin(every_client: Project) -> None:
@@ -47,7 +47,7 @@ def test_dockerfile_is_read_from_stdin(every_client: Project) -> None:
 
     every_client.build("-t", "piped", "-f", "-", stdin="FROM busybox\nCOPY f /f\n")
 
-    assert "beside" == every_client.run("piped", "cat /f")
+    assert every_client.run("piped", "cat /f") == "beside"
 
 
 def test_named_contexts_replace_images_and_stages(every_client: Project) -> None:
@@ -58,7 +58,7 @@ def test_named_contexts_replace_images_and_stages(every_client: Project) -> None
         "--build-context", "extra=more",
     )  # fmt: skip
 
-    assert "extra" == every_client.run("contexts", "cat /x")
+    assert every_client.run("contexts", "cat /x") == "extra"
 
 
 def test_oci_layout_directory_can_be_a_base_image(every_client: Project) -> None:
@@ -69,7 +69,7 @@ def test_oci_layout_directory_can_be_a_base_image(every_client: Project) -> None
 
     every_client.build("-t", "on-layout", "--build-context", f"base=oci-layout://{layout}")
 
-    assert "below\nabove\n" == every_client.run("on-layout", "cat /x")
+    assert every_client.run("on-layout", "cat /x") == "below\nabove\n"
 
 
 def test_heredocs_in_run_and_copy(project: Project) -> None:
@@ -80,7 +80,7 @@ def test_heredocs_in_run_and_copy(project: Project) -> None:
 
     project.build("-t", "heredocs")
 
-    assert "one\ntwo\nvalue\n" == project.run("heredocs", "cat /a /b")
+    assert project.run("heredocs", "cat /a /b") == "one\ntwo\nvalue\n"
 
 
 def test_syntax_directive_needs_no_network(project: Project) -> None:
@@ -120,7 +120,7 @@ def test_context_with_many_files(project: Project, count: int) -> None:
 
     project.build("-t", "many")
 
-    assert f"{count}\n" == project.run("many", "find /d -type f | wc -l")
+    assert project.run("many", "find /d -type f | wc -l") == f"{count}\n"
 
 
 def test_symlink_out_of_the_context_cannot_read_host_files(project: Project) -> None:
@@ -132,7 +132,7 @@ def test_symlink_out_of_the_context_cannot_read_host_files(project: Project) -> 
 
         printed = project.docker("build", ".")
 
-        assert (1, True) == (printed.code, "not found" in printed.err), printed.err
+        assert (printed.code, "not found" in printed.err) == (1, True), printed.err
 
 
 def test_context_is_transferred_while_earlier_steps_run(project: Project, tmp_path: Path) -> None:

@@ -62,7 +62,7 @@ async def test_sources_and_destinations_follow_the_dockerfile_reference(
 ) -> None:
     await fileops.copy(*arguments)
 
-    assert expected == read_files(fileops.upper)
+    assert read_files(fileops.upper) == expected
 
 
 async def test_copy_into_an_existing_directory_keeps_its_mode_and_mtime(
@@ -74,10 +74,10 @@ async def test_copy_into_an_existing_directory_keeps_its_mode_and_mtime(
 
     await fileops.copy("a.txt", "/tmp")
 
-    assert ("1777", 0, 0) == mode_and_owner(fileops.upper / "tmp")
-    assert 6 == (fileops.upper / "tmp").stat().st_mtime
+    assert mode_and_owner(fileops.upper / "tmp") == ("1777", 0, 0)
+    assert (fileops.upper / "tmp").stat().st_mtime == 6
     with fileops.merged() as root:
-        assert {"old": "old", "a.txt": "a"} == read_files(root / "tmp")
+        assert read_files(root / "tmp") == {"old": "old", "a.txt": "a"}
 
 
 async def test_existing_directory_gets_the_mtime_of_the_copied_directory(
@@ -89,7 +89,7 @@ async def test_existing_directory_gets_the_mtime_of_the_copied_directory(
 
     await fileops.copy("dir", "/d")
 
-    assert 8 == (fileops.upper / "d").stat().st_mtime
+    assert (fileops.upper / "d").stat().st_mtime == 8
 
 
 @pytest.mark.parametrize(("chown", "group"), [("", 33), ("5", 5)])
@@ -112,9 +112,13 @@ async def test_directories_are_merged_and_files_replaced(fileops: FileOpsHarness
     await fileops.copy("dir", "/d")
 
     with fileops.merged() as root:
-        assert {"x": "x", "deep": "/", "deep/y": "y", "deep/z": "z", "empty": "/"} == read_files(
-            root / "d"
-        )
+        assert read_files(root / "d") == {
+            "x": "x",
+            "deep": "/",
+            "deep/y": "y",
+            "deep/z": "z",
+            "empty": "/",
+        }
 
 
 async def test_symlink_in_the_destination_is_resolved_inside_the_rootfs(
@@ -125,8 +129,8 @@ async def test_symlink_in_the_destination_is_resolved_inside_the_rootfs(
     await fileops.copy("a.txt", "/lib/")
     await fileops.copy("b.txt", "/up/new/b")
 
-    assert {"a.txt": "a"} == read_files(fileops.upper / "usr/lib")
-    assert "b" == (fileops.upper / "usr/new/b").read_text()
+    assert read_files(fileops.upper / "usr/lib") == {"a.txt": "a"}
+    assert (fileops.upper / "usr/new/b").read_text() == "b"
     assert not (fileops.upper / "lib").exists()
 
 
@@ -135,7 +139,7 @@ async def test_copy_link_does_not_follow_symlinks_of_lower_layers(fileops: FileO
 
     await fileops.copy("a.txt", "/lib/", is_link=True)
 
-    assert {"lib": "/", "lib/a.txt": "a"} == read_files(fileops.upper)
+    assert read_files(fileops.upper) == {"lib": "/", "lib/a.txt": "a"}
 
 
 async def test_source_symlink_is_resolved_inside_the_context(fileops: FileOpsHarness) -> None:
@@ -143,13 +147,13 @@ async def test_source_symlink_is_resolved_inside_the_context(fileops: FileOpsHar
 
     await fileops.copy("out", "/copied")
 
-    assert "mine" == (fileops.upper / "copied").read_text()
+    assert (fileops.upper / "copied").read_text() == "mine"
 
 
 async def test_symlinks_in_a_copied_directory_are_preserved(fileops: FileOpsHarness) -> None:
     await fileops.copy(".", "/all")
 
-    assert "->/etc/passwd" == read_files(fileops.upper / "all")["out"]
+    assert read_files(fileops.upper / "all")["out"] == "->/etc/passwd"
 
 
 @pytest.mark.parametrize("shared", [True, False])
@@ -187,7 +191,7 @@ async def test_chown_applies_to_all_new_files_and_directories(
 
     for name in ("new", "new/place", "new/place/x", "new/place/deep/y"):
         assert owner == mode_and_owner(fileops.upper / name)[1:]
-    assert (0, 0) == mode_and_owner(fileops.context / "dir/x")[1:]
+    assert mode_and_owner(fileops.context / "dir/x")[1:] == (0, 0)
 
 
 async def test_unknown_owner_is_refused(fileops: FileOpsHarness) -> None:
@@ -202,9 +206,9 @@ async def test_chmod_applies_to_files_and_subdirectories(fileops: FileOpsHarness
     await fileops.copy("dir", "/letters", mode="u=rwX,go=")
 
     modes = [mode_and_owner(fileops.upper / name)[0] for name in ("octal", "octal/x", "octal/deep")]
-    assert ["755", "700", "700"] == modes
-    assert "600" == mode_and_owner(fileops.upper / "letters/x")[0]
-    assert "700" == mode_and_owner(fileops.upper / "letters/deep")[0]
+    assert modes == ["755", "700", "700"]
+    assert mode_and_owner(fileops.upper / "letters/x")[0] == "600"
+    assert mode_and_owner(fileops.upper / "letters/deep")[0] == "700"
 
 
 async def test_setuid_bit_mtime_and_xattrs_are_preserved(fileops: FileOpsHarness) -> None:
@@ -220,10 +224,10 @@ async def test_setuid_bit_mtime_and_xattrs_are_preserved(fileops: FileOpsHarness
         await fileops.copy("program", f"/{name}", shared=shared)
 
         copy = fileops.upper / name
-        assert ("4755", 0, 0) == mode_and_owner(copy)
-        assert 2_000_000_002 == copy.stat().st_mtime_ns
+        assert mode_and_owner(copy) == ("4755", 0, 0)
+        assert copy.stat().st_mtime_ns == 2_000_000_002
         assert capability == os.getxattr(copy, "security.capability")
-        assert b"kept" == os.getxattr(copy, "user.note")
+        assert os.getxattr(copy, "user.note") == b"kept"
 
 
 async def test_files_are_hard_linked_only_if_immutable_and_unmodified(
@@ -234,8 +238,10 @@ async def test_files_are_hard_linked_only_if_immutable_and_unmodified(
     await fileops.copy("a.txt", "/owned", owner="7")
 
     inodes = [(fileops.upper / name).stat().st_ino for name in ("linked", "copied", "owned")]
-    assert [True, False, False] == [
-        inode == (fileops.context / "a.txt").stat().st_ino for inode in inodes
+    assert [inode == (fileops.context / "a.txt").stat().st_ino for inode in inodes] == [
+        True,
+        False,
+        False,
     ]
 
 
@@ -257,7 +263,7 @@ async def test_sparse_files_stay_sparse(fileops: FileOpsHarness) -> None:
     await fileops.copy("sparse", "/sparse", shared=False)
 
     status = (fileops.upper / "sparse").stat()
-    assert 64 << 20 == status.st_size
+    assert status.st_size == 64 << 20
     assert status.st_blocks * 512 < 1 << 20
 
 
@@ -293,13 +299,13 @@ async def test_exclude_skips_matching_files(
 ) -> None:
     await fileops.copy("dir", "/d", exclude=exclude)
 
-    assert expected == set(read_files(fileops.upper / "d"))
+    assert set(read_files(fileops.upper / "d")) == expected
 
 
 async def test_exclude_also_filters_wildcard_matches(fileops: FileOpsHarness) -> None:
     await fileops.copy("*.*", "/d/", exclude=("*.txt",))
 
-    assert {"c.md": "c"} == read_files(fileops.upper / "d")
+    assert read_files(fileops.upper / "d") == {"c.md": "c"}
 
 
 @pytest.mark.parametrize(
@@ -317,7 +323,7 @@ async def test_parents_flag_keeps_directories_after_the_pivot(
 ) -> None:
     await fileops.copy(*arguments, keeps_parents=True)
 
-    assert expected == set(read_files(fileops.upper / "d"))
+    assert set(read_files(fileops.upper / "d")) == expected
 
 
 async def test_missing_source_with_parents_flag_is_reported(fileops: FileOpsHarness) -> None:
@@ -333,9 +339,9 @@ async def test_owners_are_mapped_into_the_user_namespace(fileops: FileOpsHarness
     await fileops.copy("dir", "/new")
     await fileops.copy("a.txt", "/owned", owner="web")
 
-    assert (100_000, 100_000) == mode_and_owner(fileops.upper / "new/deep/y")[1:]
-    assert (100_007, 100_008) == mode_and_owner(fileops.upper / "new/x")[1:]
-    assert (100_033, 100_044) == mode_and_owner(fileops.upper / "owned")[1:]
+    assert mode_and_owner(fileops.upper / "new/deep/y")[1:] == (100_000, 100_000)
+    assert mode_and_owner(fileops.upper / "new/x")[1:] == (100_007, 100_008)
+    assert mode_and_owner(fileops.upper / "owned")[1:] == (100_033, 100_044)
 
 
 async def test_large_copy_runs_in_a_child_process(fileops: FileOpsHarness) -> None:
@@ -348,10 +354,10 @@ async def test_large_copy_runs_in_a_child_process(fileops: FileOpsHarness) -> No
     assert {f"{n}" for n in range(2100) if f"{n}"[0] != "3"} | {"x"} == set(
         read_files(fileops.upper / "d")
     )
-    assert ("640", 33, 44) == mode_and_owner(fileops.upper / "d/x")
+    assert mode_and_owner(fileops.upper / "d/x") == ("640", 33, 44)
     with pytest.raises(InvalidArgument, match="cannot copy to non-directory: /etc/passwd"):
         await fileops.copy("other", "/etc/passwd")
-    assert ["upper"] == os.listdir(fileops.root / "step")
+    assert os.listdir(fileops.root / "step") == ["upper"]
 
 
 @pytest.fixture

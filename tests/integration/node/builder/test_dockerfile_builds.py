@@ -53,7 +53,7 @@ async def harness(shared_harness: BuildHarness, tmp_path: Path) -> AsyncIterator
     shared_harness.client.folders["context"] = tmp_path
     yield shared_harness
     leaks = {name: resources for name, resources in shared_harness.leftovers().items() if resources}
-    assert {} == leaks
+    assert leaks == {}
 
 
 async def test_image_is_built_configured_and_tagged(harness: BuildHarness, tmp_path: Path) -> None:
@@ -64,8 +64,8 @@ async def test_image_is_built_configured_and_tagged(harness: BuildHarness, tmp_p
     )
 
     store = harness.env.images.store
-    assert ["docker.io/library/a:1", "docker.io/library/b:latest"] == store.references(image.id)
-    assert (["/f"], {"l": "m"}, 3) == (image.config.Cmd, image.config.Labels, len(image.diff_ids))
+    assert store.references(image.id) == ["docker.io/library/a:1", "docker.io/library/b:latest"]
+    assert (image.config.Cmd, image.config.Labels, len(image.diff_ids)) == (["/f"], {"l": "m"}, 3)
 
 
 DOCKERFILE = """FROM busybox AS one
@@ -113,7 +113,7 @@ async def test_cache_survives_removal_and_reload_of_the_base_image(
 
     await harness.build(dockerfile)
 
-    assert [True] == harness.cache_hits()
+    assert harness.cache_hits() == [True]
 
 
 async def test_base_image_may_be_removed_between_build_and_export(harness: BuildHarness) -> None:
@@ -141,7 +141,7 @@ async def test_built_image_can_be_a_base_image(harness: BuildHarness) -> None:
     image = await harness.build("FROM below:1\nRUN cat /a\nRUN echo b > /b")
 
     assert first.chain_ids == image.chain_ids[:2]
-    assert "a\n" == harness.output()
+    assert harness.output() == "a\n"
 
 
 async def test_identical_layers_of_different_builds_are_deduplicated(harness: BuildHarness) -> None:
@@ -157,7 +157,7 @@ async def test_identical_layers_of_different_builds_are_deduplicated(harness: Bu
         for record in harness.env.cache.all()
         if record.disk_name == first.chain_ids[-1]
     ]
-    assert 2 == len(layers)
+    assert len(layers) == 2
 
 
 async def test_copy_link_layer_is_reused_on_a_different_base(
@@ -169,7 +169,7 @@ async def test_copy_link_layer_is_reused_on_a_different_base(
     for base in ("1", "2"):
         await harness.build(f"FROM busybox\nRUN echo {base} > /base\n{lines}")
 
-    assert "linked" == harness.output()
+    assert harness.output() == "linked"
 
 
 async def test_source_date_epoch_sets_the_creation_time(harness: BuildHarness) -> None:
@@ -186,8 +186,8 @@ async def test_tar_and_local_exporters_send_files_to_the_client(harness: BuildHa
         response = await export(harness.env, built, exports, harness.client, harness.journal)
 
     with tarfile.open(fileobj=io.BytesIO(harness.client.tars[0])) as tar:
-        assert ["etc", "etc/passwd"] == tar.getnames()
-    assert (["etc"], {}) == (harness.client.sent[1], response)
+        assert tar.getnames() == ["etc", "etc/passwd"]
+    assert (harness.client.sent[1], response) == (["etc"], {})
 
 
 async def test_error_carries_its_dockerfile_location(harness: BuildHarness) -> None:
@@ -195,8 +195,8 @@ async def test_error_carries_its_dockerfile_location(harness: BuildHarness) -> N
         await harness.build("FROM busybox\nCOPY nope /")
 
     error = caught.value
-    assert ("Dockerfile", b"FROM busybox\nCOPY nope /") == (error.filename, error.source)
-    assert (LineRange(2, 2),) == error.lines
+    assert (error.filename, error.source) == ("Dockerfile", b"FROM busybox\nCOPY nope /")
+    assert error.lines == (LineRange(2, 2),)
 
 
 async def test_unavailable_base_image_error_points_at_its_line(
@@ -207,7 +207,7 @@ async def test_unavailable_base_image_error_points_at_its_line(
     with pytest.raises(DockerfileError, match="unknown store oci:folder") as caught:
         await harness.build("FROM busybox\nCOPY --from=base / /", named_contexts=contexts)
 
-    assert (LineRange(2, 2),) == caught.value.lines
+    assert caught.value.lines == (LineRange(2, 2),)
 
 
 async def test_oci_layout_layers_stay_cached_for_later_builds(
@@ -240,8 +240,8 @@ async def test_prune_empties_the_cache_and_keeps_images_intact(harness: BuildHar
     pruned = await prune(harness.env, PruneRule(all=True))
 
     assert sum_reclaimed_bytes(pruned) > 0
-    assert [] == await list_cache_usage(harness.env)
-    assert "kept\n" == (harness.layer(tuple(image.chain_ids)) / "kept").read_text()
+    assert await list_cache_usage(harness.env) == []
+    assert (harness.layer(tuple(image.chain_ids)) / "kept").read_text() == "kept\n"
     images = harness.env.images
     assert images.store.chains_in_use() == images.snapshotter.layers()
 
@@ -255,7 +255,7 @@ async def test_lint_warnings_are_reported_and_can_fail_the_build(
     with pytest.raises(DockerfileError, match="lint violation found for rules: JSONArgs"):
         await harness.build("# check=error=true\nFROM busybox\nCMD echo hi")
 
-    assert [True] == [warning.startswith("JSONArgsRecommended: ") for warning in warnings]
+    assert [warning.startswith("JSONArgsRecommended: ") for warning in warnings] == [True]
 
 
 async def test_limit_that_the_kernel_lacks_is_named_in_a_warning(harness, monkeypatch) -> None:
@@ -287,7 +287,7 @@ async def test_subrequests_are_answered_without_a_build(
 
     assert expected in files["result.json"]
     assert (b"1" if "lint" in subrequest else b"0") == files["result.statuscode"]
-    assert [] == harness.cache_hits()
+    assert harness.cache_hits() == []
 
 
 async def test_heredocs_work_as_scripts_files_and_stdin(harness: BuildHarness) -> None:
@@ -296,7 +296,7 @@ async def test_heredocs_work_as_scripts_files_and_stdin(harness: BuildHarness) -
         "RUN <<EOF\n#!/bin/cat\nthree\nEOF\nRUN sed s/o/ou/ <<EOF\nfor\nEOF\n"
     )
 
-    assert "b\ntwo\n#!/bin/cat\nthree\nfour\n" == harness.output()
+    assert harness.output() == "b\ntwo\n#!/bin/cat\nthree\nfour\n"
 
 
 async def test_workdir_inherits_the_group_of_a_setgid_parent(
@@ -307,13 +307,13 @@ async def test_workdir_inherits_the_group_of_a_setgid_parent(
         "USER www\nWORKDIR b\nRUN stat -c '%a %u:%g' /s/a /s/a/b"
     )
 
-    assert "2755 0:33\n2755 33:33\n" == harness.output()
+    assert harness.output() == "2755 0:33\n2755 33:33\n"
 
 
 async def test_copy_accepts_a_heredoc(harness: BuildHarness) -> None:
     await harness.build("FROM busybox\nENV A=b\nCOPY <<EOF /x\n$A\nEOF\nRUN cat /x")
 
-    assert "b\n" == harness.output()
+    assert harness.output() == "b\n"
 
 
 async def test_disk_usage_includes_cache_mounts(harness: BuildHarness) -> None:
@@ -323,9 +323,9 @@ async def test_disk_usage_includes_cache_mounts(harness: BuildHarness) -> None:
     report = await harness.engine.system.usages["build-cache"]((1, 51))
 
     records = {item.Type: item for item in report.items}
-    assert (5, "cached mount /c") == (
+    assert (
         records["exec.cachemount"].Size, records["exec.cachemount"].Description,
-    )  # fmt: skip
+    ) == (5, "cached mount /c")  # fmt: skip
     assert report.size == report.reclaimable >= 5
 
 
@@ -342,7 +342,7 @@ async def test_copy_from_stage_sees_the_merged_view_and_hard_links_files(
         "RUN find /d -type f | sort | xargs grep -H . && [ $(stat -c %h /d/f) -gt 1 ]"
     )
 
-    assert "/d/f:new\n/d/k/x:new\n" == harness.output()
+    assert harness.output() == "/d/f:new\n/d/k/x:new\n"
 
 
 async def test_layer_stays_readable_while_an_export_deduplicates_it(
@@ -358,9 +358,9 @@ async def test_layer_stays_readable_while_an_export_deduplicates_it(
         second = await harness.build(dockerfile.format(2))
 
         assert first.chain_ids == second.chain_ids
-        assert ["same\n"] * 2 == [
-            (directory / "twin").read_text() for directory in (view.root, view.layers[0])
-        ]
+        assert [(directory / "twin").read_text() for directory in (view.root, view.layers[0])] == [
+            "same\n"
+        ] * 2
 
 
 async def test_images_that_share_a_new_linked_layer_export_concurrently(
@@ -380,7 +380,7 @@ async def test_images_that_share_a_new_linked_layer_export_concurrently(
             )
         )
 
-    assert 2 == len({response["containerimage.digest"] for response in responses})
+    assert len({response["containerimage.digest"] for response in responses}) == 2
 
 
 async def test_run_on_scratch_leaves_dev_proc_and_sys(harness: BuildHarness) -> None:
@@ -388,4 +388,4 @@ async def test_run_on_scratch_leaves_dev_proc_and_sys(harness: BuildHarness) -> 
     dockerfile = 'FROM scratch\nCOPY --from=busybox /bin/busybox /true\nRUN ["/true"]\n'
 
     async with harness.build_result(dockerfile) as built:
-        assert ["dev", "proc", "sys"] == harness.files(built.images[0].layers)
+        assert harness.files(built.images[0].layers) == ["dev", "proc", "sys"]

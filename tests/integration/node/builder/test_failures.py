@@ -30,7 +30,7 @@ def test_error_shows_the_dockerfile_line(
 
     printed = every_client.docker("build", "--progress=plain", ".")
 
-    assert 1 == printed.code
+    assert printed.code == 1
     for fragment in fragments:
         assert fragment in printed.err
 
@@ -40,7 +40,7 @@ def test_unknown_target_stage_is_reported(project: Project) -> None:
 
     printed = project.docker("build", "--target", "zz", ".")
 
-    assert 1 == printed.code
+    assert printed.code == 1
     assert 'target stage "zz" could not be found' in printed.err
 
 

@@ -40,7 +40,7 @@ async def wait_for_cleanup(harness: BuildHarness) -> None:
             while find_leaks(harness):  # noqa: ASYNC110 - there is no event to wait for
                 await asyncio.sleep(0.01)
     except TimeoutError:
-        assert {} == find_leaks(harness)
+        assert find_leaks(harness) == {}
 
 
 @pytest.fixture
@@ -82,12 +82,12 @@ async def test_killed_builder_loses_no_image_and_leaks_nothing(root: Path, momen
 
     harness = await start_builder(settings_in(root))
     try:
-        assert {} == find_leaks(harness)
+        assert find_leaks(harness) == {}
         harness.client.secrets["s"] = b"secret"
         harness.client.folders["context"] = root
         for number, image_id in images.items():
             again = await harness.build(DOCKERFILE.format(f"{root.name}-{number}"))
-            assert (image_id, True) == (again.id, all(harness.cache_hits()))
+            assert (again.id, all(harness.cache_hits())) == (image_id, True)
         store = harness.env.images
         assert store.snapshotter.layers() <= store.store.chains_in_use() | store.store.held()
     finally:
@@ -105,7 +105,7 @@ async def test_unrecorded_layer_is_removed_with_the_interrupted_step_above_it(ro
 
     harness = await start_builder(settings_in(root))
     try:
-        assert ({}, set()) == (find_leaks(harness), harness.env.images.snapshotter.layers())
+        assert (find_leaks(harness), harness.env.images.snapshotter.layers()) == ({}, set())
     finally:
         await harness.destroy()
 
@@ -122,7 +122,7 @@ async def test_daemon_shutdown_cancels_running_builds(root: Path) -> None:
 
     with pytest.raises(asyncio.CancelledError):
         await build_task
-    assert {} == find_leaks(harness)
+    assert find_leaks(harness) == {}
 
 
 async def test_build_cancelled_at_any_point_leaks_nothing(tmp_path: Path) -> None:
@@ -151,7 +151,7 @@ async def test_step_timeout_kills_the_command() -> None:
         ):
             await harness.solve(harness.new_stage().run("sleep 1000"))
 
-        assert {} == find_leaks(harness)
+        assert find_leaks(harness) == {}
 
 
 async def test_build_timeout_fails_the_build() -> None:
@@ -197,7 +197,7 @@ async def test_full_disk_fails_the_build_and_leaks_nothing(tmp_path: Path) -> No
 
         leaks = find_leaks(harness)
         leaks.pop("mounts")  # the small disk itself
-        assert {} == leaks
+        assert leaks == {}
         assert (await harness.build("FROM busybox\nRUN echo a > /a")).id
 
 
@@ -213,7 +213,7 @@ async def test_userns_remap_maps_file_owners(tmp_path: Path) -> None:
 
         image = await harness.build(f"FROM busybox\n{lines}\nUSER www\nWORKDIR /w\nRUN id -u")
 
-        assert "/f 0:0\n/g 33:33\n/h 7:8\n33\n" == harness.output()
+        assert harness.output() == "/f 0:0\n/g 33:33\n/h 7:8\n33\n"
         layer = harness.env.snapshotter.layer_path(image.chain_ids[3])
-        assert 400_007 == (layer / "h").stat().st_uid
-        assert {} == find_leaks(harness)
+        assert (layer / "h").stat().st_uid == 400_007
+        assert find_leaks(harness) == {}

@@ -23,7 +23,7 @@ def test_quiet_build_prints_the_id(every_client: Project) -> None:
 
     built = every_client.docker("build", "-q", ".")
 
-    assert "texttext" == every_client.run(built.out.strip(), "cat /g")
+    assert every_client.run(built.out.strip(), "cat /g") == "texttext"
 
 
 def test_all_tags_refer_to_the_same_image(every_client: Project) -> None:
@@ -32,8 +32,8 @@ def test_all_tags_refer_to_the_same_image(every_client: Project) -> None:
     every_client.build("-t", "named:1", "-t", "other")
     ids = every_client.docker("image", "inspect", "-f", "{{.Id}}", "named:1", "other:latest")
 
-    assert 1 == len(set(ids.out.split()))
-    assert 0 == ids.code
+    assert len(set(ids.out.split())) == 1
+    assert ids.code == 0
 
 
 def test_iidfile_and_metadata_file_are_written(every_client: Project) -> None:
@@ -58,9 +58,9 @@ def test_local_and_tar_exporters_write_the_files(every_client: Project) -> None:
 
     out = every_client.directory / "out"
     assert "text\n" == (out / "d/f").read_text() == (out / "l").read_text()
-    assert 0o4750 == (out / "d/f").stat().st_mode & 0o7777
+    assert (out / "d/f").stat().st_mode & 0o7777 == 0o4750
     with tarfile.open(every_client.directory / "out.tar") as archive:
-        assert {"d", "d/f", "l"} == {name.strip("./") for name in archive.getnames()} - {""}
+        assert {name.strip("./") for name in archive.getnames()} - {""} == {"d", "d/f", "l"}
 
 
 def test_cacheonly_build_creates_no_image(project: Project) -> None:
@@ -78,7 +78,7 @@ def test_docker_exporter_archive_can_be_loaded(every_client: Project) -> None:
     every_client.build("-o", "type=docker,dest=image.tar,name=packed:1")
     every_client.docker("load", "-i", "image.tar")
 
-    assert "packed\n" == every_client.run("packed:1", "cat /f")
+    assert every_client.run("packed:1", "cat /f") == "packed\n"
 
 
 def test_archive_of_a_build_on_a_compressed_base_has_only_gzip_layers(project: Project) -> None:
@@ -102,5 +102,5 @@ def test_one_build_runs_several_exporters(every_client: Project) -> None:
     )
 
     assert (every_client.directory / "all.tar").exists()
-    assert "seen\n" == (every_client.directory / "out/f").read_text()
-    assert "seen\n" == every_client.run("several", "cat /f")
+    assert (every_client.directory / "out/f").read_text() == "seen\n"
+    assert every_client.run("several", "cat /f") == "seen\n"

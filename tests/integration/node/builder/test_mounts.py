@@ -25,7 +25,7 @@ def test_secret_mount_is_visible_only_to_its_step(every_client: Project) -> None
     printed = every_client.build("-t", "secretive", "--no-cache", "--secret", "id=s,src=secret")
 
     assert "hidden-text" in printed.err
-    assert "gone\n" == every_client.run("secretive", "test -e /run/secrets/s || echo gone")
+    assert every_client.run("secretive", "test -e /run/secrets/s || echo gone") == "gone\n"
 
 
 def test_ssh_agent_is_forwarded(every_client: Project, agent: dict[str, str]) -> None:

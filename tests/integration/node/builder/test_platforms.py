@@ -56,8 +56,8 @@ def test_multi_platform_image_is_built_and_pushed(
     ) as response:
         index = json.load(response)
     architectures = [manifest["platform"]["architecture"] for manifest in index["manifests"]]
-    assert ["amd64", "arm64", "unknown", "unknown"] == architectures  # the last two are provenance
-    assert "amd64" == architecture_of(every_client, (every_client.directory / "i").read_text())
+    assert architectures == ["amd64", "arm64", "unknown", "unknown"]  # the last two are provenance
+    assert architecture_of(every_client, (every_client.directory / "i").read_text()) == "amd64"
     every_client.docker("rmi", name)
     for platform in ("arm64", "amd64"):
         pulled = every_client.docker("pull", "--platform", f"linux/{platform}", name)
@@ -77,10 +77,10 @@ def test_local_tag_holds_all_platforms(every_client: Project) -> None:
     image_id = every_client.docker(
         "inspect", "--format={{.Image}}", created.out.strip()
     ).out.strip()
-    assert (0, "") == (created.code, created.err)
-    assert "amd64" == architecture_of(every_client, metadata["containerimage.digest"])
-    assert "arm64" == architecture_of(every_client, image_id)
-    assert "amd64" == architecture_of(every_client, "local")
+    assert (created.code, created.err) == (0, "")
+    assert architecture_of(every_client, metadata["containerimage.digest"]) == "amd64"
+    assert architecture_of(every_client, image_id) == "arm64"
+    assert architecture_of(every_client, "local") == "amd64"
     assert image_id not in image_ids
     every_client.docker("rm", created.out.strip())
     assert "Deleted: " + image_id in every_client.docker("rmi", "local").out
@@ -97,17 +97,18 @@ def test_local_tar_and_oci_exporters_include_all_platforms(every_client: Project
         "build", *BOTH_PLATFORMS, "-o", "type=local,dest=one,platform-split=false", "."
     )
 
-    assert {"linux_amd64": "for amd64\n", "linux_arm64": "for arm64\n"} == {
-        path.name: (path / "program").read_text() for path in out.iterdir()
+    assert {path.name: (path / "program").read_text() for path in out.iterdir()} == {
+        "linux_amd64": "for amd64\n",
+        "linux_arm64": "for arm64\n",
     }
     with tarfile.open(every_client.directory / "files.tar") as tar:
         names = {member.name for member in tar if member.isfile()}
-    assert {"linux_amd64/program", "linux_arm64/program"} == names
+    assert names == {"linux_amd64/program", "linux_arm64/program"}
     with tarfile.open(every_client.directory / "image.tar") as tar:
         file = tar.extractfile("index.json")
         assert file is not None
-        assert ["application/vnd.oci.image.index.v1+json"] == [
-            manifest["mediaType"] for manifest in json.load(file)["manifests"]
+        assert [manifest["mediaType"] for manifest in json.load(file)["manifests"]] == [
+            "application/vnd.oci.image.index.v1+json"
         ]
     assert "cannot overwrite program from linux/amd64 with linux/arm64" in clash.err
 
@@ -130,9 +131,9 @@ def test_base_images_of_all_platforms_share_one_tag(
 
     assert (every_client.directory / "both/linux_arm64/arm64").exists()
     assert (every_client.directory / "both/linux_amd64/amd64").exists()
-    assert "amd64" == architecture_of(every_client, name)
-    assert "arm64" == architecture_of(every_client, "--platform=linux/arm64", name)
-    assert 2 == every_client.docker("rmi", name).out.count("Deleted: ")
+    assert architecture_of(every_client, name) == "amd64"
+    assert architecture_of(every_client, "--platform=linux/arm64", name) == "arm64"
+    assert every_client.docker("rmi", name).out.count("Deleted: ") == 2
 
 
 def make_marker_layer(name: str) -> bytes:
@@ -170,7 +171,7 @@ def test_run_for_a_foreign_architecture_needs_a_binfmt_handler(
     shell = make_layer([ImageFile("bin/sh", FOREIGN.ljust(128, b"\0"))], directories=("tmp",))
     archive = docker_archive([ImageSpec(["foreign:1"], [shell], architecture="arm64")])
     (project.directory / "a.tar").write_bytes(archive)
-    assert 0 == project.docker("load", "-i", "a.tar").code
+    assert project.docker("load", "-i", "a.tar").code == 0
     project.write("FROM foreign:1\nRUN echo runs for $(echo arm64)\n")
     arm64 = "--platform=linux/arm64"
 

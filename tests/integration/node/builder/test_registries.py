@@ -69,7 +69,7 @@ def test_base_image_pull_fails_without_credentials(
 
     printed = every_client.docker("build", ".")
 
-    assert 1 == printed.code
+    assert printed.code == 1
     assert f"FROM {registry.host}/team/base:1" in printed.err
 
 
@@ -86,7 +86,7 @@ def test_client_fetches_tokens_without_sharing_its_password(
 
         pulled = logged_in.build("--no-cache")
 
-        assert {("ann", "secret")} == set(tokens.users)
+        assert set(tokens.users) == {("ann", "secret")}
         for printed in (pushed, pulled):
             assert f"token for {registry.host}" in printed.err
             assert "sharing credentials" not in printed.err

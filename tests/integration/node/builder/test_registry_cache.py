@@ -99,7 +99,7 @@ async def test_registry_cache_in_max_mode_covers_all_stages(
         for name, is_cached in cache_hits_by_step(harness).items()
         if "RUN" in name or "COPY" in name
     }
-    assert [True] * 4 == list(cache_hits.values())
+    assert list(cache_hits.values()) == [True] * 4
     await clear_local_state(harness, "one")
     assert first != await build_with_cache(harness, "one")
     await clear_local_state(harness, "one")
@@ -120,10 +120,12 @@ async def test_inline_cache_covers_only_the_final_stage(
         for name, is_cached in cache_hits_by_step(harness).items()
         if name.startswith("[stage-1")
     }
-    assert [True, True, False] == [
-        is_cached for name, is_cached in final_stage.items() if "FROM" not in name
+    assert [is_cached for name, is_cached in final_stage.items() if "FROM" not in name] == [
+        True,
+        True,
+        False,
     ]
-    assert [] == vertex_errors(harness)
+    assert vertex_errors(harness) == []
     await clear_local_state(harness, "one")
 
 
@@ -137,7 +139,7 @@ async def test_missing_cache_is_reported_and_the_build_continues(
 
     assert await build_with_cache(harness, "one", entries)
 
-    assert 2 == len(vertex_errors(harness))
+    assert len(vertex_errors(harness)) == 2
     await clear_local_state(harness, "one")
 
 

@@ -36,9 +36,9 @@ def test_bake_reads_its_file_and_contexts_from_a_git_repository(
 
         printed = every_client.docker("buildx", "bake", f"{server.url}/r")
 
-    assert 0 == printed.code, printed.err
-    assert "top" == every_client.run("top", "cat /f")
-    assert "below" == every_client.run("below", "cat /f")
+    assert printed.code == 0, printed.err
+    assert every_client.run("top", "cat /f") == "top"
+    assert every_client.run("below", "cat /f") == "below"
 
 
 def test_dockerfile_is_fetched_from_a_url(every_client: Project, tmp_path: Path) -> None:
@@ -53,5 +53,5 @@ def test_dockerfile_is_fetched_from_a_url(every_client: Project, tmp_path: Path)
         missing = every_client.docker("build", "-f", f"{url}/missing", ".")
         server.shutdown()
 
-    assert "here" == every_client.run("addressed", "cat /f")
+    assert every_client.run("addressed", "cat /f") == "here"
     assert "404 Not Found" in missing.err

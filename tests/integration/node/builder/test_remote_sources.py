@@ -63,11 +63,11 @@ async def test_add_url_is_cached_until_the_file_changes(
 
     await harness.build(dockerfile)
     assert all(harness.cache_hits())
-    assert 1 == site.sent
+    assert site.sent == 1
 
     site.content, site.etag = b"new", '"2"'
     await harness.build(dockerfile)
-    assert "600 3 /d/a.bin\n" == harness.output()
+    assert harness.output() == "600 3 /d/a.bin\n"
 
 
 async def test_add_git_repository_omits_the_git_directory(
@@ -75,7 +75,7 @@ async def test_add_git_repository_omits_the_git_directory(
 ) -> None:
     await harness.build(f"FROM busybox\nADD {server.url}/repo.git#main /src\nRUN ls -A /src")
 
-    assert "Dockerfile\ndocs\n" == harness.output()
+    assert harness.output() == "Dockerfile\ndocs\n"
 
 
 async def test_failed_download_reports_its_dockerfile_line(
@@ -84,7 +84,7 @@ async def test_failed_download_reports_its_dockerfile_line(
     with pytest.raises(DockerfileError, match="404 Not Found") as failure:
         await harness.build(f"FROM busybox\nADD {site.url('/missing')} /")
 
-    assert [2] == [lines.first for lines in failure.value.lines]
+    assert [lines.first for lines in failure.value.lines] == [2]
 
 
 async def build_remote_context(harness: BuildHarness, context: str) -> str:
@@ -95,7 +95,7 @@ async def build_remote_context(harness: BuildHarness, context: str) -> str:
 
 
 async def test_git_repository_as_context(harness: BuildHarness, server: GitServer) -> None:
-    assert "b\n" == await build_remote_context(harness, f"{server.url}/repo.git")
+    assert await build_remote_context(harness, f"{server.url}/repo.git") == "b\n"
 
 
 async def test_tar_url_as_context(harness: BuildHarness, site: FileServer) -> None:
@@ -103,13 +103,13 @@ async def test_tar_url_as_context(harness: BuildHarness, site: FileServer) -> No
     files = make_tar((entry("Dockerfile"), dockerfile), (entry("f"), b"from the archive"))
     site.content = gzip.compress(files)
 
-    assert "from the archive" == await build_remote_context(harness, site.url("/context"))
+    assert await build_remote_context(harness, site.url("/context")) == "from the archive"
 
 
 async def test_dockerfile_url_as_context(harness: BuildHarness, site: FileServer) -> None:
     site.content = b"FROM busybox\nRUN echo alone"
 
-    assert "alone\n" == await build_remote_context(harness, site.url("/some/Dockerfile"))
+    assert await build_remote_context(harness, site.url("/some/Dockerfile")) == "alone\n"
 
 
 async def test_provenance_lists_the_digests_of_remote_sources(
@@ -127,6 +127,6 @@ async def test_provenance_lists_the_digests_of_remote_sources(
 
     content = {"sha256": hashlib.sha256(CONTENT).hexdigest()}
     repository = {"uri": url, "digest": {"sha1": commit}}
-    assert [repository, {"uri": file, "digest": content}] == provenance["materials"]
-    assert {**repository, "entryPoint": "Dockerfile"} == provenance["invocation"]["configSource"]
+    assert provenance["materials"] == [repository, {"uri": file, "digest": content}]
+    assert provenance["invocation"]["configSource"] == {**repository, "entryPoint": "Dockerfile"}
     assert provenance["metadata"]["completeness"]["materials"]

@@ -36,7 +36,7 @@ async def test_steps_share_the_memory_limit_of_their_build() -> None:
         with pytest.raises(DockerfileError, match="exit code: 137"):
             await harness.solve(*make_parallel_stages(harness, f"{hold} && exec sleep 1000"))
 
-        assert [] == harness.leftovers()["cgroups"]
+        assert harness.leftovers()["cgroups"] == []
 
 
 async def test_steps_share_the_pids_limit_of_their_build() -> None:
@@ -66,7 +66,7 @@ async def test_client_cpu_quota_is_capped_by_the_build_limit() -> None:
                 *glob_cgroups(f"{cgroup}/cpu.max"),
                 *glob_cgroups(f"{cgroup}/cpu.cfs_quota_us"),
             ]
-            assert {"50000"} == {file.read_text().split()[0] for file in files}
+            assert {file.read_text().split()[0] for file in files} == {"50000"}
 
 
 def test_build_cgroup_of_a_killed_daemon_is_removed_at_the_next_start(tmp_path: Path) -> None:
@@ -75,11 +75,11 @@ def test_build_cgroup_of_a_killed_daemon_is_removed_at_the_next_start(tmp_path: 
     (tmp_path / "Dockerfile").write_text("FROM busybox\nRUN echo $((6 * 7)); sleep 1000\n")
     with with_busybox(node):
         lines = node.api().api.build(str(tmp_path), decode=True)
-        assert any("42\n" == line.get("stream") for line in lines)
+        assert any(line.get("stream") == "42\n" for line in lines)
         (marker,) = (node.root / "exec/build-groups").iterdir()
         assert glob_cgroups(f"skep/{marker.name}")
 
         node.kill()
         node.start()
 
-        assert [] == glob_cgroups(f"skep/{marker.name}") + list(marker.parent.iterdir())
+        assert glob_cgroups(f"skep/{marker.name}") + list(marker.parent.iterdir()) == []

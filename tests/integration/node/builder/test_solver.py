@@ -47,7 +47,7 @@ async def harness(shared_harness: BuildHarness, tmp_path: Path) -> AsyncIterator
     shared_harness.client.folders["context"] = tmp_path
     yield shared_harness
     leaks = {name: resources for name, resources in shared_harness.leftovers().items() if resources}
-    assert {} == leaks
+    assert leaks == {}
 
 
 async def test_run_layer_contains_only_the_files_that_the_command_wrote(
@@ -60,7 +60,7 @@ async def test_run_layer_contains_only_the_files_that_the_command_wrote(
     layers = await harness.solve(stage)
 
     assert "hello\nnameserver" in harness.output()
-    assert ["made", "made/file"] == harness.files(layers[stage.last])
+    assert harness.files(layers[stage.last]) == ["made", "made/file"]
 
 
 async def test_run_deletes_files_of_lower_layers(harness: BuildHarness) -> None:
@@ -78,7 +78,7 @@ async def test_identical_step_is_a_cache_hit(harness: BuildHarness) -> None:
     again = await harness.solve(stage)
 
     assert first == again
-    assert [True, True] == harness.cache_hits()
+    assert harness.cache_hits() == [True, True]
 
 
 async def test_no_cache_step_reruns_together_with_its_descendants(harness: BuildHarness) -> None:
@@ -87,7 +87,7 @@ async def test_no_cache_step_reruns_together_with_its_descendants(harness: Build
     stage = harness.new_stage().run("date +%N > /c", no_cache=True).run("date +%N > /d")
     again = await harness.solve(stage)
 
-    assert [False, False] == harness.cache_hits()
+    assert harness.cache_hits() == [False, False]
     assert not set(again[stage.last]) & set(next(reversed(first.values()))[-2:])
 
 
@@ -98,11 +98,11 @@ async def test_failed_run_reports_its_exit_code_and_line(harness: BuildHarness) 
         await harness.solve(stage)
 
     assert (
-        'process "/bin/sh -c echo here >&2; exit 3" did not complete successfully: exit code: 3'
-        == caught.value.message
+        caught.value.message
+        == 'process "/bin/sh -c echo here >&2; exit 3" did not complete successfully: exit code: 3'
     )
-    assert (3, (LineRange(2, 2),)) == (caught.value.exit_code, caught.value.lines)
-    assert "here\n" == harness.output()
+    assert (caught.value.exit_code, caught.value.lines) == (3, (LineRange(2, 2),))
+    assert harness.output() == "here\n"
 
 
 async def test_missing_executable_is_distinguished_from_a_failed_command(
@@ -124,7 +124,7 @@ async def test_cancellation_kills_the_command_immediately(harness: BuildHarness)
         await build_task
 
     last = [event for event in harness.journal.events if isinstance(event, Vertex)][-1]
-    assert CANCELED == last.error
+    assert last.error == CANCELED
 
 
 async def test_context_files_are_copied_and_cached_by_content(
@@ -140,10 +140,10 @@ async def test_context_files_are_copied_and_cached_by_content(
     (tmp_path / "f").write_text("two")
     await harness.solve(stage)
 
-    assert ["dir", "dir/f"] == harness.files(layers[stage.steps[-2].id])
-    assert [True, True] == is_cached
-    assert [False, False] == harness.cache_hits()
-    assert "two" == harness.output()
+    assert harness.files(layers[stage.steps[-2].id]) == ["dir", "dir/f"]
+    assert is_cached == [True, True]
+    assert harness.cache_hits() == [False, False]
+    assert harness.output() == "two"
 
 
 async def test_copy_from_stage_stays_cached_if_the_rebuilt_file_is_identical(
@@ -159,7 +159,7 @@ async def test_copy_from_stage_stays_cached_if_the_rebuilt_file_is_identical(
     await harness.solve(*stages("1"))
     await harness.solve(*stages("2"))
 
-    assert [False, True, True] == harness.cache_hits()
+    assert harness.cache_hits() == [False, True, True]
 
 
 async def test_identical_steps_of_concurrent_builds_run_once(harness: BuildHarness) -> None:
@@ -171,7 +171,7 @@ async def test_identical_steps_of_concurrent_builds_run_once(harness: BuildHarne
         )
 
     assert first == second
-    assert "once\n" == harness.output()
+    assert harness.output() == "once\n"
 
 
 async def test_shared_step_completes_when_the_build_that_started_it_is_cancelled(
@@ -186,7 +186,7 @@ async def test_shared_step_completes_when_the_build_that_started_it_is_cancelled
     first.cancel()
 
     layers = await second
-    assert ["done"] == harness.files(layers[stage.last])
+    assert harness.files(layers[stage.last]) == ["done"]
 
 
 async def test_independent_steps_run_concurrently(
@@ -213,8 +213,8 @@ async def test_cache_mount_persists_except_in_no_cache_builds(
     output = harness.output()
     await harness.solve(harness.new_stage().run("ls /cache; true", mounts=(cache,), no_cache=True))
 
-    assert "kept\n700\n" == output
-    assert "" == harness.output()
+    assert output == "kept\n700\n"
+    assert harness.output() == ""
 
 
 async def test_new_cache_mount_is_seeded_from_its_source(
@@ -226,7 +226,7 @@ async def test_new_cache_mount_is_seeded_from_its_source(
 
     await harness.solve(harness.new_stage().run("cat /c/f", mounts=(cache,)))
 
-    assert "seed" == harness.output()
+    assert harness.output() == "seed"
 
 
 async def test_locked_cache_mount_serializes_its_users(harness: BuildHarness) -> None:
@@ -240,7 +240,7 @@ async def test_locked_cache_mount_serializes_its_users(harness: BuildHarness) ->
         )
     )
 
-    assert ["a", "b", "c"] == sorted(harness.output().split())
+    assert sorted(harness.output().split()) == ["a", "b", "c"]
 
 
 def find_files_containing(content: bytes, root: Path) -> Iterator[Path]:
@@ -263,9 +263,9 @@ async def test_secret_mount_is_readable_and_leaves_no_trace(harness: BuildHarnes
 
     layers = await harness.solve(stage)
 
-    assert "hush-1234 400 33 \nhush-1234\n" == harness.output()
-    assert ["seen"] == harness.files(layers[stage.last])
-    assert [] == list(find_files_containing(b"hush-1234", harness.root))
+    assert harness.output() == "hush-1234 400 33 \nhush-1234\n"
+    assert harness.files(layers[stage.last]) == ["seen"]
+    assert list(find_files_containing(b"hush-1234", harness.root)) == []
 
 
 async def test_missing_required_secret_fails_the_step(harness: BuildHarness) -> None:
@@ -302,8 +302,8 @@ async def test_ssh_mount_forwards_to_the_client_agent(
     (harness.env.mounts.cache_dir(directory) / "end").touch()
     await build_task
 
-    assert b"keys" == response
-    assert "/run/buildkit/ssh_agent.0\n" == harness.output()
+    assert response == b"keys"
+    assert harness.output() == "/run/buildkit/ssh_agent.0\n"
 
 
 async def test_bind_mount_is_readable_and_discards_writes(
@@ -325,9 +325,9 @@ async def test_bind_mount_is_readable_and_discards_writes(
     layers = await harness.solve(first, stage)
 
     assert harness.output().startswith("contextstage\n")
-    assert [] == harness.files(layers[stage.last])
+    assert harness.files(layers[stage.last]) == []
     assert not (tmp_path / "new").exists()
-    assert "context" == (tmp_path / "f").read_text()
+    assert (tmp_path / "f").read_text() == "context"
 
 
 async def test_mount_points_behind_symlinks_leave_nothing_in_the_layer(
@@ -345,8 +345,8 @@ async def test_mount_points_behind_symlinks_leave_nothing_in_the_layer(
 
     layers = await harness.solve(stage)
 
-    assert "1\n700\n" == harness.output()
-    assert [] == harness.files(layers[stage.last])
+    assert harness.output() == "1\n700\n"
+    assert harness.files(layers[stage.last]) == []
 
 
 async def test_tmpfs_mount_has_the_requested_size(harness: BuildHarness) -> None:
@@ -356,7 +356,7 @@ async def test_tmpfs_mount_has_the_requested_size(harness: BuildHarness) -> None
         harness.new_stage().run("df -k /t | tail -1 | awk '{print $2}'", mounts=(mount,))
     )
 
-    assert "1024\n" == harness.output()
+    assert harness.output() == "1024\n"
 
 
 async def test_run_gets_the_ulimits_shm_size_and_extra_hosts_of_the_build(
@@ -386,7 +386,7 @@ async def test_run_network_modes_default_none_and_host(harness: BuildHarness) ->
     with pytest.raises(SkepError, match=r"network.host is not allowed"):
         await harness.solve(harness.new_stage().run(script, network="host"))
 
-    assert "eth0 lo buildkitsandbox\nlo buildkitsandbox\n" == output
+    assert output == "eth0 lo buildkitsandbox\nlo buildkitsandbox\n"
 
 
 async def test_run_is_isolated_from_the_host_and_other_builds(harness: BuildHarness) -> None:
@@ -408,7 +408,7 @@ async def test_workdir_is_created_for_its_user(harness: BuildHarness) -> None:
 
     await harness.solve(stage)
 
-    assert "here\n" == harness.output()
+    assert harness.output() == "here\n"
 
 
 async def test_copy_link_layer_is_independent_of_its_base(
@@ -439,7 +439,7 @@ async def test_steps_run_with_crun(tmp_path: Path) -> None:
     crun = RuntimeBinary(str(wrapper))
     async with running_builder(default_runtime="other", runtimes={"other": crun}) as harness:
         await harness.solve(harness.new_stage().run("echo hello"))
-        assert "hello\n" == harness.output()
+        assert harness.output() == "hello\n"
 
         with pytest.raises(StepFailed, match="exit code: 7"):
             await harness.solve(harness.new_stage().run("exit 7"))
@@ -449,6 +449,6 @@ async def test_steps_run_with_crun(tmp_path: Path) -> None:
         )
         await until(lambda: "begun" in harness.output())
         await cancel(build_task)
-        assert {} == {
+        assert {
             name: resources for name, resources in harness.leftovers().items() if resources
-        }
+        } == {}

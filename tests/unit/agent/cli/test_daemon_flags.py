@@ -18,7 +18,7 @@ def _parse(*argv: str) -> dict[str, Any]:
 
 
 def test_no_flags_set_no_keys() -> None:
-    assert {} == _parse()
+    assert _parse() == {}
 
 
 @pytest.mark.parametrize(
@@ -47,7 +47,7 @@ def test_no_flags_set_no_keys() -> None:
     ],
 )
 def test_flags_convert_to_daemon_json_values(argv: list[str], expected: dict[str, Any]) -> None:
-    assert expected == _parse(*argv)
+    assert _parse(*argv) == expected
 
 
 @pytest.mark.parametrize(

@@ -32,13 +32,13 @@ def test_docker_is_replaced_and_restored(system: Path) -> None:
     (units / "docker.service").touch()
     (system / "run/docker.sock").touch()
 
-    assert 0 == main(["install", "--replace-docker", "--yes", "--root", str(system)])
+    assert main(["install", "--replace-docker", "--yes", "--root", str(system)]) == 0
 
-    assert Path("/run/skep.sock") == (system / "run/docker.sock").readlink()
+    assert (system / "run/docker.sock").readlink() == Path("/run/skep.sock")
     assert "bin/skep daemon" in (system / "etc/systemd/system/skep.service").read_text()
-    assert 0 == main(["install", "--restore-docker", "--yes", "--root", str(system)])
+    assert main(["install", "--restore-docker", "--yes", "--root", str(system)]) == 0
     assert not (system / "run/docker.sock").is_symlink()
-    assert [
+    assert (system / "systemctl.log").read_text().splitlines() == [
         "disable --now docker.service",
         "daemon-reload",
         "enable --now skep.service",
@@ -46,7 +46,7 @@ def test_docker_is_replaced_and_restored(system: Path) -> None:
         "daemon-reload",
         "enable --now docker.service",
         "try-restart skep.service",
-    ] == (system / "systemctl.log").read_text().splitlines()
+    ]
 
 
 def test_package_installs_without_another_unit(
@@ -58,11 +58,11 @@ def test_package_installs_without_another_unit(
     unit.parent.mkdir(parents=True)
     unit.touch()
 
-    assert 0 == main(["install", "--replace-docker", "--yes", "--root", str(system)])
+    assert main(["install", "--replace-docker", "--yes", "--root", str(system)]) == 0
 
 
 def test_nothing_is_done_without_a_yes(system: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    assert 1 == main(["install", "--root", str(system)])
+    assert main(["install", "--root", str(system)]) == 1
 
     assert not (system / "systemctl.log").exists()
     assert "write /etc/systemd/system/skep.service" in capsys.readouterr().out

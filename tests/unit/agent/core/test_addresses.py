@@ -38,8 +38,8 @@ TWO = machine("eth0 192.0.2.10", "eth1 198.51.100.1")
 def test_the_only_address_is_advertised_on_the_default_port() -> None:
     expected = NodeAddresses("0.0.0.0:2377", "192.0.2.10:2377", "", "192.0.2.10")
 
-    assert expected == choose_addresses(ONE, "", "", "")
-    assert expected == choose_addresses(ONE, "0.0.0.0:2377", "", "")
+    assert choose_addresses(ONE, "", "", "") == expected
+    assert choose_addresses(ONE, "0.0.0.0:2377", "", "") == expected
 
 
 @pytest.mark.parametrize(
@@ -62,29 +62,29 @@ def test_addresses_and_names_of_interfaces(
 
     chosen = choose_addresses(host, listen, advertise, "")
 
-    assert expected == (chosen.listen, chosen.advertise, chosen.local)
+    assert (chosen.listen, chosen.advertise, chosen.local) == expected
 
 
 def test_loopback_is_chosen_only_explicitly() -> None:
     """A swarm on loopback is private to the machine, which suits experiments."""
     host = HostInterfaces([LOOPBACK, *ONE.interfaces], ONE.container_subnets)
 
-    assert "127.0.0.1:2377" == choose_addresses(host, "", "lo", "").advertise
-    assert "192.0.2.10:2377" == choose_addresses(host, "", "", "").advertise
+    assert choose_addresses(host, "", "lo", "").advertise == "127.0.0.1:2377"
+    assert choose_addresses(host, "", "", "").advertise == "192.0.2.10:2377"
     by_default = HostInterfaces(host.interfaces, host.container_subnets, "lo")
-    assert "127.0.0.1:2377" == choose_addresses(by_default, "", "", "").advertise
+    assert choose_addresses(by_default, "", "", "").advertise == "127.0.0.1:2377"
 
 
 def test_data_path_is_an_interface_or_an_address() -> None:
-    assert "198.51.100.1" == choose_addresses(TWO, "", "eth0", "eth1").data_path
-    assert "203.0.113.1" == choose_addresses(TWO, "", "eth0", "203.0.113.1").data_path
+    assert choose_addresses(TWO, "", "eth0", "eth1").data_path == "198.51.100.1"
+    assert choose_addresses(TWO, "", "eth0", "203.0.113.1").data_path == "203.0.113.1"
 
 
 def test_the_configured_default_is_advertised() -> None:
     host = machine("eth0 192.0.2.10", "eth1 198.51.100.1", default="eth1")
 
-    assert "198.51.100.1:2377" == choose_addresses(host, "", "", "").advertise
-    assert "192.0.2.10:2377" == choose_addresses(host, "", "eth0", "").advertise
+    assert choose_addresses(host, "", "", "").advertise == "198.51.100.1:2377"
+    assert choose_addresses(host, "", "eth0", "").advertise == "192.0.2.10:2377"
 
 
 @pytest.mark.parametrize(
@@ -150,7 +150,7 @@ def test_unusable_address_is_refused_with_dockers_message(
 def test_ipv4_is_preferred_on_an_interface_with_both() -> None:
     host = machine("eth0 2001:db8::5 192.0.2.10")
 
-    assert "192.0.2.10:2377" == choose_addresses(host, "", "", "").advertise
+    assert choose_addresses(host, "", "", "").advertise == "192.0.2.10:2377"
 
 
 @pytest.mark.parametrize(
@@ -164,7 +164,7 @@ def test_ipv4_is_preferred_on_an_interface_with_both() -> None:
     ],
 )
 def test_remote_address_gets_default_port(text: str, expected: str) -> None:
-    assert expected == parse_remote_address(text)
+    assert parse_remote_address(text) == expected
 
 
 @pytest.mark.parametrize("text", ["", "http://x", "a b", ":2377", "x:0"])
@@ -174,4 +174,4 @@ def test_invalid_remote_address_is_refused(text: str) -> None:
 
 
 def test_a_bare_ipv6_address_has_no_port() -> None:
-    assert ("2001:db8::1", 7) == split_host_port("2001:db8::1", 7)
+    assert split_host_port("2001:db8::1", 7) == ("2001:db8::1", 7)

@@ -17,8 +17,8 @@ def test_changes_add_replace_and_remove() -> None:
         [AssignmentsMessage(items=(changed, TWO), removed=((AssignedSecret, "1"),))]
     )
 
-    assert {"1": changed, "2": TWO} == result.tasks
-    assert {} == result.secrets
+    assert result.tasks == {"1": changed, "2": TWO}
+    assert result.secrets == {}
 
 
 def test_kinds_do_not_mix() -> None:
@@ -27,7 +27,7 @@ def test_kinds_do_not_mix() -> None:
 
     result = start.apply([AssignmentsMessage(removed=((AssignedTask, "1"),))])
 
-    assert ({}, {"1": SECRET}, {"1"}) == (result.tasks, result.secrets, set(result.configs))
+    assert (result.tasks, result.secrets, set(result.configs)) == ({}, {"1": SECRET}, {"1"})
 
 
 def test_complete_change_in_several_messages_replaces_everything() -> None:
@@ -41,4 +41,4 @@ def test_complete_change_in_several_messages_replaces_everything() -> None:
         ]
     )
 
-    assert ({"2": TWO}, {"1": SECRET}) == (result.tasks, result.secrets)
+    assert (result.tasks, result.secrets) == ({"2": TWO}, {"1": SECRET})

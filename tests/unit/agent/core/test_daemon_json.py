@@ -13,18 +13,18 @@ MARK = "\ufeff"
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be"])
 def test_byte_order_mark_is_ignored(encoding: str) -> None:
     """Notepad and PowerShell write one."""
-    assert {"debug": True} == decode(f'{MARK}{{"debug": true}}\r\n'.encode(encoding))
+    assert decode(f'{MARK}{{"debug": true}}\r\n'.encode(encoding)) == {"debug": True}
 
 
 @pytest.mark.parametrize("content", [b"", b" \n", MARK.encode()])
 def test_empty_file_has_no_keys(content: bytes) -> None:
-    assert {} == decode(content)
+    assert decode(content) == {}
 
 
 def test_null_omits_key() -> None:
-    assert {"runtimes": {"x": {"path": "/x"}}} == decode(
+    assert decode(
         b'{"registry-mirrors": null, "runtimes": {"x": {"path": "/x", "runtimeArgs": null}}}'
-    )
+    ) == {"runtimes": {"x": {"path": "/x"}}}
 
 
 @pytest.mark.parametrize(

@@ -120,10 +120,10 @@ def test_unsupported_value_is_refused_with_reason(name: str) -> None:
 def test_ignored_key_produces_warning() -> None:
     config = build_config({"userland-proxy-path": "/bin/x", "storage-driver": "overlay2"})
 
-    assert [
+    assert list(config.warnings) == [
         "userland-proxy-path changes nothing: Skep has a built-in proxy for all ports",
         "storage-driver changes nothing: layers are on overlayfs",
-    ] == list(config.warnings)
+    ]
 
 
 def test_turning_buildkit_off_produces_warning() -> None:
@@ -142,23 +142,23 @@ def test_selinux_and_the_cgroup_driver_become_settings() -> None:
 def test_proxies_become_variables_and_are_not_logged() -> None:
     config = build_config(ACCEPTED["proxy"])
 
-    assert {"HTTP_PROXY": "http://ann:pw@proxy.lan:3128", "NO_PROXY": ".lan"} == config.proxies
-    assert () == config.warnings
+    assert config.proxies == {"HTTP_PROXY": "http://ann:pw@proxy.lan:3128", "NO_PROXY": ".lan"}
+    assert config.warnings == ()
 
 
 def test_devices_by_cdi_can_be_switched_off() -> None:
-    assert () == build_config({"features": {"cdi": False}}).settings.cdi_spec_dirs
+    assert build_config({"features": {"cdi": False}}).settings.cdi_spec_dirs == ()
 
 
 def test_no_key_is_both_supported_and_unsupported() -> None:
-    assert set() == KEYS & UNSUPPORTED_KEYS.keys()
-    assert ({"debug": True}, ()) == filter_unsupported({"debug": True}, KEYS)
+    assert KEYS & UNSUPPORTED_KEYS.keys() == set()
+    assert filter_unsupported({"debug": True}, KEYS) == ({"debug": True}, ())
 
 
 def test_every_flag_has_a_line_of_help() -> None:
     missing = KEYS - HELP.keys() - FILE_ONLY_KEYS
 
-    assert set() == missing
+    assert missing == set()
 
 
 def test_dockerd_flags_are_accepted() -> None:
@@ -172,14 +172,14 @@ def test_dockerd_flags_are_accepted() -> None:
         )
     )
 
-    assert {
+    assert options == {
         "storage-opts": ["overlay2.override_kernel_check=1"],
         "storage-driver": "overlay2",
         "userland-proxy": False,
         "proxies": {"https-proxy": "http://p"},
         "features": {"cdi": False},
         "restart": True,
-    } == options
+    }
 
 
 def describe(key: UnsupportedKey) -> str:

@@ -16,7 +16,7 @@ def test_discrete_and_named_resources_are_parsed() -> None:
         GenericResource(NamedResourceSpec=NamedGenericResource(Kind="gpu", Value="UUID2")),
     )
 
-    assert expected == parse_generic_resources(["ssd=3", "gpu=UUID1,gpu=UUID2"])
+    assert parse_generic_resources(["ssd=3", "gpu=UUID1,gpu=UUID2"]) == expected
 
 
 @pytest.mark.parametrize(

@@ -25,11 +25,11 @@ DOCKER = InstallState(
 
 def test_service_is_written_and_started() -> None:
     assert [
+        describe_step(step) for step in plan_install(InstallState(), "[Unit]", replace_docker=False)
+    ] == [
         "write /etc/systemd/system/skep.service",
         "systemctl daemon-reload",
         "systemctl enable --now skep.service",
-    ] == [
-        describe_step(step) for step in plan_install(InstallState(), "[Unit]", replace_docker=False)
     ]
 
 
@@ -54,14 +54,14 @@ def test_docker_configuration_is_copied_without_directories() -> None:
     written = next(
         step for step in steps if isinstance(step, WriteFile) and "daemon.json" in step.path
     )
-    assert {"icc": False} == json.loads(written.content)
+    assert json.loads(written.content) == {"icc": False}
 
 
 def test_restore_enables_docker_again() -> None:
     steps = plan_restore_docker(DOCKER)
 
     assert not any(isinstance(step, CreateSymlink) for step in steps)
-    assert Systemctl(("enable", "--now", "docker.socket", "docker.service")) == steps[-1]
+    assert steps[-1] == Systemctl(("enable", "--now", "docker.socket", "docker.service"))
 
 
 def test_dockers_own_socket_is_left_alone() -> None:
@@ -73,7 +73,7 @@ def test_dockers_own_socket_is_left_alone() -> None:
         for taken in (False, True)
     ]
 
-    assert [False, True] == ["remove /run/docker.sock" in lines for lines in removed]
+    assert ["remove /run/docker.sock" in lines for lines in removed] == [False, True]
 
 
 def test_settings_that_stay_with_docker_are_named() -> None:

@@ -50,15 +50,15 @@ OLD = Inventory(
 def test_plan_lists_transfers_and_remarks() -> None:
     result = plan_migration(OLD, Inventory())
 
-    assert ["sha256:1"] == [image.image_id for image in result.images]
-    assert ["app"] == [network["Name"] for network in result.networks]
-    assert ["f" * 64] == [volume["Name"] for volume in result.volumes]
-    assert [
+    assert [image.image_id for image in result.images] == ["sha256:1"]
+    assert [network["Name"] for network in result.networks] == ["app"]
+    assert [volume["Name"] for volume in result.volumes] == ["f" * 64]
+    assert list(result.notes) == [
         "container db: logs go to json-file, splunk is not there",
         "container db: its disk has no quota any more",
         "container db: its fixed address on app is not kept",
         "volume nfs: it belongs to the plugin convoy, and is not copied",
-    ] == list(result.notes)
+    ]
 
 
 def test_plugins_that_skep_lacks_are_named() -> None:
@@ -83,18 +83,18 @@ def test_existing_objects_are_not_transferred_again() -> None:
 def test_only_selected_kinds_are_transferred() -> None:
     result = plan_migration(OLD, Inventory(), {"images"})
 
-    assert (1, 0, 0) == (len(result.images), len(result.volumes), len(result.containers))
+    assert (len(result.images), len(result.volumes), len(result.containers)) == (1, 0, 0)
 
 
 def test_container_request_reproduces_settings() -> None:
     request = build_container_request(DATABASE, OLD)
 
     host = request["HostConfig"]
-    assert [f"{'f' * 64}:/data"] == host["Binds"]
-    assert ("json-file", "runc") == (host["LogConfig"]["Type"], host["Runtime"])
+    assert host["Binds"] == [f"{'f' * 64}:/data"]
+    assert (host["LogConfig"]["Type"], host["Runtime"]) == ("json-file", "runc")
     assert "StorageOpt" not in host
     assert request["Hostname"] == "ab" * 6
-    assert {"app": {"Aliases": ["db"]}} == request["NetworkingConfig"]["EndpointsConfig"]
+    assert request["NetworkingConfig"]["EndpointsConfig"] == {"app": {"Aliases": ["db"]}}
 
 
 def test_changed_paths_are_topmost_new_paths() -> None:
@@ -107,7 +107,7 @@ def test_changed_paths_are_topmost_new_paths() -> None:
         {"Path": "/gone", "Kind": 2},
     ]
 
-    assert ["/etc/motd", "/srv/new"] == select_changed_paths(changes)
+    assert select_changed_paths(changes) == ["/etc/motd", "/srv/new"]
 
 
 def test_mount_points_are_not_changed_paths() -> None:
@@ -115,7 +115,7 @@ def test_mount_points_are_not_changed_paths() -> None:
 
     result = select_changed_paths([{"Path": path, "Kind": 1} for path in added], ["/app/data"])
 
-    assert ["/app/data.log", "/app/own"] == result
+    assert result == ["/app/data.log", "/app/own"]
 
 
 def container(name, *, volume="", network="bridge", started="1", running=True, **host):
@@ -149,7 +149,7 @@ def test_containers_that_work_together_move_together_and_in_order() -> None:
         container("f", network="app", running=False),
     )
 
-    assert ["adbc", "e", "f"] == names(plan_migration(old, Inventory()))
+    assert names(plan_migration(old, Inventory())) == ["adbc", "e", "f"]
 
 
 def test_container_that_a_stop_would_delete_stays_with_its_group_and_volume() -> None:
@@ -157,7 +157,7 @@ def test_container_that_a_stop_would_delete_stays_with_its_group_and_volume() ->
 
     result = plan_migration(old, Inventory())
 
-    assert ((), ()) == (result.groups, result.volumes)
+    assert (result.groups, result.volumes) == ((), ())
     assert "container b stays: it works together with a" in result.notes
 
 

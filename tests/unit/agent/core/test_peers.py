@@ -21,7 +21,7 @@ def test_failed_peer_is_chosen_rarely() -> None:
 
 
 def test_tried_peers_are_skipped_while_others_remain() -> None:
-    assert {"10.0.0.2:1"} == {TWO.choose(step / 10, ["10.0.0.1:1"]) for step in range(10)}
+    assert {TWO.choose(step / 10, ["10.0.0.1:1"]) for step in range(10)} == {"10.0.0.2:1"}
     assert TWO.choose(0.1, ["10.0.0.1:1", "10.0.0.2:1"]) is not None
 
 

@@ -17,15 +17,15 @@ def test_one_of_several_programs_is_enough() -> None:
         "git",
     }
 
-    assert [] == find_missing(PROGRAMS, available)
+    assert find_missing(PROGRAMS, available) == []
 
 
 def test_command_names_the_packages_of_this_system() -> None:
     missing = find_missing(PROGRAMS, {"setpriv", "ps", "tini-static", "docker", "git"})
 
-    assert "apt-get install runc conmon libnftables1" == format_install_command(missing, "apt-get")
-    assert "apk add runc conmon nftables" == format_install_command(missing, "apk")
-    assert "" == format_install_command(missing, "")
+    assert format_install_command(missing, "apt-get") == "apt-get install runc conmon libnftables1"
+    assert format_install_command(missing, "apk") == "apk add runc conmon nftables"
+    assert format_install_command(missing, "") == ""
 
 
 def test_dynamically_linked_tini_is_no_init_program() -> None:

@@ -32,7 +32,7 @@ def test_desired_running_leads_to_complete() -> None:
         path.append((state, step.call))
         state = step.state
 
-    assert HAPPY_PATH == path
+    assert path == HAPPY_PATH
     assert TaskState.COMPLETE is state
 
 
@@ -51,7 +51,7 @@ def test_desired_shutdown_applies_in_every_live_state(state: TaskState, desired:
     step = next_step(state, desired)
 
     assert step is not None
-    assert (ControllerCall.SHUT_DOWN, TaskState.SHUTDOWN) == (step.call, step.state)
+    assert (step.call, step.state) == (ControllerCall.SHUT_DOWN, TaskState.SHUTDOWN)
 
 
 @pytest.mark.parametrize("state", [state for state in TaskState if state >= TaskState.COMPLETE])

@@ -40,7 +40,7 @@ def secret(name: str = "password", **target: str | int) -> SecretReference:
 def test_secret_path_is_in_run_secrets_unless_absolute() -> None:
     files = build_task_files(task((secret(), secret("/etc/pw"))), NODE, SECRETS, {})
 
-    assert ["/run/secrets/password", "/etc/pw"] == [file.target for file in files]
+    assert [file.target for file in files] == ["/run/secrets/password", "/etc/pw"]
 
 
 @pytest.mark.parametrize(("level", "mode"), [("0.2.0", 0o444), ("0.3.0", 0)])
@@ -55,21 +55,21 @@ def test_mode_zero_follows_the_compatibility_level(level: str, mode: int) -> Non
 def test_owner_and_mode_are_those_of_the_reference() -> None:
     files = build_task_files(task((secret(UID="33", GID="34", Mode=0o440),)), NODE, SECRETS, {})
 
-    assert [TaskFile("/run/secrets/password", 33, 34, 0o440, b"hunter2")] == files
+    assert files == [TaskFile("/run/secrets/password", 33, 34, 0o440, b"hunter2")]
 
 
 def test_a_config_is_under_the_root() -> None:
     reference = ConfigReference(File=FileTarget(Name="conf"), ConfigID="c", ConfigName="conf")
 
-    assert ["/conf"] == [
+    assert [
         file.target for file in build_task_files(task(configs=(reference,)), NODE, {}, CONFIGS)
-    ]
+    ] == ["/conf"]
 
 
 def test_runtime_config_creates_no_file() -> None:
     reference = ConfigReference(Runtime=RuntimeTarget(), ConfigID="c", ConfigName="conf")
 
-    assert [] == build_task_files(task(configs=(reference,)), NODE, {}, CONFIGS)
+    assert build_task_files(task(configs=(reference,)), NODE, {}, CONFIGS) == []
 
 
 def test_missing_secret_is_named() -> None:
@@ -89,7 +89,7 @@ def test_templates_can_use_task_secrets_and_environment() -> None:
 
     files = build_task_files(task((secret(),), (reference,), ("A=1",)), NODE, SECRETS, configs)
 
-    assert b"web:hunter2:1:" == files[1].content
+    assert files[1].content == b"web:hunter2:1:"
 
 
 def test_secret_may_test_a_missing_label_but_not_print_it() -> None:

@@ -74,8 +74,8 @@ def with_resources(**resources: Any) -> AssignedTask:
 
 def test_names_are_service_slot_and_id() -> None:
     """Scripts parse these names."""
-    assert "web.3.t1" == task_name(TASK)
-    assert "web.n1.t1" == task_name(replace(TASK, Slot=0)), "a global service's slot is the node"
+    assert task_name(TASK) == "web.3.t1"
+    assert task_name(replace(TASK, Slot=0)) == "web.n1.t1", "a global service's slot is the node"
 
 
 def test_labels_combine_spec_and_swarm_labels() -> None:
@@ -90,20 +90,20 @@ def test_labels_combine_spec_and_swarm_labels() -> None:
     }
 
     assert (
-        expected == request_of(Labels={"app": "web", "com.docker.swarm.task.id": "forged"}).Labels
+        request_of(Labels={"app": "web", "com.docker.swarm.task.id": "forged"}).Labels == expected
     )
 
 
 def test_command_and_arguments() -> None:
     """A command replaces the entrypoint; arguments alone keep it."""
     command = request_of(Command=["sh", "-c"], Args=["true"])
-    assert (["sh", "-c"], ["true"]) == (command.Entrypoint, command.Cmd)
+    assert (command.Entrypoint, command.Cmd) == (["sh", "-c"], ["true"])
 
     arguments = request_of(Args=["true"])
-    assert (None, ["true"]) == (arguments.Entrypoint, arguments.Cmd)
+    assert (arguments.Entrypoint, arguments.Cmd) == (None, ["true"])
 
     nothing = request_of()
-    assert (None, None) == (nothing.Entrypoint, nothing.Cmd)
+    assert (nothing.Entrypoint, nothing.Cmd) == (None, None)
 
 
 def test_spec_fields_map_to_container_config() -> None:
@@ -118,7 +118,7 @@ def test_spec_fields_map_to_container_config() -> None:
         Healthcheck=probe,
     )
 
-    assert ("/srv", "1:2", True, True, "SIGINT", 2, probe) == (
+    assert (
         result.WorkingDir,
         result.User,
         result.Tty,
@@ -126,12 +126,12 @@ def test_spec_fields_map_to_container_config() -> None:
         result.StopSignal,
         result.StopTimeout,
         result.Healthcheck,
-    )
-    assert (UNSET, None, UNSET) == (
+    ) == ("/srv", "1:2", True, True, "SIGINT", 2, probe)
+    assert (
         request_of().StopSignal,
         request_of().StopTimeout,
         request_of().Healthcheck,
-    )
+    ) == (UNSET, None, UNSET)
 
 
 def test_spec_fields_map_to_host_config() -> None:
@@ -150,23 +150,20 @@ def test_spec_fields_map_to_host_config() -> None:
         Hosts=["10.0.0.1 db db.local", "10.0.0.2"],
     )
 
-    assert (
-        HostConfig(
-            GroupAdd=["audio"],
-            ReadonlyRootfs=True,
-            Init=True,
-            Sysctls={"net.core.somaxconn": "1"},
-            CapAdd=["CAP_NET_ADMIN"],
-            CapDrop=["ALL"],
-            Ulimits=[Ulimit("nofile", 2, 1)],
-            OomScoreAdj=7,
-            Mounts=[mount],
-            Dns=["1.1.1.1"],
-            DnsSearch=["x"],
-            DnsOptions=["ndots:2"],
-            ExtraHosts=["db:10.0.0.1", "db.local:10.0.0.1"],
-        )
-        == result
+    assert result == HostConfig(
+        GroupAdd=["audio"],
+        ReadonlyRootfs=True,
+        Init=True,
+        Sysctls={"net.core.somaxconn": "1"},
+        CapAdd=["CAP_NET_ADMIN"],
+        CapDrop=["ALL"],
+        Ulimits=[Ulimit("nofile", 2, 1)],
+        OomScoreAdj=7,
+        Mounts=[mount],
+        Dns=["1.1.1.1"],
+        DnsSearch=["x"],
+        DnsOptions=["ndots:2"],
+        ExtraHosts=["db:10.0.0.1", "db.local:10.0.0.1"],
     )
 
 
@@ -177,10 +174,10 @@ def test_placeholders_are_filled_in() -> None:
         Mounts=[Mount(Type="volume", Source="data-{{.Task.Slot}}", Target="/data")],
     )
 
-    assert ("web-3", ["NODE=host0", "TIER=front"]) == (result.Hostname, result.Env)
+    assert (result.Hostname, result.Env) == ("web-3", ["NODE=host0", "TIER=front"])
     assert result.HostConfig is not None
     assert result.HostConfig.Mounts
-    assert "data-3" == result.HostConfig.Mounts[0].Source
+    assert result.HostConfig.Mounts[0].Source == "data-3"
 
 
 def test_unknown_placeholder_is_refused() -> None:
@@ -198,20 +195,20 @@ def test_limits_and_reservations() -> None:
 
     result = host_config_of(task)
 
-    assert (500_000_000, 100 << 20, 10, 0, 110 << 20, 5) == (
+    assert (
         result.NanoCpus,
         result.Memory,
         result.PidsLimit,
         result.MemoryReservation,
         result.MemorySwap,
         result.MemorySwappiness,
-    )
+    ) == (500_000_000, 100 << 20, 10, 0, 110 << 20, 5)
 
 
 def test_swap_needs_memory_limit() -> None:
     with pytest.raises(InvalidArgument, match="needs a memory limit"):
         host_config_of(with_resources(SwapBytes=1))
-    assert -1 == host_config_of(with_resources(SwapBytes=-1)).MemorySwap
+    assert host_config_of(with_resources(SwapBytes=-1)).MemorySwap == -1
 
 
 def test_generic_resources_become_environment_variables() -> None:
@@ -223,7 +220,7 @@ def test_generic_resources_become_environment_variables() -> None:
 
     result = request_of(replace(TASK, GenericResources=[*named, counted]), Env=["A=1"])
 
-    assert ["A=1", "DOCKER_RESOURCE_GPU=a,b", "DOCKER_RESOURCE_SSD=2"] == result.Env
+    assert result.Env == ["A=1", "DOCKER_RESOURCE_GPU=a,b", "DOCKER_RESOURCE_SSD=2"]
 
 
 def test_target_port_is_published_on_each_of_its_host_ports() -> None:
@@ -244,11 +241,11 @@ def test_only_host_mode_ports_are_published() -> None:
         ],
     )
 
-    assert {
+    assert host_config_of(task).PortBindings == {
         "80/tcp": [PortBinding(HostPort="8080")],
         "53/udp": [PortBinding(HostPort="")],
-    } == host_config_of(task).PortBindings
-    assert {"80/tcp": {}, "53/udp": {}} == request_of(task).ExposedPorts
+    }
+    assert request_of(task).ExposedPorts == {"80/tcp": {}, "53/udp": {}}
 
 
 def test_the_log_driver_is_the_tasks() -> None:
@@ -256,7 +253,7 @@ def test_the_log_driver_is_the_tasks() -> None:
         replace(TASK, LogDriver=Driver("json-file", {"max-size": "1m"}))
     ).LogConfig
 
-    assert ("json-file", {"max-size": "1m"}) == (result.Type, result.Config)
+    assert (result.Type, result.Config) == ("json-file", {"max-size": "1m"})
 
 
 @pytest.mark.parametrize(
@@ -277,7 +274,7 @@ def test_the_log_driver_is_the_tasks() -> None:
 def test_privileges_are_security_options(
     privileges: Privileges, expected: list[str] | None
 ) -> None:
-    assert expected == host_config_of(Privileges=privileges).SecurityOpt
+    assert host_config_of(Privileges=privileges).SecurityOpt == expected
 
 
 def test_unsupported_features_are_refused() -> None:
@@ -324,13 +321,13 @@ def test_predefined_network_sets_mode_and_overlays_become_endpoints() -> None:
     ).request
 
     assert on_host.HostConfig is not None
-    assert ("host", None) == (on_host.HostConfig.NetworkMode, on_host.NetworkingConfig)
+    assert (on_host.HostConfig.NetworkMode, on_host.NetworkingConfig) == ("host", None)
     assert on_overlay.HostConfig is not None
-    assert "o" == on_overlay.HostConfig.NetworkMode
+    assert on_overlay.HostConfig.NetworkMode == "o"
     assert on_overlay.NetworkingConfig is not None
-    assert {
+    assert on_overlay.NetworkingConfig.EndpointsConfig == {
         "i": EndpointSettings(IPAMConfig=EndpointIPAMConfig(IPv4Address="10.0.0.5")),
         "o": EndpointSettings(
             IPAMConfig=EndpointIPAMConfig(IPv4Address="10.0.1.5", IPv6Address="fd00::5")
         ),
-    } == on_overlay.NetworkingConfig.EndpointsConfig
+    }

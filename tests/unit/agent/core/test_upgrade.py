@@ -37,9 +37,9 @@ def cluster(*managers: ManagerVersion, schema: int = 1, installed: int = 1) -> C
 
 
 def test_ordinary_upgrade_has_no_blocker() -> None:
-    assert [] == blockers(check_node(NODE))
+    assert blockers(check_node(NODE)) == []
     assert "2 running containers will continue" in texts(check_node(NODE))
-    assert [] == blockers(check_cluster(cluster(LOCAL, OTHER, THIRD)))
+    assert blockers(check_cluster(cluster(LOCAL, OTHER, THIRD))) == []
 
 
 def test_newer_or_unreadable_file_is_blocker() -> None:
@@ -47,31 +47,31 @@ def test_newer_or_unreadable_file_is_blocker() -> None:
         replace(NODE, files=[StoredFile("engine.db", 3, 2), StoredFile("raft.db", None, 1)])
     )
 
-    assert [
+    assert blockers(findings) == [
         "engine.db has version 3; the installed Skep reads up to 2, and will not start: install a "
         "newer one.",
         "raft.db cannot be read now.",
-    ] == blockers(findings)
+    ]
 
 
 def test_containers_without_live_restore_are_blocker() -> None:
     findings = check_node(replace(NODE, is_live_restore=False))
 
-    assert ["2 running containers will stop: live-restore is off."] == blockers(findings)
+    assert blockers(findings) == ["2 running containers will stop: live-restore is off."]
 
 
 def test_quorum_loss_is_blocker() -> None:
     away = replace(THIRD, version="", is_reachable=False)
 
-    assert [
+    assert blockers(check_cluster(cluster(LOCAL, OTHER, away))) == [
         "The other managers have no quorum without this one: bring c (no answer) back."
-    ] == blockers(check_cluster(cluster(LOCAL, OTHER, away)))
+    ]
 
 
 def test_two_managers_get_warning_but_no_blocker() -> None:
     findings = [*check_cluster(cluster(LOCAL, OTHER))]
 
-    assert [] == blockers(findings)
+    assert blockers(findings) == []
     assert "accepts no changes while this one restarts" in texts(findings)
 
 
@@ -131,4 +131,4 @@ def test_new_client_certificate_requirement_blocks_upgrade_from_first_release() 
 def test_version_older_than_cluster_schema_is_blocker() -> None:
     findings = check_cluster(cluster(LOCAL, OTHER, THIRD, schema=2, installed=1))
 
-    assert 1 == len(blockers(findings))
+    assert len(blockers(findings)) == 1

@@ -129,8 +129,8 @@ async def test_failed_update_triggers_resync() -> None:
             _tick(harness)
             await asyncio.sleep(0)
 
-    assert (1, 2) == (before, harness.manager.overlay_streams)
-    assert ["b", "b", "a", "b"] == [update.network_id for update in harness.plane.applied]
+    assert (before, harness.manager.overlay_streams) == (1, 2)
+    assert [update.network_id for update in harness.plane.applied] == ["b", "b", "a", "b"]
 
 
 async def test_update_that_fails_again_is_a_problem_until_it_succeeds() -> None:
@@ -215,7 +215,7 @@ async def test_first_address_release_is_immediate_and_later_ones_are_batched() -
             harness.overlays.on_detached("c")
             await step_until(lambda: len(harness.manager.kept_attachments) >= 2)
 
-        assert 2 == len(harness.manager.kept_attachments)
+        assert len(harness.manager.kept_attachments) == 2
         await step_until(lambda: _tick(harness) and len(harness.manager.kept_attachments) == 3)
 
 
@@ -266,7 +266,7 @@ async def test_address_release_waits_for_pending_attach() -> None:
         await attaching
         await step_until(lambda: _tick(harness) and len(harness.manager.kept_attachments) == 2)
 
-    assert 1 == releases_during_attach
+    assert releases_during_attach == 1
 
 
 async def test_settle_returns_immediately_without_session() -> None:

@@ -26,13 +26,13 @@ def test_defaults_have_no_explicit_gc_rule() -> None:
 
 
 def test_gc_can_be_disabled() -> None:
-    assert () == settings(gc={"enabled": False}).rules
+    assert settings(gc={"enabled": False}).rules == ()
 
 
 def test_default_sizes_become_one_rule() -> None:
     gc = {"defaultKeepStorage": "20GB", "defaultMinFreeSpace": "5gb"}
 
-    assert (PruneRule(reserved_bytes=20 * GB, min_free_bytes=5 * GB),) == settings(gc=gc).rules
+    assert settings(gc=gc).rules == (PruneRule(reserved_bytes=20 * GB, min_free_bytes=5 * GB),)
 
 
 @pytest.mark.parametrize(
@@ -42,10 +42,10 @@ def test_default_sizes_become_one_rule() -> None:
 def test_each_policy_entry_becomes_rule(filters: Any) -> None:
     policy = [{"keepStorage": "1GB", "filter": filters}, {"maxUsedSpace": "2GB", "all": True}]
 
-    assert (
+    assert settings(gc={"policy": policy}).rules == (
         PruneRule(filters={"type": ["regular"]}, keep_ns=48 * HOUR_NS, reserved_bytes=GB),
         PruneRule(all=True, max_used_bytes=2 * GB),
-    ) == settings(gc={"policy": policy}).rules
+    )
 
 
 def test_entitlements_and_step_timeout_are_read() -> None:
@@ -54,9 +54,9 @@ def test_entitlements_and_step_timeout_are_read() -> None:
         **{"step-timeout": "1h30m"},
     )
 
-    assert (False, True, 5400) == (
+    assert (
         result.allows_host_network, result.allows_insecure, result.step_timeout_s,
-    )  # fmt: skip
+    ) == (False, True, 5400)  # fmt: skip
 
 
 def test_build_limits_are_read() -> None:
@@ -65,7 +65,7 @@ def test_build_limits_are_read() -> None:
     )
 
     limits = CgroupLimits(memory_bytes=8 * GB, cpus=1.5, pids=900)
-    assert BuilderSettings(build_timeout_s=7200, build_limits=limits) == result
+    assert result == BuilderSettings(build_timeout_s=7200, build_limits=limits)
 
 
 @pytest.mark.parametrize(

@@ -24,8 +24,8 @@ def _file(directory: Path, content: Any) -> Path:
 def test_empty_file_gives_defaults(tmp_path: Path) -> None:
     config = read_config(_file(tmp_path, ""), {})
 
-    assert Settings() == config.settings
-    assert (UnixAddress(Path("/run/skep.sock")),) == config.addresses
+    assert config.settings == Settings()
+    assert config.addresses == (UnixAddress(Path("/run/skep.sock")),)
 
 
 def test_flags_win_over_the_file(tmp_path: Path) -> None:
@@ -33,7 +33,7 @@ def test_flags_win_over_the_file(tmp_path: Path) -> None:
 
     settings = read_config(file, {"mtu": 9000}).settings
 
-    assert (9000, True) == (settings.mtu, settings.debug)
+    assert (settings.mtu, settings.debug) == (9000, True)
 
 
 @pytest.mark.parametrize(
@@ -68,18 +68,18 @@ def test_keys_of_the_swarm_are_understood() -> None:
         {"swarm-default-advertise-addr": "eth1", "node-generic-resources": ["gpu=UUID1", "ssd=2"]}
     )
 
-    assert "eth1" == config.default_advertise
-    assert ["gpu", "ssd"] == [
+    assert config.default_advertise == "eth1"
+    assert [
         (resource.NamedResourceSpec or resource.DiscreteResourceSpec).Kind  # type: ignore[union-attr] # one is set
         for resource in config.settings.generic_resources
-    ]
+    ] == ["gpu", "ssd"]
     with pytest.raises(InvalidConfiguration, match="could not parse GenericResource"):
         build_config({"node-generic-resources": ["gpu"]})
 
 
 def test_metrics_addr_needs_address_and_port() -> None:
     assert build_config({}).metrics_address is None
-    assert TcpAddress("", 9323) == build_config({"metrics-addr": ":9323"}).metrics_address
+    assert build_config({"metrics-addr": ":9323"}).metrics_address == TcpAddress("", 9323)
     for wrong in ("127.0.0.1", "127.0.0.1:x", "127.0.0.1:99999"):
         with pytest.raises(InvalidConfiguration):
             build_config({"metrics-addr": wrong})
@@ -103,24 +103,24 @@ def test_dockers_keys_are_understood() -> None:
     )
 
     settings = config.settings
-    assert TcpAddress("127.0.0.1", 2375) == config.addresses[1]
-    assert TcpAddress("::1", None) == config.addresses[2]
-    assert RuntimeBinary("/opt/kata", ("--x",)) == settings.runtimes["kata"]
-    assert {"runc", "crun", "kata"} == set(settings.runtimes)
-    assert (AddressPool("10.0.0.0/8", 24),) == settings.address_pools
-    assert 128 << 20 == settings.default_shm_size
-    assert ("10.0.0.0/8",) == settings.insecure_registries
-    assert (False, -1, "127.0.0.1") == (
+    assert config.addresses[1] == TcpAddress("127.0.0.1", 2375)
+    assert config.addresses[2] == TcpAddress("::1", None)
+    assert settings.runtimes["kata"] == RuntimeBinary("/opt/kata", ("--x",))
+    assert set(settings.runtimes) == {"runc", "crun", "kata"}
+    assert settings.address_pools == (AddressPool("10.0.0.0/8", 24),)
+    assert settings.default_shm_size == 128 << 20
+    assert settings.insecure_registries == ("10.0.0.0/8",)
+    assert (
         settings.live_restore,
         settings.shutdown_timeout_s,
         settings.default_host_ip,
-    )
+    ) == (False, -1, "127.0.0.1")
 
 
 def test_an_insecure_registry_with_a_scheme_is_taken_with_a_warning() -> None:
     config = build_config({"insecure-registries": ["http://r.lan:5000"]})
 
-    assert ("r.lan:5000",) == config.settings.insecure_registries
+    assert config.settings.insecure_registries == ("r.lan:5000",)
     (warning,) = config.warnings
     assert "'http://r.lan:5000' should not have a scheme" in warning
 
@@ -179,7 +179,7 @@ def test_reload_changes_only_reloadable_settings() -> None:
 
     after = apply_reload(Settings(), new)
 
-    assert (True, 1500, ("a=b",)) == (after.debug, after.mtu, after.labels)
+    assert (after.debug, after.mtu, after.labels) == (True, 1500, ("a=b",))
 
 
 def test_validate_says_ok(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -187,8 +187,8 @@ def test_validate_says_ok(tmp_path: Path, capsys: pytest.CaptureFixture[str]) ->
 
     code = main(["daemon", "--config-file", str(file), "--validate", "-H", "tcp://127.0.0.1:1"])
 
-    assert 0 == code
-    assert "configuration OK\n" == capsys.readouterr().out
+    assert code == 0
+    assert capsys.readouterr().out == "configuration OK\n"
 
 
 def test_validate_prints_warnings(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -197,7 +197,7 @@ def test_validate_prints_warnings(tmp_path: Path, capsys: pytest.CaptureFixture[
     code = main(["daemon", "--config-file", str(file), "--validate"])
 
     written = capsys.readouterr()
-    assert (0, "configuration OK\n") == (code, written.out)
+    assert (code, written.out) == (0, "configuration OK\n")
     assert written.err.startswith("warning: insecure-registries: 'http://r.lan' should not")
 
 
@@ -206,7 +206,7 @@ def test_validate_prints_error(tmp_path: Path, capsys: pytest.CaptureFixture[str
 
     code = main(["daemon", "--config-file", str(file), "--validate"])
 
-    assert 1 == code
+    assert code == 1
     assert "colour" in capsys.readouterr().err
 
 
@@ -247,7 +247,7 @@ def test_empty_values_are_defaults() -> None:
 
 
 def test_label_may_be_repeated() -> None:
-    assert ("a=b", "a=b") == build_config({"labels": ["a=b", "a=b"]}).settings.labels
+    assert build_config({"labels": ["a=b", "a=b"]}).settings.labels == ("a=b", "a=b")
 
 
 @pytest.mark.parametrize("values", [{}, {"hosts": ["tcp://127.0.0.1:2375"]}, {"tlsverify": True}])

@@ -42,7 +42,7 @@ def test_other_users_cannot_traverse_data_root(tmp_path: Path) -> None:
     with DataRoot(tmp_path / "data", tmp_path / "exec"):
         mode = (tmp_path / "data").stat().st_mode
 
-    assert 0 == mode & 0o007
+    assert mode & 0o007 == 0
 
 
 def test_pid_file_lives_as_long_as_the_daemon(tmp_path: Path) -> None:
@@ -70,7 +70,7 @@ def test_a_file_that_names_no_process_is_not_overwritten(tmp_path: Path) -> None
     with pytest.raises(NotAPidFile, match="it is not overwritten"):
         PidFile(path).__enter__()
 
-    assert "milk, eggs" == path.read_text()
+    assert path.read_text() == "milk, eggs"
 
 
 def test_another_data_root_is_refused_while_containers_run(tmp_path: Path) -> None:
@@ -104,9 +104,9 @@ def test_foreign_directory_is_refused_and_untouched(tmp_path: Path, name: str) -
     with pytest.raises(ForeignDirectory, match=rf"{name}-root: {foreign} .* containers, swarm\."):
         DataRoot(tmp_path / "data", tmp_path / "exec").__enter__()
 
-    assert ["containers", "swarm"] == sorted(path.name for path in foreign.iterdir())
-    assert 0o755 == foreign.stat().st_mode & 0o777
-    assert [name] == [path.name for path in tmp_path.iterdir()]
+    assert sorted(path.name for path in foreign.iterdir()) == ["containers", "swarm"]
+    assert foreign.stat().st_mode & 0o777 == 0o755
+    assert [path.name for path in tmp_path.iterdir()] == [name]
 
 
 def test_data_root_of_the_first_release_opens(tmp_path: Path) -> None:

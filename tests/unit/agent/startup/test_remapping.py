@@ -17,15 +17,15 @@ ann:300000:5 # more
 
 
 def test_a_users_ranges_are_found_by_name_in_their_order() -> None:
-    assert [(100_000, 65_536), (300_000, 5)] == parse_subordinate_ids(TEXT, "ann", 1000)
+    assert parse_subordinate_ids(TEXT, "ann", 1000) == [(100_000, 65_536), (300_000, 5)]
 
 
 def test_lines_with_uid_take_precedence_over_name() -> None:
-    assert [(400_000, 10)] == parse_subordinate_ids(TEXT, "bob", 1007)
+    assert parse_subordinate_ids(TEXT, "bob", 1007) == [(400_000, 10)]
 
 
 def test_other_user_has_no_ranges() -> None:
-    assert [] == parse_subordinate_ids(TEXT, "an", 0)
+    assert parse_subordinate_ids(TEXT, "an", 0) == []
 
 
 @pytest.mark.parametrize("line", ["ann:1", "ann:x:1", "ann:1:0", "ann:4294967290:10", "a:-1:5"])
@@ -35,5 +35,5 @@ def test_invalid_line_is_named(line: str) -> None:
 
 
 def test_free_range_follows_all_others() -> None:
-    assert 400_010 == find_free_range(TEXT)
-    assert 100_000 == find_free_range("")
+    assert find_free_range(TEXT) == 400_010
+    assert find_free_range("") == 100_000

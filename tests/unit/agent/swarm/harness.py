@@ -79,7 +79,7 @@ class SwarmHarness:
         return HostInterfaces(self.interfaces)
 
     async def _source_towards(self, remotes: Sequence[str]) -> str:
-        assert [REMOTE] == [*remotes]
+        assert [*remotes] == [REMOTE]
         return self.source
 
     async def _find_connected_source(self, remotes: Sequence[str]) -> str:

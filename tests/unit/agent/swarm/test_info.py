@@ -16,7 +16,7 @@ from tests.unit.agent.swarm.harness import SwarmHarness
 
 async def test_info_combines_node_status_and_manager_info(harness: SwarmHarness) -> None:
     view = SwarmView(harness.membership, harness.manager)
-    assert ("inactive", SwarmInfo()) == (view.ping_state(), await view.info())
+    assert (view.ping_state(), await view.info()) == ("inactive", SwarmInfo())
 
     await init(harness.env, SwarmInitRequest())
     harness.manager.responses[b"GET", b"/info"] = FakeManagerResponse(
@@ -24,14 +24,14 @@ async def test_info_combines_node_status_and_manager_info(harness: SwarmHarness)
     )
     info = await view.info()
 
-    assert "active/manager" == view.ping_state()
-    assert ("self", "10.0.0.9", "active", True) == (
+    assert view.ping_state() == "active/manager"
+    assert (
         info.NodeID,
         info.NodeAddr,
         info.LocalNodeState,
         info.ControlAvailable,
-    )
-    assert (3, 1) == (info.Nodes, info.Managers)
+    ) == ("self", "10.0.0.9", "active", True)
+    assert (info.Nodes, info.Managers) == (3, 1)
 
 
 async def test_info_shows_manager_error(harness: SwarmHarness) -> None:
@@ -43,7 +43,7 @@ async def test_info_shows_manager_error(harness: SwarmHarness) -> None:
 
     info = await SwarmView(harness.membership, harness.manager).info()
 
-    assert ("active", "no leader") == (info.LocalNodeState, info.Error)
+    assert (info.LocalNodeState, info.Error) == ("active", "no leader")
 
 
 async def test_info_shows_why_manager_is_not_ready(harness: SwarmHarness) -> None:
@@ -55,7 +55,7 @@ async def test_info_shows_why_manager_is_not_ready(harness: SwarmHarness) -> Non
 
     info = await SwarmView(harness.membership, harness.manager).info()
 
-    assert (3, "no leader") == (info.Nodes, info.Error)
+    assert (info.Nodes, info.Error) == (3, "no leader")
 
 
 @pytest.mark.parametrize(

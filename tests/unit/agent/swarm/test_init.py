@@ -17,12 +17,12 @@ from tests.unit.agent.swarm.harness import SwarmHarness
 
 
 async def test_init_starts_manager_and_returns_node_id(harness: SwarmHarness) -> None:
-    assert "self" == await init(harness.env, SwarmInitRequest(AutoLockManagers=True))
+    assert await init(harness.env, SwarmInitRequest(AutoLockManagers=True)) == "self"
 
     assert ManagerPhase.SERVING is harness.status.manager
     init_input = msgspec.json.decode(harness.launcher.launched[0][0].init)
     assert True is init_input["Request"]["AutoLockManagers"]
-    assert "here" == init_input["Description"]["Hostname"]
+    assert init_input["Description"]["Hostname"] == "here"
 
 
 async def test_a_second_init_is_refused(harness: SwarmHarness) -> None:
@@ -38,7 +38,7 @@ async def test_init_without_address_starts_nothing(harness: SwarmHarness) -> Non
     with pytest.raises(NoSystemAddress):
         await init(harness.env, SwarmInitRequest())
 
-    assert SwarmStatus() == harness.status
+    assert harness.status == SwarmStatus()
     assert not harness.launcher.launched
 
 
@@ -48,8 +48,8 @@ async def test_init_refused_by_manager_leaves_no_state(harness: SwarmHarness) ->
     with pytest.raises(ManagerFailed, match="invalid spec"):
         await init(harness.env, SwarmInitRequest())
 
-    assert SwarmStatus() == harness.status
-    assert "clear" == harness.file.history[-1]
+    assert harness.status == SwarmStatus()
+    assert harness.file.history[-1] == "clear"
 
 
 async def test_force_new_cluster_keeps_old_state(harness: SwarmHarness) -> None:
@@ -57,10 +57,11 @@ async def test_force_new_cluster_keeps_old_state(harness: SwarmHarness) -> None:
 
     await init(harness.env, SwarmInitRequest(ForceNewCluster=True))
 
-    assert [False, True] == [
-        arguments.force_new_cluster for arguments, _ in harness.launcher.launched
+    assert [arguments.force_new_cluster for arguments, _ in harness.launcher.launched] == [
+        False,
+        True,
     ]
-    assert 1 == harness.file.history.count("clear"), "the old state must survive"
+    assert harness.file.history.count("clear") == 1, "the old state must survive"
 
 
 async def test_failed_force_new_cluster_resumes_old_manager(harness: SwarmHarness) -> None:

@@ -42,7 +42,7 @@ async def test_a_join_advertises_the_address_that_reaches_the_managers(
     await join(harness.env, JOIN)
 
     assert harness.file.state is not None
-    assert SELF == harness.file.state.advertise
+    assert harness.file.state.advertise == SELF
 
 
 async def test_refused_join_leaves_no_state(harness: SwarmHarness) -> None:
@@ -52,7 +52,7 @@ async def test_refused_join_leaves_no_state(harness: SwarmHarness) -> None:
     with pytest.raises(InvalidJoinToken):
         await join(harness.env, JOIN)
 
-    assert SwarmStatus() == harness.status
+    assert harness.status == SwarmStatus()
     assert harness.file.state is None
 
 
@@ -63,7 +63,7 @@ async def test_timed_out_join_continues_in_background(harness: SwarmHarness) -> 
     with pytest.raises(JoinTimedOut):
         await join(env, JOIN)
 
-    assert (True, False) == (harness.status.in_swarm, harness.status.has_session)
+    assert (harness.status.in_swarm, harness.status.has_session) == (True, False)
     harness.leader.messages.put_nowait(session_message())
     assert harness.membership.node is not None
     await harness.membership.node.wait_ready()
@@ -86,4 +86,4 @@ async def test_invalid_join_request_starts_nothing(
     with pytest.raises(InvalidArgument, match=message):
         await join(harness.env, request_)
 
-    assert [] == harness.file.history
+    assert harness.file.history == []

@@ -29,9 +29,9 @@ async def test_worker_leave_removes_state_and_tasks(harness: SwarmHarness) -> No
 
     await leave(harness.env, force=False)
 
-    assert SwarmStatus() == harness.status
+    assert harness.status == SwarmStatus()
     assert harness.file.state is None
-    assert ["self"] == harness.removed
+    assert harness.removed == ["self"]
     assert harness.leader.leave_count == 1
 
 
@@ -51,11 +51,11 @@ async def test_last_manager_needs_force_to_leave(harness: SwarmHarness) -> None:
 
     with pytest.raises(ManagerErrorResponse, match="the last one") as caught:
         await leave(harness.env, force=False)
-    assert 503 == caught.value.http
+    assert caught.value.http == 503
     assert ManagerPhase.SERVING is harness.status.manager
 
     await leave(harness.env, force=True)
-    assert SwarmStatus() == harness.status
+    assert harness.status == SwarmStatus()
 
 
 async def test_unavailable_manager_needs_force_to_leave(harness: SwarmHarness) -> None:

@@ -106,10 +106,10 @@ async def test_a_worker_joins_and_forgets_the_token() -> None:
     async with harness.running(JoinSwarm()) as node:
         await node.wait_ready()
 
-        assert [((REMOTE,), "SWMTKN", "")] == harness.certificates.requests
+        assert harness.certificates.requests == [((REMOTE,), "SWMTKN", "")]
         assert harness.file.state is not None
         assert harness.file.state.pending is None
-        assert "active" == get_local_node_state(node.status)
+        assert get_local_node_state(node.status) == "active"
         assert not harness.launcher.launched
 
 
@@ -121,8 +121,8 @@ async def test_manager_joins_through_remote_address() -> None:
         await node.wait_ready()
 
         assert is_control_available(node.status)
-        assert [(REMOTE,)] == [arguments.join for arguments, _ in harness.launcher.launched]
-    assert 1 == harness.launcher.launched[0][1].stops
+        assert [arguments.join for arguments, _ in harness.launcher.launched] == [(REMOTE,)]
+    assert harness.launcher.launched[0][1].stops == 1
 
 
 async def test_refused_join_raises_managers_error() -> None:
@@ -161,7 +161,7 @@ async def test_init_starts_manager_and_loads_its_certificate() -> None:
         await node.wait_ready()
 
         arguments = harness.launcher.launched[0][0]
-        assert (b"{}", ()) == (arguments.init, arguments.join)
+        assert (arguments.init, arguments.join) == (b"{}", ())
         assert harness.file.state is not None, "saved only once the swarm exists"
 
 
@@ -186,7 +186,7 @@ async def test_promotion_renews_certificate_and_starts_manager() -> None:
         await harness.manager_phase(ManagerPhase.SERVING)
 
         assert MANAGER is node.status.role
-        assert [(REMOTE,)] == [arguments.join for arguments, _ in harness.launcher.launched]
+        assert [arguments.join for arguments, _ in harness.launcher.launched] == [(REMOTE,)]
         await step_until(lambda: len(harness.leader.registrations) == 2)
 
 
@@ -197,7 +197,7 @@ async def test_demotion_stops_manager_and_deletes_its_state() -> None:
 
     async with harness.running(ResumeSwarm()) as node:
         await node.wait_ready()
-        assert [()] == [arguments.join for arguments, _ in harness.launcher.launched], (
+        assert [arguments.join for arguments, _ in harness.launcher.launched] == [()], (
             "it has its log"
         )
         harness.leader.messages.put_nowait(session_message(role=WORKER))
@@ -205,8 +205,8 @@ async def test_demotion_stops_manager_and_deletes_its_state() -> None:
         await step_until(lambda: "clear manager" in harness.file.history)
 
         assert ManagerPhase.ABSENT is node.status.manager
-        assert 1 == harness.launcher.launched[0][1].stops
-        assert 1 == harness.certificates.released, "the key is no longer locked by the manager's"
+        assert harness.launcher.launched[0][1].stops == 1
+        assert harness.certificates.released == 1, "the key is no longer locked by the manager's"
 
 
 async def test_node_stop_waits_for_stopping_manager() -> None:
@@ -252,7 +252,7 @@ async def test_promotion_during_demotion_starts_fresh_manager() -> None:
         await step_until(lambda: len(harness.launcher.launched) == 2)
 
         assert "clear manager" in harness.file.history
-        assert (REMOTE,) == harness.launcher.launched[1][0].join
+        assert harness.launcher.launched[1][0].join == (REMOTE,)
 
 
 async def test_locked_manager_opens_session_after_unlock() -> None:
@@ -263,7 +263,7 @@ async def test_locked_manager_opens_session_after_unlock() -> None:
 
     async with harness.running(ResumeSwarm()) as node:
         await node.wait_ready()
-        assert "locked" == get_local_node_state(node.status)
+        assert get_local_node_state(node.status) == "locked"
         assert not harness.leader.registrations
 
         await node.on_unlocked("right")
@@ -317,8 +317,9 @@ async def test_force_new_cluster_is_not_repeated_on_manager_restart() -> None:
         harness.clock.advance(1)
         await step_until(lambda: len(harness.launcher.launched) == 2)
 
-    assert [True, False] == [
-        arguments.force_new_cluster for arguments, _ in harness.launcher.launched
+    assert [arguments.force_new_cluster for arguments, _ in harness.launcher.launched] == [
+        True,
+        False,
     ]
 
 
@@ -342,4 +343,4 @@ async def test_manager_addresses_are_saved() -> None:
         await node.wait_ready()
 
     assert harness.file.state is not None
-    assert [REMOTE, "10.0.0.2:2377"] == [manager.address for manager in harness.file.state.managers]
+    assert [manager.address for manager in harness.file.state.managers] == [REMOTE, "10.0.0.2:2377"]

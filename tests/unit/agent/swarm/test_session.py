@@ -99,7 +99,7 @@ async def test_session_messages_are_passed_to_node(harness: SessionHarness) -> N
 
     await step_until(lambda: len(harness.received) == 2)
 
-    assert [False, True] == [message.renew_certificate for message in harness.received]
+    assert [message.renew_certificate for message in harness.received] == [False, True]
 
 
 async def test_heartbeats_are_sent_within_period(harness: SessionHarness) -> None:
@@ -109,7 +109,7 @@ async def test_heartbeats_are_sent_within_period(harness: SessionHarness) -> Non
         harness.clock.advance(5.0)
         await step_until(lambda n=count: len(harness.managers[ONE].heartbeats) == n)  # type: ignore[misc] # bound
 
-    assert ["s1"] * 3 == harness.managers[ONE].heartbeats
+    assert harness.managers[ONE].heartbeats == ["s1"] * 3
 
 
 async def test_leader_redirect_is_followed_immediately(harness: SessionHarness) -> None:
@@ -118,7 +118,7 @@ async def test_leader_redirect_is_followed_immediately(harness: SessionHarness) 
 
     await harness.registered(at=TWO)
 
-    assert [ONE, TWO] == harness.dispatchers.tried
+    assert harness.dispatchers.tried == [ONE, TWO]
 
 
 async def test_redirect_loop_backs_off(harness: SessionHarness) -> None:
@@ -130,7 +130,7 @@ async def test_redirect_loop_backs_off(harness: SessionHarness) -> None:
     for _ in range(100):
         await asyncio.sleep(0)
 
-    assert 4 == len(harness.dispatchers.tried), "three hops, then a wait"
+    assert len(harness.dispatchers.tried) == 4, "three hops, then a wait"
 
 
 async def test_unreachable_manager_fails_over_to_another(harness: SessionHarness) -> None:
@@ -150,7 +150,7 @@ async def test_lost_session_is_resumed_with_its_id(harness: SessionHarness) -> N
 
     await step_until(lambda: len(harness.managers[TWO].registrations) == 1)
 
-    assert "s1" == harness.managers[TWO].registrations[0].previous_session_id
+    assert harness.managers[TWO].registrations[0].previous_session_id == "s1"
 
 
 async def test_heartbeat_of_unknown_session_starts_new_session(harness: SessionHarness) -> None:
@@ -163,7 +163,7 @@ async def test_heartbeat_of_unknown_session_starts_new_session(harness: SessionH
 
     await step_until(lambda: len(harness.managers[TWO].registrations) == 1)
 
-    assert "" == harness.managers[TWO].registrations[0].previous_session_id
+    assert harness.managers[TWO].registrations[0].previous_session_id == ""
 
 
 async def test_new_certificate_reconnects_to_same_manager(harness: SessionHarness) -> None:
@@ -173,8 +173,8 @@ async def test_new_certificate_reconnects_to_same_manager(harness: SessionHarnes
     harness.renew()
 
     await step_until(lambda: len(harness.managers[ONE].registrations) == 2)
-    assert "s1" == harness.managers[ONE].registrations[1].previous_session_id
-    assert [] == harness.losses
+    assert harness.managers[ONE].registrations[1].previous_session_id == "s1"
+    assert harness.losses == []
 
 
 async def test_certificate_renewed_during_registration_reconnects(harness: SessionHarness) -> None:
@@ -184,7 +184,7 @@ async def test_certificate_renewed_during_registration_reconnects(harness: Sessi
     await harness.registered()
 
     await step_until(lambda: len(harness.managers[ONE].registrations) == 2)
-    assert [] == harness.losses
+    assert harness.losses == []
 
 
 async def test_changed_description_registers_again(harness: SessionHarness) -> None:
@@ -196,7 +196,7 @@ async def test_changed_description_registers_again(harness: SessionHarness) -> N
     harness.clock.advance(20.0)
 
     await step_until(lambda: len(harness.managers[ONE].registrations) == 2)
-    assert "b" == harness.managers[ONE].registrations[1].description.Hostname
+    assert harness.managers[ONE].registrations[1].description.Hostname == "b"
 
 
 async def test_reconnect_backoff_grows(harness: SessionHarness) -> None:
@@ -455,7 +455,7 @@ async def test_pause_is_sent_only_with_session(harness: SessionHarness) -> None:
 
     await harness.session.pause()
 
-    assert ["s1"] == harness.managers[ONE].pauses
+    assert harness.managers[ONE].pauses == ["s1"]
 
 
 async def test_failed_pause_is_ignored(harness: SessionHarness) -> None:
@@ -464,4 +464,4 @@ async def test_failed_pause_is_ignored(harness: SessionHarness) -> None:
 
     await harness.session.pause()
 
-    assert [] == harness.managers[ONE].pauses
+    assert harness.managers[ONE].pauses == []

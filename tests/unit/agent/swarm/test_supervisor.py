@@ -61,10 +61,10 @@ async def test_a_manager_serves_and_is_stopped_with_its_supervisor() -> None:
     async with harness.running():
         await harness.until_serving(1)
 
-    assert SupervisorStatus() == harness.supervisor.status
-    assert 1 == harness.launcher.launched[0][1].stops
+    assert harness.supervisor.status == SupervisorStatus()
+    assert harness.launcher.launched[0][1].stops == 1
     phases = [status.phase for status in harness.statuses]
-    assert [ManagerPhase.STARTING, ManagerPhase.SERVING, ManagerPhase.ABSENT] == phases
+    assert phases == [ManagerPhase.STARTING, ManagerPhase.SERVING, ManagerPhase.ABSENT]
 
 
 async def test_removed_manager_is_not_restarted() -> None:
@@ -77,9 +77,9 @@ async def test_removed_manager_is_not_restarted() -> None:
         await step_until(lambda: harness.supervisor.status.phase is ManagerPhase.ABSENT)
         harness.clock.advance(3600)
         assert "was removed from the cluster" in harness.supervisor.status.error
-        assert 1 == len(harness.launcher.launched)
+        assert len(harness.launcher.launched) == 1
 
-    assert SupervisorStatus() == harness.supervisor.status
+    assert harness.supervisor.status == SupervisorStatus()
 
 
 async def test_crashed_manager_is_restarted_with_backoff() -> None:
@@ -91,7 +91,7 @@ async def test_crashed_manager_is_restarted_with_backoff() -> None:
             await harness.until_serving(count)
             harness.launcher.launched[-1][1].exit(-9)
             await step_until(lambda: harness.supervisor.status.phase is ManagerPhase.STARTING)
-            assert "the manager ended with -9" == harness.supervisor.status.error
+            assert harness.supervisor.status.error == "the manager ended with -9"
             harness.clock.advance(wait_s - 0.01)
             await asyncio.sleep(0)
             assert count == len(harness.launcher.launched)
@@ -108,7 +108,7 @@ async def test_status_shows_exit_reason() -> None:
         harness.launcher.launched[-1][1].exit(1, "database or disk is full")
         await step_until(lambda: harness.supervisor.status.phase is ManagerPhase.STARTING)
 
-        assert "the manager ended: database or disk is full" == harness.supervisor.status.error
+        assert harness.supervisor.status.error == "the manager ended: database or disk is full"
 
 
 async def test_backoff_resets_after_long_uptime() -> None:
@@ -141,8 +141,10 @@ async def test_join_arguments_are_dropped_once_manager_has_served() -> None:
         harness.clock.advance(1)
         await harness.until_serving(3)
 
-    assert [joining, joining, ARGUMENTS] == [
-        arguments for arguments, _ in harness.launcher.launched
+    assert [arguments for arguments, _ in harness.launcher.launched] == [
+        joining,
+        joining,
+        ARGUMENTS,
     ]
 
 
@@ -155,7 +157,7 @@ async def test_first_failure_is_final_when_caller_waits() -> None:
 
     with pytest.raises(ManagerFailed, match="invalid spec"):
         first.result()
-    assert 1 == len(harness.launcher.launched)
+    assert len(harness.launcher.launched) == 1
 
 
 async def test_a_locked_manager_serves_once_it_has_its_key() -> None:
@@ -165,7 +167,7 @@ async def test_a_locked_manager_serves_once_it_has_its_key() -> None:
         await step_until(lambda: harness.supervisor.status.phase is ManagerPhase.LOCKED)
         harness.supervisor.on_unlocked()
 
-        assert SERVING == harness.supervisor.status
+        assert harness.supervisor.status == SERVING
 
 
 async def test_locked_manager_keeps_last_exit_reason() -> None:

@@ -39,7 +39,7 @@ async def test_a_locked_manager_is_unlocked_by_its_key(harness: SwarmHarness) ->
     await unlock(harness.env, SwarmUnlockRequest("right"))
 
     assert ManagerPhase.SERVING is harness.status.manager
-    assert b'{"UnlockKey":"right"}' == harness.manager.requests[-1].body
+    assert harness.manager.requests[-1].body == b'{"UnlockKey":"right"}'
 
 
 async def test_wrong_key_leaves_manager_locked(harness: SwarmHarness) -> None:

@@ -17,7 +17,7 @@ def manager(response: FakeManagerResponse) -> FakeManagerClient:
 async def test_unlock_key_is_returned() -> None:
     response = FakeManagerResponse(200, b'{"UnlockKey":"SWMKEY-1-x"}')
 
-    assert "SWMKEY-1-x" == await fetch_unlock_key(manager(response))
+    assert await fetch_unlock_key(manager(response)) == "SWMKEY-1-x"
 
 
 @pytest.mark.parametrize(

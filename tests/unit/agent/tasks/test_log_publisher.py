@@ -78,7 +78,7 @@ async def test_log_resumes_after_subscribers_position() -> None:
         )
 
         await harness.sent("r1", 1)
-        assert LogOptions(follow=True, since_ns=5000, skip=3) == harness.logs.reads[0][1]
+        assert harness.logs.reads[0][1] == LogOptions(follow=True, since_ns=5000, skip=3)
 
 
 async def test_whole_log_is_sent_with_its_context() -> None:
@@ -105,7 +105,7 @@ async def test_task_without_a_container_has_no_log() -> None:
             LogSubscriptionMessage("r1", LogOptions(), ("t1", "unknown"))
         )
 
-        assert [None] == await harness.sent("r1", 1)
+        assert await harness.sent("r1", 1) == [None]
 
 
 async def test_unreadable_log_is_reported_and_others_continue() -> None:
@@ -119,7 +119,7 @@ async def test_unreadable_log_is_reported_and_others_continue() -> None:
         )
 
         messages = [message for message in await harness.sent("r1", 3) if message is not None]
-        assert [b"", b"two"] == sorted(message.data for message in messages)
+        assert sorted(message.data for message in messages) == [b"", b"two"]
         assert any("t1" in message.problem for message in messages)
 
 

@@ -127,7 +127,7 @@ async def test_unassigned_stored_tasks_are_not_reported() -> None:
     harness = WorkerHarness(records)
     async with harness.running():
         await step_until(lambda: NAME in harness.executor.containers, "the stored task to resume")
-        assert [] == harness.manager.reports
+        assert harness.manager.reports == []
 
         harness.assign(replace(TASK, ID="new"), complete=True)
 
@@ -140,11 +140,11 @@ async def test_task_is_pulled_created_started_and_reported(harness: WorkerHarnes
 
     status = await harness.reported(TaskState.RUNNING)
 
-    assert [("busybox", "auth")] == harness.executor.pulls
-    assert 1 == harness.container.started
+    assert harness.executor.pulls == [("busybox", "auth")]
+    assert harness.container.started == 1
     assert status.ContainerStatus is not None
-    assert (NAME, 4711) == (status.ContainerStatus.ContainerID, status.ContainerStatus.PID)
-    assert "2023-11-14T22:13:20Z" == status.Timestamp
+    assert (status.ContainerStatus.ContainerID, status.ContainerStatus.PID) == (NAME, 4711)
+    assert status.Timestamp == "2023-11-14T22:13:20Z"
 
 
 async def test_exit_code_zero_completes_task(harness: WorkerHarness) -> None:
@@ -154,7 +154,7 @@ async def test_exit_code_zero_completes_task(harness: WorkerHarness) -> None:
     harness.container.finish(0)
 
     status = await harness.reported(TaskState.COMPLETE)
-    assert ("finished", "") == (status.Message, status.Err)
+    assert (status.Message, status.Err) == ("finished", "")
 
 
 async def test_non_zero_exit_fails_task_with_dockers_message(harness: WorkerHarness) -> None:
@@ -164,9 +164,9 @@ async def test_non_zero_exit_fails_task_with_dockers_message(harness: WorkerHarn
     harness.container.finish(3)
 
     status = await harness.reported(TaskState.FAILED)
-    assert "task: non-zero exit (3)" == status.Err
+    assert status.Err == "task: non-zero exit (3)"
     assert status.ContainerStatus is not None
-    assert 3 == status.ContainerStatus.ExitCode
+    assert status.ContainerStatus.ExitCode == 3
 
 
 async def test_missing_image_rejects_task(harness: WorkerHarness) -> None:
@@ -174,7 +174,7 @@ async def test_missing_image_rejects_task(harness: WorkerHarness) -> None:
 
     harness.assign(TASK)
 
-    assert "No such image: busybox" == (await harness.reported(TaskState.REJECTED)).Err
+    assert (await harness.reported(TaskState.REJECTED)).Err == "No such image: busybox"
 
 
 async def test_a_container_that_cannot_start_fails_the_task(harness: WorkerHarness) -> None:
@@ -183,7 +183,7 @@ async def test_a_container_that_cannot_start_fails_the_task(harness: WorkerHarne
     harness.assign(TASK)
 
     reported = await harness.reported(TaskState.FAILED)
-    assert "starting container failed: exec: no such file" == reported.Err
+    assert reported.Err == "starting container failed: exec: no such file"
 
 
 async def test_a_removed_container_fails_the_task(harness: WorkerHarness) -> None:
@@ -226,9 +226,9 @@ async def test_failed_task_is_logged_with_name_and_container(harness: WorkerHarn
         await harness.reported(TaskState.FAILED)
 
     (warning,) = (line for line in lines if line["event"] == "task.failed")
-    assert ("warning", "web.1.t", NAME, "task: non-zero exit (3)") == (
+    assert (
         warning["log_level"], warning["task"], warning["container"], warning["error"]
-    )  # fmt: skip
+    ) == ("warning", "web.1.t", NAME, "task: non-zero exit (3)")  # fmt: skip
 
 
 async def test_task_with_health_check_runs_once_healthy(harness: WorkerHarness) -> None:
@@ -256,8 +256,8 @@ async def test_an_unhealthy_task_is_stopped_and_fails(
 
     status = await harness.reported(TaskState.FAILED)
 
-    assert "task: non-zero exit (143): unhealthy container" == status.Err
-    assert 1 == harness.container.stops
+    assert status.Err == "task: non-zero exit (143): unhealthy container"
+    assert harness.container.stops == 1
 
 
 async def test_unhealthy_task_is_reported_and_drained_before_stop(harness: WorkerHarness) -> None:
@@ -280,7 +280,7 @@ async def test_unhealthy_task_is_reported_and_drained_before_stop(harness: Worke
 
     await harness.reported(TaskState.FAILED)
     reported = [batch["t"] for batch in harness.manager.reports if "t" in batch]
-    assert (TaskState.RUNNING, UNHEALTHY) == (reported[-2].State, reported[-2].Err)
+    assert (reported[-2].State, reported[-2].Err) == (TaskState.RUNNING, UNHEALTHY)
     assert harness.container.drained_before_stop
     for loop in loops:
         loop.cancel()
@@ -294,8 +294,8 @@ async def test_desired_shutdown_stops_container(harness: WorkerHarness) -> None:
     harness.assign(replace(TASK, DesiredState=TaskState.SHUTDOWN))
 
     await harness.reported(TaskState.SHUTDOWN)
-    assert 1 == harness.container.stops
-    assert [] == harness.executor.removed, "its logs can still be read"
+    assert harness.container.stops == 1
+    assert harness.executor.removed == [], "its logs can still be read"
 
 
 async def test_a_task_on_a_network_is_drained_before_it_is_stopped(harness: WorkerHarness) -> None:
@@ -321,13 +321,13 @@ async def test_desired_shutdown_cancels_pull(harness: WorkerHarness) -> None:
     harness.assign(replace(TASK, DesiredState=TaskState.SHUTDOWN))
 
     await harness.reported(TaskState.SHUTDOWN)
-    assert {} == harness.executor.containers
+    assert harness.executor.containers == {}
 
 
 async def test_task_waits_in_ready_until_desired_running(harness: WorkerHarness) -> None:
     harness.assign(replace(TASK, DesiredState=TaskState.READY))
     await harness.reported(TaskState.READY)
-    assert 0 == harness.container.started
+    assert harness.container.started == 0
 
     harness.assign(TASK)
 
@@ -352,7 +352,7 @@ async def test_unassigned_task_is_stopped_and_removed(harness: WorkerHarness) ->
     harness.assign(complete=True)
 
     await step_until(lambda: harness.executor.removed == [NAME] and not harness.records.tasks)
-    assert 1 == container.stops
+    assert container.stops == 1
 
 
 async def test_failed_removal_is_retried(harness: WorkerHarness) -> None:
@@ -382,7 +382,7 @@ async def test_tasks_survive_restart_without_managers() -> None:
         after.container.finish(0)
         await step_until(lambda: after.records.tasks["t"].status.State is TaskState.COMPLETE)
 
-    assert 1 == after.container.started
+    assert after.container.started == 1
 
 
 async def test_exit_while_daemon_was_down_is_reported() -> None:
@@ -470,7 +470,7 @@ async def test_networks_of_former_tasks_are_forgotten_at_a_restart() -> None:
     async with harness.running(session=False):
         await step_until(lambda: NAME in harness.executor.containers)
 
-    assert ["used"] == list(harness.records.networks)
+    assert list(harness.records.networks) == ["used"]
 
 
 async def test_status_from_outage_is_reported_on_reconnect() -> None:
@@ -481,7 +481,7 @@ async def test_status_from_outage_is_reported_on_reconnect() -> None:
     async with harness.running():
         harness.assign(replace(TASK, Status=TaskStatus(State=TaskState.RUNNING)), complete=True)
 
-        assert "gone" == (await harness.reported(TaskState.FAILED)).Err
+        assert (await harness.reported(TaskState.FAILED)).Err == "gone"
 
 
 async def test_tasks_of_former_node_id_are_deleted() -> None:
@@ -492,7 +492,7 @@ async def test_tasks_of_former_node_id_are_deleted() -> None:
     async with harness.running(session=False):
         await step_until(lambda: not records.tasks)
 
-    assert [] == harness.executor.pulls
+    assert harness.executor.pulls == []
 
 
 async def test_running_task_without_record_is_not_started_again() -> None:
@@ -503,7 +503,7 @@ async def test_running_task_without_record_is_not_started_again() -> None:
         harness.assign(replace(TASK, Status=TaskStatus(State=TaskState.RUNNING)))
 
         assert "removed" in (await harness.reported(TaskState.FAILED)).Err
-    assert {} == harness.executor.containers
+    assert harness.executor.containers == {}
 
 
 def with_secret() -> AssignedTask:
@@ -520,13 +520,13 @@ async def test_secrets_are_written_before_start_and_deleted_after_shutdown(
         AssignmentsMessage(items=(secret, with_secret()))
     )
     await harness.reported(TaskState.RUNNING)
-    assert ["/run/secrets/pw"] == [file.target for file in harness.container.files]
-    assert [b"x"] == [file.content for file in harness.files.placed["t"]]
+    assert [file.target for file in harness.container.files] == ["/run/secrets/pw"]
+    assert [file.content for file in harness.files.placed["t"]] == [b"x"]
 
     harness.assign(replace(with_secret(), DesiredState=TaskState.SHUTDOWN))
 
     await harness.reported(TaskState.SHUTDOWN)
-    assert {} == harness.files.placed
+    assert harness.files.placed == {}
 
 
 @pytest.mark.parametrize(("code", "state"), [(0, TaskState.COMPLETE), (1, TaskState.FAILED)])
@@ -567,14 +567,14 @@ async def test_task_recreates_a_network_that_the_node_dropped_after_its_last_tas
 async def test_missing_secret_rejects_task(harness: WorkerHarness) -> None:
     harness.assign(with_secret())
 
-    assert "secret pw not found" == (await harness.reported(TaskState.REJECTED)).Err
+    assert (await harness.reported(TaskState.REJECTED)).Err == "secret pw not found"
 
 
 async def test_registry_credentials_are_not_stored(harness: WorkerHarness) -> None:
     harness.assign(TASK)
     await harness.reported(TaskState.RUNNING)
 
-    assert "" == harness.records.tasks["t"].task.RegistryAuth
+    assert harness.records.tasks["t"].task.RegistryAuth == ""
 
 
 async def test_statuses_are_batched_while_manager_is_slow(harness: WorkerHarness) -> None:
@@ -704,7 +704,7 @@ async def test_recovered_disk_restarts_session() -> None:
         harness.clock.advance(10)
 
         await step_until(lambda: any(loop.done() for loop in loops))
-        assert "" == harness.worker.error_message
+        assert harness.worker.error_message == ""
         for loop in loops:
             loop.cancel()
         await asyncio.wait(loops)

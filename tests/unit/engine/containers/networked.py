@@ -51,7 +51,7 @@ def networks_of(daemon: Daemon, container_id: str) -> set[str]:
     assert extra == daemon.machine.keys("link")
     hosts = daemon.machine.texts["hosts"]
     for endpoint in sandbox.endpoints:
-        assert 1 == hosts.count(f"{endpoint.settings.IPAddress}\t")
+        assert hosts.count(f"{endpoint.settings.IPAddress}\t") == 1
     assert len(sandbox.endpoints) == hosts.count("172.") + hosts.count("10.0.7.")
     return names
 

@@ -72,7 +72,7 @@ async def test_exit_code_waits_for_the_last_output(harness: ContainerHarness) ->
 
     client.resume()
 
-    assert 0 == (await response).StatusCode
+    assert (await response).StatusCode == 0
     assert client.received == b"last"
     await serving
 

@@ -59,9 +59,9 @@ async def test_connect_is_rolled_back_if_the_record_cannot_be_written() -> None:
     with pytest.raises(SkepError, match="disk is full"):
         await connect(daemon.env, "one", NetworkConnectRequest(Container=container_id))
 
-    assert {"bridge"} == networks_of(daemon, container_id)
+    assert networks_of(daemon, container_id) == {"bridge"}
     await connect(daemon.env, "one", NetworkConnectRequest(Container=container_id))
-    assert {"bridge", "one"} == networks_of(daemon, container_id)
+    assert networks_of(daemon, container_id) == {"bridge", "one"}
     await daemon.kill()
 
 
@@ -88,10 +88,10 @@ async def test_network_may_be_named_like_another_networks_id() -> None:
     for ref in (other.Id, "one"):
         await connect(daemon.env, ref, NetworkConnectRequest(Container=container_id))
 
-    assert {"bridge", other.Id, "one"} == networks_of(daemon, container_id)
+    assert networks_of(daemon, container_id) == {"bridge", other.Id, "one"}
     await stop(daemon.env, container_id, timeout_s=0)
     await run_ready_tasks()
     await start(daemon.env, container_id)
     await run_ready_tasks()
-    assert {"bridge", other.Id, "one"} == networks_of(daemon, container_id)
+    assert networks_of(daemon, container_id) == {"bridge", other.Id, "one"}
     await daemon.kill()

@@ -117,7 +117,7 @@ def test_each_field_has_a_sample_or_a_reason() -> None:
     assert set(ContainerConfig.__struct_fields__) - listed == CONFIG.keys()
     assert set(HostConfig.__struct_fields__) - listed == HOST_CONFIG.keys()
     assert set(EndpointSettings.__struct_fields__) - RESULTS == {*ENDPOINT, "IPAMConfig"}
-    assert set(EndpointIPAMConfig.__struct_fields__) == ADDRESSES.keys()
+    assert ADDRESSES.keys() == set(EndpointIPAMConfig.__struct_fields__)
     assert set(ContainerUpdateRequest.__struct_fields__) == {*RESOURCES, "RestartPolicy"}
 
 

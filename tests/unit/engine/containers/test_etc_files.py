@@ -37,7 +37,7 @@ async def test_host_network_keeps_the_systemd_stub() -> None:
     machine.texts["/etc/resolv.conf"] = "nameserver 127.0.0.53\n"
     machine.texts["/run/systemd/resolve/resolv.conf"] = "nameserver 10.0.0.1\n"
 
-    assert "nameserver 127.0.0.53\n" == await _resolvers(machine, "host")
+    assert await _resolvers(machine, "host") == "nameserver 127.0.0.53\n"
 
 
 @pytest.mark.parametrize(

@@ -58,7 +58,7 @@ async def test_exec_is_killed_when_its_monitor_dies(harness: ContainerHarness) -
     harness.monitor.exit(harness.monitor.execs[0].directory, None)
     await serving
 
-    assert 137 == (await inspect(harness, exec_id)).ExitCode
+    assert (await inspect(harness, exec_id)).ExitCode == 137
     assert harness.runtime.killed == [1001]
 
 

@@ -142,7 +142,7 @@ async def test_status_is_on_disk_before_clients_see_it(harness: ContainerHarness
     await pass_time(harness, 10)
     await end_probe(harness, 0)
 
-    assert [(HealthStatus.STARTING, "exec_die")] == observed
+    assert observed == [(HealthStatus.STARTING, "exec_die")]
     assert health(harness).status is HealthStatus.HEALTHY
 
 

@@ -18,11 +18,11 @@ async def test_inspect_shows_merged_config_state_and_endpoints(daemon: Daemon) -
 
     response = await inspect(daemon.env, "c1", size=True)
 
-    assert (container_id, "/c1", IMAGE.id) == (response.Id, response.Name, response.Image)
-    assert ["PATH=/bin"] == response.Config.Env
+    assert (response.Id, response.Name, response.Image) == (container_id, "/c1", IMAGE.id)
+    assert response.Config.Env == ["PATH=/bin"]
     assert response.State.Running
     assert response.NetworkSettings.Networks["bridge"].IPAddress
-    assert (10, 1010) == (response.SizeRw, response.SizeRootFs)
+    assert (response.SizeRw, response.SizeRootFs) == (10, 1010)
 
 
 async def test_inspect_waits_for_a_start_whose_cgroup_exists(

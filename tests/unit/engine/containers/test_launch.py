@@ -46,11 +46,11 @@ async def test_failed_start_is_rolled_back(daemon: Daemon, step: str) -> None:
 
     state = daemon.store.get(container_id).state
     assert before == daemon.machine.held - {("files", container_id)}
-    assert (Status.CREATED, 128) == (state.status, state.exit_code)
+    assert (state.status, state.exit_code) == (Status.CREATED, 128)
     assert step in state.error
     daemon.machine.failing = set()
     await start(daemon.env, container_id)
-    assert "" == daemon.store.get(container_id).state.error
+    assert daemon.store.get(container_id).state.error == ""
 
 
 @pytest.mark.parametrize("iterations", range(12))
@@ -101,7 +101,7 @@ async def test_missing_command_gives_exit_code_127(daemon: Daemon) -> None:
     with pytest.raises(RuntimeFailed, match="not found"):
         await start(daemon.env, container_id)
 
-    assert 127 == daemon.store.get(container_id).state.exit_code
+    assert daemon.store.get(container_id).state.exit_code == 127
 
 
 async def test_a_failed_start_of_an_auto_remove_container_removes_it(daemon: Daemon) -> None:
@@ -115,7 +115,7 @@ async def test_a_failed_start_of_an_auto_remove_container_removes_it(daemon: Dae
     response = await removed()
     await run_ready_tasks()
 
-    assert 127 == response.StatusCode
+    assert response.StatusCode == 127
     assert daemon.machine.held == set()
 
 
@@ -130,7 +130,7 @@ async def test_bridge_none_leaves_only_loopback() -> None:
 
         assert sandbox is not None
         assert sandbox.endpoints == []
-        assert {"bridge": EndpointSettings()} == daemon.store.get(container_id).endpoints
+        assert daemon.store.get(container_id).endpoints == {"bridge": EndpointSettings()}
         assert daemon.env.networks.store.find("bridge") is None
     finally:
         await daemon.kill()

@@ -19,7 +19,7 @@ async def test_list_shows_running_containers_newest_first(daemon: Daemon) -> Non
         daemon.env, include_stopped=True, filters={"ancestor": ["busybox"]}
     )
 
-    assert [["/new"]] == [row.Names for row in running]
-    assert [["/new"], ["/old"]] == [row.Names for row in all_rows]
+    assert [row.Names for row in running] == [["/new"]]
+    assert [row.Names for row in all_rows] == [["/new"], ["/old"]]
     assert all_rows == ancestor
-    assert "Up Less than a second" == running[0].Status
+    assert running[0].Status == "Up Less than a second"

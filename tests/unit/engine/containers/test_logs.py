@@ -171,7 +171,7 @@ async def test_log_stays_readable_after_the_container_is_removed(harness: Contai
 
     harness.log_path.unlink()
 
-    assert [b"a\n"] == [chunk async for chunk in chunks]
+    assert [chunk async for chunk in chunks] == [b"a\n"]
 
 
 async def test_tail_position_is_fixed_before_the_response(harness: ContainerHarness) -> None:
@@ -183,4 +183,4 @@ async def test_tail_position_is_fixed_before_the_response(harness: ContainerHarn
     write(harness, "new")
     harness.exit()
 
-    assert [b"new\n"] == [chunk async for chunk in chunks]
+    assert [chunk async for chunk in chunks] == [b"new\n"]

@@ -13,5 +13,5 @@ async def test_prune_removes_only_stopped_containers_and_reports_bytes(daemon: D
 
     pruned = await prune(daemon.env)
 
-    assert ([stopped], 10) == (pruned.ContainersDeleted, pruned.SpaceReclaimed)
-    assert [running] == [record.id for record in daemon.store.all()]
+    assert (pruned.ContainersDeleted, pruned.SpaceReclaimed) == ([stopped], 10)
+    assert [record.id for record in daemon.store.all()] == [running]

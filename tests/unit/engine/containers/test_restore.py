@@ -40,10 +40,10 @@ async def test_a_running_container_is_adopted() -> None:
     await run_ready_tasks()
 
     assert Status.RUNNING is adopted.status
-    assert (Status.EXITED, 4) == (
+    assert (
         second.store.get(container_id).state.status,
         second.store.get(container_id).state.exit_code,
-    )
+    ) == (Status.EXITED, 4)
     await second.kill()
 
 
@@ -60,7 +60,7 @@ async def test_a_full_disk_does_not_keep_the_daemon_from_starting() -> None:
     await run_ready_tasks()
 
     state = second.store.get(container_id).state
-    assert (Status.EXITED, 23) == (state.status, state.exit_code)
+    assert (state.status, state.exit_code) == (Status.EXITED, 23)
     await second.kill()
 
 
@@ -76,7 +76,7 @@ async def test_exit_during_downtime_is_recorded(code: int | None, expected: int)
     second = await boot_daemon(machine)
     await run_ready_tasks()
 
-    assert expected == second.store.get(container_id).state.exit_code
+    assert second.store.get(container_id).state.exit_code == expected
     assert machine.keys("mount") | machine.keys("bundle") | machine.keys("netns") == set()
     await second.kill()
 
@@ -115,7 +115,7 @@ async def test_restart_policies_apply_at_boot(policy: str, stopped: bool, runs: 
     second = await boot_daemon(machine)
     await run_ready_tasks()
 
-    assert {} == between or runs
+    assert between == {} or runs
     assert runs == second.store.get(container_id).state.is_running
     await second.kill()
 
@@ -163,8 +163,8 @@ async def test_interrupted_removal_is_finished_and_frees_the_name() -> None:
     second = await boot_daemon(machine)
     other = await run_container(second)
 
-    assert [other] == [container.id for container in second.store.all()]
-    assert {other} == machine.keys("tree")
+    assert [container.id for container in second.store.all()] == [other]
+    assert machine.keys("tree") == {other}
     await second.kill()
 
 
@@ -216,7 +216,7 @@ async def test_container_on_an_overlay_network_starts_once_managers_are_reachabl
     machine.clock.advance(2)
     await run_ready_tasks()
 
-    assert Status.EXITED == without
+    assert without == Status.EXITED
     assert second.store.get(container_id).state.is_running
     await second.kill()
 

@@ -18,4 +18,4 @@ async def test_restart_keeps_an_auto_remove_container(daemon: Daemon) -> None:
     await restart(daemon.env, container_id)
 
     assert Status.RUNNING is daemon.store.get(container_id).state.status
-    assert "restart" == daemon.actions()[-1]
+    assert daemon.actions()[-1] == "restart"

@@ -21,9 +21,9 @@ async def test_stop_sends_sigterm_then_sigkill(daemon: Daemon) -> None:
 
     await stop(daemon.env, container_id, timeout_s=0)
 
-    assert [15, 9] == daemon.runtime.signals
-    assert 137 == daemon.store.get(container_id).state.exit_code
-    assert ["create", "start", "kill", "kill", "die", "stop"] == daemon.actions()
+    assert daemon.runtime.signals == [15, 9]
+    assert daemon.store.get(container_id).state.exit_code == 137
+    assert daemon.actions() == ["create", "start", "kill", "kill", "die", "stop"]
 
 
 async def test_stopping_a_stopped_container_is_not_modified(daemon: Daemon) -> None:

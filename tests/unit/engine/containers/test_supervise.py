@@ -27,11 +27,11 @@ async def test_full_lifecycle_leaks_nothing(daemon: Daemon) -> None:
 
     await remove(daemon.env, container_id, volumes=True)
 
-    assert (Status.EXITED, 3, 0) == (state.status, state.exit_code, state.pid)
+    assert (state.status, state.exit_code, state.pid) == (Status.EXITED, 3, 0)
     assert daemon.machine.held == set()
     assert daemon.machine.disk.present == {"named"}
     assert set(daemon.machine.records.documents) - before == {("volume", "named")}
-    assert ["create", "start", "die", "destroy"] == daemon.actions()
+    assert daemon.actions() == ["create", "start", "die", "destroy"]
 
 
 async def test_auto_remove_reports_the_exit_code_and_frees_the_name(daemon: Daemon) -> None:
@@ -43,7 +43,7 @@ async def test_auto_remove_reports_the_exit_code_and_frees_the_name(daemon: Daem
 
     response = await removed
 
-    assert 5 == response.StatusCode
+    assert response.StatusCode == 5
     assert daemon.machine.disk.present == set()
     await create_container(daemon)
 
@@ -55,7 +55,7 @@ async def test_container_is_killed_before_a_lost_monitor_is_reported(daemon: Dae
 
     daemon.monitor.end(container_id, None)
 
-    assert 137 == (await response()).StatusCode
+    assert (await response()).StatusCode == 137
     assert container_id not in daemon.machine.keys("state")
 
 
@@ -70,8 +70,8 @@ async def test_restart_policy_restarts_after_the_back_off(daemon: Daemon) -> Non
     again = daemon.store.get(container_id)
     await exit_container(daemon, container_id, 1)
 
-    assert (Status.RESTARTING, Status.RUNNING) == (between, again.state.status)
-    assert 1 == again.restart_count
+    assert (between, again.state.status) == (Status.RESTARTING, Status.RUNNING)
+    assert again.restart_count == 1
     assert Status.EXITED is daemon.store.get(container_id).state.status
 
 

@@ -20,8 +20,8 @@ async def test_wait_returns_immediately_for_a_stopped_container(daemon: Daemon) 
     await start(daemon.env, container_id)
     await exit_container(daemon, container_id, 9)
 
-    assert 0 == response.StatusCode
-    assert 9 == (await pending).StatusCode
+    assert response.StatusCode == 0
+    assert (await pending).StatusCode == 9
 
 
 async def test_late_wait_gets_the_exit_code_of_an_auto_removed_container(daemon: Daemon) -> None:

@@ -98,7 +98,7 @@ def test_mount_flags_are_separated_from_filesystem_data() -> None:
     plan = plan_mount({"type": "tmpfs", "device": "tmpfs", "o": "ro,size=1m,nosuid,uid=7,rw"})
 
     assert plan is not None
-    assert (0x2, "size=1m,uid=7") == (plan.flags, plan.data)
+    assert (plan.flags, plan.data) == (0x2, "size=1m,uid=7")
 
 
 def test_bind_is_a_flag_and_plain_volume_has_no_mount() -> None:
@@ -134,8 +134,8 @@ def test_other_file_systems_have_no_server() -> None:
     plan = plan_mount({"type": "tmpfs", "device": "a:/b", "o": "addr=x"})
 
     assert plan is not None
-    assert "" == find_server(plan)
+    assert find_server(plan) == ""
 
 
 def test_passwords_in_mount_options_are_masked() -> None:
-    assert "username=a,password=********,ro" == redact_passwords("username=a,password=x=y,ro")
+    assert redact_passwords("username=a,password=x=y,ro") == "username=a,password=********,ro"

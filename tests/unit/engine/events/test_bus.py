@@ -20,7 +20,7 @@ async def test_subscriber_receives_only_later_events() -> None:
     bus.publish("container", "start", "a", {"name": "web"})
     bus.publish("container", "die", "a", {})
 
-    assert ["start", "die"] == [message.Action for message in await subscription.next()]
+    assert [message.Action for message in await subscription.next()] == ["start", "die"]
 
 
 def test_timestamps_increase_even_if_the_clock_does_not() -> None:
@@ -43,7 +43,7 @@ def test_history_keeps_the_newest() -> None:
     for turn in range(5):
         bus.publish("container", f"act{turn}", "a", {})
 
-    assert ["act2", "act3", "act4"] == actions(bus)
+    assert actions(bus) == ["act2", "act3", "act4"]
 
 
 async def test_slow_subscriber_is_dropped_without_affecting_others() -> None:
@@ -57,9 +57,9 @@ async def test_slow_subscriber_is_dropped_without_affecting_others() -> None:
 
     assert stuck.dropped
     assert not reader.dropped
-    assert 1 == bus.listener_count
-    assert 10 == len(await stuck.next())
-    assert [] == await stuck.next()
+    assert bus.listener_count == 1
+    assert len(await stuck.next()) == 10
+    assert await stuck.next() == []
 
 
 def test_event_copies_its_attributes() -> None:
@@ -69,7 +69,7 @@ def test_event_copies_its_attributes() -> None:
     bus.publish("container", "start", "a", attributes)
     attributes["name"] = "changed"
 
-    assert "web" == bus.history(None, None, UNRESTRICTED)[0].Actor.Attributes["name"]
+    assert bus.history(None, None, UNRESTRICTED)[0].Actor.Attributes["name"] == "web"
 
 
 def test_closed_subscription_is_removed() -> None:
@@ -79,4 +79,4 @@ def test_closed_subscription_is_removed() -> None:
     subscription.close()
     subscription.close()
 
-    assert 0 == bus.listener_count
+    assert bus.listener_count == 0

@@ -45,8 +45,8 @@ async def test_since_and_until_return_history_and_end_the_stream() -> None:
         since_ns=first_ns + 10**9, until_ns=first_ns + 2 * 10**9, filters={}, check=UNRESTRICTED
     )
 
-    assert ["start", "die"] == await read_actions(EventStream(bus, clock, query))
-    assert 0 == bus.listener_count
+    assert await read_actions(EventStream(bus, clock, query)) == ["start", "die"]
+    assert bus.listener_count == 0
 
 
 async def test_until_alone_returns_the_history_up_to_it() -> None:
@@ -79,8 +79,8 @@ async def test_live_events_follow_history_without_gap_or_repetition() -> None:
     bus.publish("container", "destroy", "a", {})
     live = lines(await anext(chunks))
 
-    assert ["create", "start", "die"] == [message["Action"] for message in history]
-    assert ["destroy"] == [message["Action"] for message in live]
+    assert [message["Action"] for message in history] == ["create", "start", "die"]
+    assert [message["Action"] for message in live] == ["destroy"]
 
 
 async def test_stream_ends_at_until() -> None:
@@ -89,7 +89,7 @@ async def test_stream_ends_at_until() -> None:
     query = EventQuery(until_ns=clock.now_ns() + 20_000_000, filters={}, check=UNRESTRICTED)
 
     async with asyncio.timeout(5):
-        assert [] == await read_actions(EventStream(bus, clock, query))
+        assert await read_actions(EventStream(bus, clock, query)) == []
 
 
 async def test_client_disconnect_unsubscribes() -> None:
@@ -103,7 +103,7 @@ async def test_client_disconnect_unsubscribes() -> None:
     await asyncio.gather(waiting, return_exceptions=True)
     await chunks.aclose()
 
-    assert 0 == bus.listener_count
+    assert bus.listener_count == 0
 
 
 async def test_stream_subscribes_before_the_first_read() -> None:
@@ -114,7 +114,7 @@ async def test_stream_subscribes_before_the_first_read() -> None:
 
     bus.publish("container", "start", "a", {})
 
-    assert ["start"] == [message["Action"] for message in lines(await anext(chunks))]
+    assert [message["Action"] for message in lines(await anext(chunks))] == ["start"]
 
 
 def test_since_after_until_is_refused() -> None:
@@ -140,7 +140,7 @@ async def test_old_versions_see_status_id_and_from(legacy: bool) -> None:
     container, volume = lines(await anext(EventStream(bus, clock, query)))
 
     expected = {"status": "start", "id": "abc", "from": "busybox"} if legacy else {}
-    assert expected == {key: container[key] for key in ("status", "id", "from") if key in container}
+    assert {key: container[key] for key in ("status", "id", "from") if key in container} == expected
     assert "status" not in volume
 
 
@@ -155,6 +155,6 @@ async def test_dropped_subscriber_ends_its_stream() -> None:
 
     received = [message["Action"] for message in lines(await first)]
 
-    assert ["act0", "act1"] == received
+    assert received == ["act0", "act1"]
     with pytest.raises(StopAsyncIteration):
         await anext(chunks)

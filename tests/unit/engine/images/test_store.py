@@ -35,7 +35,7 @@ async def _store(records: FakeRecords) -> ImageStore:
 async def test_images_resolve_by_name_digest_and_id(ref: str, expected: ImageRecord) -> None:
     store = await _store(FakeRecords())
 
-    assert expected == store.resolve(ref)
+    assert store.resolve(ref) == expected
 
 
 async def test_unknown_ambiguous_and_invalid_references_raise() -> None:

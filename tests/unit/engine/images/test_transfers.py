@@ -64,8 +64,8 @@ async def test_concurrent_callers_share_one_transfer() -> None:
     work.finish.set()
     await asyncio.gather(*waits)
 
-    assert 1 == work.runs
-    assert [[1], [1]] == [listener.events for listener in listeners]
+    assert work.runs == 1
+    assert [listener.events for listener in listeners] == [[1], [1]]
 
 
 async def test_transfer_is_cancelled_only_by_its_last_caller() -> None:
@@ -78,14 +78,14 @@ async def test_transfer_is_cancelled_only_by_its_last_caller() -> None:
 
     first.cancel()
     await asyncio.wait([first])
-    assert 0 == work.cancelled
+    assert work.cancelled == 0
     second.cancel()
     await asyncio.wait([second])
-    assert 1 == work.cancelled
+    assert work.cancelled == 1
 
     work.finish.set()
     await shared.run_or_join("k", work, RecordingListener())
-    assert 2 == work.runs
+    assert work.runs == 2
 
 
 async def test_error_reaches_all_callers_and_is_not_cached() -> None:
@@ -116,12 +116,12 @@ async def test_concurrency_is_limited_and_queued_callers_are_notified() -> None:
     waiting = asyncio.create_task(shared.run_or_join("b", second, listener))
     await listener.was_queued.wait()
 
-    assert ["queued"] == listener.events
-    assert 0 == second.runs
+    assert listener.events == ["queued"]
+    assert second.runs == 0
     first.finish.set()
     second.finish.set()
     await asyncio.gather(running, waiting)
-    assert 1 == second.runs
+    assert second.runs == 1
 
 
 async def test_close_cancels_all_transfers() -> None:
@@ -131,5 +131,5 @@ async def test_close_cancels_all_transfers() -> None:
 
     await shared.close()
 
-    assert 1 == work.cancelled
+    assert work.cancelled == 1
     await asyncio.wait([waiting])

@@ -113,7 +113,7 @@ async def test_driver_is_called_from_network_create_to_remove(env: NetworksEnv, 
     await remove(env, "far")
 
     assert opened.endpoints["far"].IPAddress
-    assert ["prepare", "join", "after_leave", "remove"] == acme.calls
+    assert acme.calls == ["prepare", "join", "after_leave", "remove"]
 
 
 async def test_driver_is_called_on_connect_and_disconnect(env: NetworksEnv, acme: Acme) -> None:
@@ -122,7 +122,7 @@ async def test_driver_is_called_on_connect_and_disconnect(env: NetworksEnv, acme
     await connect(env, "box", "far", EndpointSettings())
     await disconnect(env, "box", "far")
 
-    assert ["prepare", "join", "after_leave"] == acme.calls
+    assert acme.calls == ["prepare", "join", "after_leave"]
 
 
 async def test_failed_prepare_leaves_no_network(env: NetworksEnv, acme: Acme) -> None:
@@ -143,7 +143,7 @@ async def test_failed_join_leaves_no_sandbox_and_no_address(env: NetworksEnv, ac
     with pytest.raises(Internal):
         await open_sandbox(env, sandbox_request("far"))
 
-    assert ["prepare", "join", "after_leave"] == acme.calls
+    assert acme.calls == ["prepare", "join", "after_leave"]
     assert env.store.sandbox("box") is None
     assert before == subnet.usage()
 

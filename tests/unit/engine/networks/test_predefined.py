@@ -26,9 +26,9 @@ async def test_default_gateway_setting_replaces_the_bridge_as_default_route() ->
 
     endpoint = claim_addresses(networks, bridge, EndpointSettings())
 
-    assert ["10.9.0.1", "fd00:9::1"] == [subnet.gateway for subnet in bridge.subnets]
-    assert ("10.9.0.2", "fd00:9::2") == (endpoint.Gateway, endpoint.IPv6Gateway)
-    assert ("10.9.0.3", "fd00:9::3") == (endpoint.IPAddress, endpoint.GlobalIPv6Address)
+    assert [subnet.gateway for subnet in bridge.subnets] == ["10.9.0.1", "fd00:9::1"]
+    assert (endpoint.Gateway, endpoint.IPv6Gateway) == ("10.9.0.2", "fd00:9::2")
+    assert (endpoint.IPAddress, endpoint.GlobalIPv6Address) == ("10.9.0.3", "fd00:9::3")
 
 
 async def test_default_gateway_outside_the_subnet_is_rejected() -> None:

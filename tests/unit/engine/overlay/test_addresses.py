@@ -57,11 +57,11 @@ async def test_address_stays_granted_until_the_sandbox_is_registered(
     await open_sandbox(env, request("bridge", "shop_net"))
 
     assert {("box", "shop")} in snapshots
-    assert set() == state.pending_grants
+    assert state.pending_grants == set()
     sandbox = env.store.sandbox("box")
     assert sandbox is not None
-    assert ["bridge", "shop_net"] == [endpoint.network_name for endpoint in sandbox.endpoints]
-    assert 0 == cluster.detach_count
+    assert [endpoint.network_name for endpoint in sandbox.endpoints] == ["bridge", "shop_net"]
+    assert cluster.detach_count == 0
 
 
 async def test_failed_start_releases_the_address(cluster: FakeAttachments) -> None:
@@ -71,8 +71,8 @@ async def test_failed_start_releases_the_address(cluster: FakeAttachments) -> No
     with pytest.raises(Internal):
         await open_sandbox(cluster.daemon.env.networks, request("shop_net"))
 
-    assert set() == cluster.daemon.overlay.state.pending_grants
-    assert 1 == cluster.detach_count
+    assert cluster.daemon.overlay.state.pending_grants == set()
+    assert cluster.detach_count == 1
 
 
 async def test_lost_attach_response_releases_the_address(cluster: FakeAttachments) -> None:
@@ -82,7 +82,7 @@ async def test_lost_attach_response_releases_the_address(cluster: FakeAttachment
     with pytest.raises(Internal):
         await open_sandbox(cluster.daemon.env.networks, request("shop_net"))
 
-    assert 1 == cluster.detach_count
+    assert cluster.detach_count == 1
 
 
 async def test_failed_connect_releases_the_address(cluster: FakeAttachments) -> None:
@@ -93,8 +93,8 @@ async def test_failed_connect_releases_the_address(cluster: FakeAttachments) -> 
     with pytest.raises(Internal):
         await connect(env, "box", "shop_net", EndpointSettings())
 
-    assert set() == cluster.daemon.overlay.state.pending_grants
-    assert 1 == cluster.detach_count
+    assert cluster.daemon.overlay.state.pending_grants == set()
+    assert cluster.detach_count == 1
 
 
 async def test_ensure_network_known_keeps_no_address(cluster: FakeAttachments) -> None:
@@ -104,7 +104,7 @@ async def test_ensure_network_known_keeps_no_address(cluster: FakeAttachments) -
     await ensure_network_known(env, "box", "box", "shop_net")
 
     assert env.store.find("shop_net") is not None
-    assert 1 == cluster.detach_count
+    assert cluster.detach_count == 1
 
 
 async def test_recreated_network_is_found_by_name(cluster: FakeAttachments) -> None:
@@ -116,7 +116,7 @@ async def test_recreated_network_is_found_by_name(cluster: FakeAttachments) -> N
 
     sandbox = env.store.sandbox("box")
     assert sandbox is not None
-    assert ["shop"] == [endpoint.network_id for endpoint in sandbox.endpoints]
+    assert [endpoint.network_id for endpoint in sandbox.endpoints] == ["shop"]
 
 
 async def test_static_mac_address_is_rejected_on_overlay_network(cluster: FakeAttachments) -> None:
@@ -126,7 +126,7 @@ async def test_static_mac_address_is_rejected_on_overlay_network(cluster: FakeAt
     with pytest.raises(StaticMacUnsupported):
         await open_sandbox(env, request("shop_net", mac="02:42:aa:bb:cc:dd"))
 
-    assert 1 == cluster.detach_count
+    assert cluster.detach_count == 1
 
 
 async def test_start_cancelled_during_attach_leaves_nothing(

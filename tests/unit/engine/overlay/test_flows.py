@@ -74,8 +74,8 @@ async def test_flows_to_retired_target_are_deleted_after_a_grace_period(env: Ove
     early = [*deleted(env)]
     await age_flows(env)
 
-    assert [] == early
-    assert [(BOX, "10.0.7.4", 0, FlowKind.DATAGRAMS | FlowKind.STUCK)] == deleted(env)
+    assert early == []
+    assert deleted(env) == [(BOX, "10.0.7.4", 0, FlowKind.DATAGRAMS | FlowKind.STUCK)]
 
 
 async def test_reinstated_target_keeps_its_flows(env: OverlayEnv) -> None:
@@ -87,7 +87,7 @@ async def test_reinstated_target_keeps_its_flows(env: OverlayEnv) -> None:
     await set_service_targets(env, "t1", "t2")
     await age_flows(env)
 
-    assert [] == deleted(env)
+    assert deleted(env) == []
 
 
 async def test_host_flows_to_removed_container_are_deleted_immediately(env: OverlayEnv) -> None:
@@ -99,11 +99,11 @@ async def test_host_flows_to_removed_container_are_deleted_immediately(env: Over
     for _ in range(2):
         await age_flows(env)
 
-    assert [
+    assert deleted(env) == [
         (HOST, "172.18.0.9", 0, FlowKind.STREAMS),
         (HOST, "172.18.0.9", 0, FlowKind.DATAGRAMS),
         (HOST, "10.0.7.2", 53, FlowKind.DATAGRAMS),
-    ] == deleted(env)
+    ]
 
 
 async def test_stuck_streams_to_retired_target_are_checked_early_and_repeatedly(
@@ -132,7 +132,7 @@ async def test_all_flows_to_removed_task_are_deleted_twice(env: OverlayEnv) -> N
         await age_flows(env)
     await delete_unanswered_flows(env)
 
-    assert [(BOX, "10.0.7.4", 0, FlowKind.ALL)] * 2 == deleted(env)
+    assert deleted(env) == [(BOX, "10.0.7.4", 0, FlowKind.ALL)] * 2
 
 
 async def test_flows_to_reused_address_are_kept(env: OverlayEnv) -> None:

@@ -92,8 +92,8 @@ async def test_local_only_service_has_no_remote_targets(env: OverlayEnv) -> None
 
     await set_published_services(env, "mesh", {"s": service}, replace_all=True)
 
-    assert [{}, {}] == [
+    assert [
         dict(targets["tcp", 8080])
         for targets in compute_published_targets(env, env.networks.store.get("mesh"), [service])
-    ]
-    assert {90: ("web", 0)} == env.health.counts
+    ] == [{}, {}]
+    assert env.health.counts == {90: ("web", 0)}

@@ -32,11 +32,11 @@ async def test_network_dropped_while_last_container_closes_leaves_no_namespace()
     closing = asyncio.ensure_future(close_sandbox(env, "box"))
     await asyncio.sleep(0)
 
-    assert {"shop"} == await daemon.overlay.namespaces.keys()
+    assert await daemon.overlay.namespaces.keys() == {"shop"}
     assert await remove_overlay(daemon.overlay, "shop")
     await closing
 
-    assert set() == await daemon.overlay.namespaces.keys()
+    assert await daemon.overlay.namespaces.keys() == set()
     await daemon.kill()
 
 
@@ -48,13 +48,13 @@ async def test_recreated_network_takes_over_the_name() -> None:
     old, new = replace(SHOP, id="old"), replace(SHOP, id="new")
     settings = EndpointSettings()
     await put_overlay(daemon.overlay, old)
-    assert {"shop_net": settings} == key_by_network_name(env, "old", {"old": settings})
+    assert key_by_network_name(env, "old", {"old": settings}) == {"shop_net": settings}
 
     await put_overlay(daemon.overlay, new)
 
-    assert {"shop_net": settings} == key_by_network_name(env, "new", {"new": settings})
-    assert {"old": settings} == key_by_network_name(env, "old", {"old": settings})
-    assert "new" == env.networks.store.get("shop_net").id
+    assert key_by_network_name(env, "new", {"new": settings}) == {"shop_net": settings}
+    assert key_by_network_name(env, "old", {"old": settings}) == {"old": settings}
+    assert env.networks.store.get("shop_net").id == "new"
     assert await remove_overlay(daemon.overlay, "old")
-    assert "new" == env.networks.store.get("shop_net").id
+    assert env.networks.store.get("shop_net").id == "new"
     await daemon.kill()

@@ -77,10 +77,10 @@ def ingress_state(env: OverlayEnv) -> NetworkState:
 
 async def test_complete_ingress_update_opens_the_ingress_sandbox(env: OverlayEnv) -> None:
     """The peers are the other nodes only."""
-    assert {"n1", "t1", "t2"} == ingress_state(env).members.keys()
-    assert {"192.0.2.2", "192.0.2.3"} == ingress_state(env).peers.nodes
+    assert ingress_state(env).members.keys() == {"n1", "t1", "t2"}
+    assert ingress_state(env).peers.nodes == {"192.0.2.2", "192.0.2.3"}
     assert env.networks.store.sandbox(INGRESS_SANDBOX) is not None
-    assert {"s": WEB} == env.state.published
+    assert env.state.published == {"s": WEB}
 
 
 async def test_target_changes_reach_published_ports(env: OverlayEnv) -> None:
@@ -99,7 +99,7 @@ async def test_complete_update_removes_omitted_members_and_services(env: Overlay
 
     await apply_update(env, update, "n1")
 
-    assert {"n1"} == ingress_state(env).members.keys()
+    assert ingress_state(env).members.keys() == {"n1"}
     assert not ingress_state(env).services
     assert not env.state.published
 
@@ -109,7 +109,7 @@ async def test_removed_members_and_services_are_forgotten(env: OverlayEnv) -> No
 
     await apply_update(env, removal, "n1")
 
-    assert {"n1", "t2"} == ingress_state(env).members.keys()
+    assert ingress_state(env).members.keys() == {"n1", "t2"}
     assert not env.state.published
 
 
@@ -120,7 +120,7 @@ def test_record_has_vni_port_and_mtu_from_the_managers() -> None:
     encrypted = build_overlay_record(ingress_network(**options, encrypted=""), "192.0.2.1")
 
     assert plain.overlay is not None
-    assert (7789, 4097) == (plain.overlay.port, plain.overlay.tunnels[0].vni)
+    assert (plain.overlay.port, plain.overlay.tunnels[0].vni) == (7789, 4097)
     assert plain.is_ingress
     assert 1450 == plain.mtu > encrypted.mtu
 

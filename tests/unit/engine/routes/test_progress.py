@@ -28,7 +28,7 @@ async def test_lines_come_in_order() -> None:
     feed.report_bytes("Downloading", "a", 1, 9)
     feed.report_step("Pull complete", "a")
 
-    assert ["Pulling", "Waiting", "Downloading 1", "Pull complete"] == await collect(feed)
+    assert await collect(feed) == ["Pulling", "Waiting", "Downloading 1", "Pull complete"]
 
 
 async def test_slow_client_gets_only_the_latest_progress() -> None:
@@ -38,7 +38,7 @@ async def test_slow_client_gets_only_the_latest_progress() -> None:
         feed.report_bytes("Downloading", "a", current, 9999)
         clock.advance(1)
 
-    assert ["Downloading 999"] == await collect(feed)
+    assert await collect(feed) == ["Downloading 999"]
 
 
 async def test_progress_is_limited_to_ten_updates_a_second() -> None:
@@ -53,8 +53,8 @@ async def test_progress_is_limited_to_ten_updates_a_second() -> None:
         if current in {1, 50, 100}:
             positions.append(json.loads(await anext(batches))["progressDetail"]["current"])
 
-    assert 100 == positions[-1]
-    assert 1 == positions[0]
+    assert positions[-1] == 100
+    assert positions[0] == 1
     assert 41 <= positions[1] <= 50
 
 
@@ -63,7 +63,7 @@ async def test_empty_feed_ends_its_reader() -> None:
     feed = ProgressFeed(FakeClock())
     reader = asyncio.create_task(collect(feed))
 
-    assert [] == await reader
+    assert await reader == []
 
 
 class Refused(SkepError):

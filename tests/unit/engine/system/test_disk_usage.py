@@ -50,28 +50,28 @@ async def test_totals_by_kind() -> None:
         "TotalSize": 130,
         "Items": msgspec.to_builtins(VOLUMES),
     } == response["VolumeUsage"]
-    assert 0 == response["BuildCacheUsage"]["TotalSize"]
+    assert response["BuildCacheUsage"]["TotalSize"] == 0
 
 
 async def test_verbose_includes_items() -> None:
     response = await disk_usage(environment(), ["volume"], NOW, is_verbose=True)
 
     assert response.VolumeUsage
-    assert VOLUMES == response.VolumeUsage.Items
+    assert response.VolumeUsage.Items == VOLUMES
 
 
 async def test_only_requested_kinds_are_counted() -> None:
     response = msgspec.to_builtins(await disk_usage(environment(), ["volume"], NOW))
 
-    assert {"Volumes", "VolumeUsage"} == set(response)
+    assert set(response) == {"Volumes", "VolumeUsage"}
 
 
 async def test_old_versions_get_the_objects() -> None:
     response = await legacy_disk_usage(environment(), [], (1, 43))
 
-    assert VOLUMES == response.Volumes
-    assert [] == response.Containers
-    assert 0 == response.LayersSize
+    assert response.Volumes == VOLUMES
+    assert response.Containers == []
+    assert response.LayersSize == 0
 
 
 async def test_unknown_kind_is_refused() -> None:

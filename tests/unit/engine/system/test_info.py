@@ -20,13 +20,13 @@ async def test_counts_are_current() -> None:
 
     response = await info(env)
 
-    assert (3, 1, 0, 2) == (
+    assert (
         response.Containers,
         response.ContainersRunning,
         response.ContainersPaused,
         response.ContainersStopped,
-    )
-    assert (2, 1) == (response.Images, response.NEventsListener)
+    ) == (3, 1, 0, 2)
+    assert (response.Images, response.NEventsListener) == (2, 1)
     listener.close()
 
 
@@ -35,7 +35,7 @@ async def test_only_installed_runtimes_are_listed() -> None:
     response = await info(environment())
     chosen = await info(environment(Settings(default_runtime="crun")))
 
-    assert ({"runc"}, {"runc", "crun"}) == (set(response.Runtimes), set(chosen.Runtimes))
+    assert (set(response.Runtimes), set(chosen.Runtimes)) == ({"runc"}, {"runc", "crun"})
 
 
 async def test_settings_are_shown() -> None:
@@ -48,18 +48,18 @@ async def test_settings_are_shown() -> None:
 
     response = await info(environment(settings))
 
-    assert ("/srv/skep", ["rack=7"], False) == (
+    assert (
         response.DockerRootDir,
         response.Labels,
         response.LiveRestoreEnabled,
-    )
+    ) == ("/srv/skep", ["rack=7"], False)
     assert response.DefaultAddressPools
-    assert ("10.1.0.0/16", 24) == (
+    assert (
         response.DefaultAddressPools[0].Base,
         response.DefaultAddressPools[0].Size,
-    )
-    assert "runc" == response.DefaultRuntime
-    assert "2023-11-14T22:13:20Z" == response.SystemTime
+    ) == ("10.1.0.0/16", 24)
+    assert response.DefaultRuntime == "runc"
+    assert response.SystemTime == "2023-11-14T22:13:20Z"
 
 
 async def test_insecure_registries_are_split_into_cidrs_and_names() -> None:
@@ -70,9 +70,9 @@ async def test_insecure_registries_are_split_into_cidrs_and_names() -> None:
 
     response = (await info(environment(settings))).RegistryConfig
 
-    assert ["::1/128", "127.0.0.0/8", "10.0.0.0/8"] == response.InsecureRegistryCIDRs
+    assert response.InsecureRegistryCIDRs == ["::1/128", "127.0.0.0/8", "10.0.0.0/8"]
     assert not response.IndexConfigs["registry.lan:5000"].Secure
-    assert ["https://mirror.lan"] == response.IndexConfigs["docker.io"].Mirrors
+    assert response.IndexConfigs["docker.io"].Mirrors == ["https://mirror.lan"]
 
 
 async def test_unsupported_limits_cause_warnings() -> None:
@@ -80,17 +80,17 @@ async def test_unsupported_limits_cause_warnings() -> None:
 
     response = await info(environment(host=host))
 
-    assert [
+    assert response.Warnings == [
         "WARNING: No swap limit support",
         "WARNING: No pids limit support",
         "WARNING: IPv4 forwarding is disabled",
-    ] == response.Warnings
+    ]
     assert not response.SwapLimit
     assert not response.IPv4Forwarding
 
 
 async def test_fully_supported_host_has_no_warnings() -> None:
-    assert [] == (await info(environment())).Warnings
+    assert (await info(environment())).Warnings == []
 
 
 async def test_security_options_follow_the_settings() -> None:
@@ -98,11 +98,11 @@ async def test_security_options_follow_the_settings() -> None:
 
     response = await info(environment(settings))
 
-    assert [
+    assert response.SecurityOptions == [
         "name=seccomp,profile=/etc/skep/seccomp.json",
         "name=cgroupns",
         "name=no-new-privileges",
-    ] == response.SecurityOptions
+    ]
 
 
 @pytest.mark.parametrize(
@@ -124,7 +124,7 @@ async def test_proxy_credentials_are_masked(
 async def test_info_is_encoded_with_the_names_of_the_api() -> None:
     encoded = msgspec.to_builtins(await info(environment()))
 
-    assert "inactive" == encoded["Swarm"]["LocalNodeState"]
+    assert encoded["Swarm"]["LocalNodeState"] == "inactive"
     status = {"org.opencontainers.runtime-spec.features": '{"mountOptions":["rro"]}'}
     assert encoded["Runtimes"] == {"runc": {"path": "runc", "status": status}}
     assert {"NCPU", "MemTotal", "CPUShares", "CpuCfsQuota", "IPv4Forwarding"} <= set(encoded)
@@ -134,5 +134,5 @@ async def test_built_in_drivers_are_listed() -> None:
     """The scheduler places a task that needs a driver only on nodes that list it."""
     response = (await info(environment())).Plugins
 
-    assert ["fluentd", "gelf", "journald", "json-file", "local", "syslog"] == response.Log
-    assert ["bridge", "host", "ipvlan", "macvlan", "null", "overlay"] == response.Network
+    assert response.Log == ["fluentd", "gelf", "journald", "json-file", "local", "syslog"]
+    assert response.Network == ["bridge", "host", "ipvlan", "macvlan", "null", "overlay"]

@@ -15,4 +15,4 @@ async def test_shared_layers_are_reclaimable_only_with_the_last_image() -> None:
 
     usage = sum_images([used, free], layers_size=100, used_size=70)
 
-    assert (1, 100, 30) == (usage.active, usage.size, usage.reclaimable)
+    assert (usage.active, usage.size, usage.reclaimable) == (1, 100, 30)

@@ -9,7 +9,7 @@ from tests.unit.engine.system.environments import environment
 async def test_version_lists_the_engine_and_its_components() -> None:
     response = await version(environment())
 
-    assert ("29.8.0", "1.56", "1.24", "linux", "amd64", "6.1.0-test", "1234567") == (
+    assert (
         response.Version,
         response.ApiVersion,
         response.MinAPIVersion,
@@ -17,7 +17,10 @@ async def test_version_lists_the_engine_and_its_components() -> None:
         response.Arch,
         response.KernelVersion,
         response.GitCommit,
-    )
-    assert [("Engine", "29.8.0"), ("Skep", "0.1.0"), ("runc", "1.1.5"), ("conmon", "2.1.6")] == [
-        (component.Name, component.Version) for component in response.Components
+    ) == ("29.8.0", "1.56", "1.24", "linux", "amd64", "6.1.0-test", "1234567")
+    assert [(component.Name, component.Version) for component in response.Components] == [
+        ("Engine", "29.8.0"),
+        ("Skep", "0.1.0"),
+        ("runc", "1.1.5"),
+        ("conmon", "2.1.6"),
     ]

@@ -22,8 +22,8 @@ async def test_directory_with_foreign_files_is_refused() -> None:
     with pytest.raises(Conflict, match="create db: /data/volumes/db contains files"):
         await create(harness.env, "db")
 
-    assert set() == harness.disk.present
-    assert [] == harness.env.store.all()
+    assert harness.disk.present == set()
+    assert harness.env.store.all() == []
 
 
 async def test_created_volume_is_shown(harness: VolumesHarness) -> None:
@@ -31,23 +31,23 @@ async def test_created_volume_is_shown(harness: VolumesHarness) -> None:
 
     response = await inspect(harness.env, "data")
 
-    assert ("data", "local", "local", {"tier": "db"}, None) == (
+    assert (
         response.Name,
         response.Driver,
         response.Scope,
         response.Labels,
         response.Options,
-    )
-    assert "2023-11-14T22:13:20Z" == response.CreatedAt
+    ) == ("data", "local", "local", {"tier": "db"}, None)
+    assert response.CreatedAt == "2023-11-14T22:13:20Z"
     assert str(mountpoint(harness.env, "data")) == response.Mountpoint
-    assert [("create", "data")] == harness.published()
+    assert harness.published() == [("create", "data")]
 
 
 async def test_same_name_again_is_the_same_volume(harness: VolumesHarness) -> None:
     first = await create(harness.env, "data", labels={"a": "1"})
 
     assert first is await create(harness.env, "data", labels={"b": "2"})
-    assert [("create", "data")] == harness.published()
+    assert harness.published() == [("create", "data")]
 
 
 async def test_create_with_other_options_keeps_the_existing_volume(harness: VolumesHarness) -> None:
@@ -60,15 +60,15 @@ async def test_create_with_other_options_keeps_the_existing_volume(harness: Volu
 async def test_concurrent_creates_give_one_volume(harness: VolumesHarness) -> None:
     records = await asyncio.gather(*(create(harness.env, "data") for _ in range(20)))
 
-    assert 1 == len({id(volume) for volume in records})
-    assert [("create", "data")] == harness.published()
+    assert len({id(volume) for volume in records}) == 1
+    assert harness.published() == [("create", "data")]
 
 
 async def test_anonymous_volume_has_id_and_label(harness: VolumesHarness) -> None:
     record = await create(harness.env)
 
-    assert 64 == len(record.name)
-    assert {ANONYMOUS_LABEL: ""} == record.labels
+    assert len(record.name) == 64
+    assert record.labels == {ANONYMOUS_LABEL: ""}
 
 
 async def test_other_driver_is_not_found(harness: VolumesHarness) -> None:
@@ -102,4 +102,4 @@ async def test_failed_record_leaves_no_directory(harness: VolumesHarness) -> Non
 
     assert not harness.disk.present
     assert harness.env.store.find("data") is None
-    assert [] == harness.published()
+    assert harness.published() == []

@@ -35,9 +35,9 @@ async def test_list_filters(
     await create(harness.env, "cache")
     acquire(harness.env, "data", "c1")
 
-    assert expected == [
+    assert [
         volume.Name for volume in (await list_volumes(harness.env, Filters(filters))).Volumes
-    ]
+    ] == expected
 
 
 @pytest.mark.parametrize(

@@ -15,4 +15,4 @@ async def test_usage_counts_bytes_and_users(harness: VolumesHarness) -> None:
     (volume,) = await usage(harness.env)
 
     assert volume.UsageData
-    assert (1, 4096) == (volume.UsageData.RefCount, volume.UsageData.Size)
+    assert (volume.UsageData.RefCount, volume.UsageData.Size) == (1, 4096)

@@ -24,10 +24,14 @@ async def test_device_is_mounted_by_the_first_and_unmounted_by_the_last(
     await unmount(harness.env, "scratch", "c2")
 
     assert mountpoint(harness.env, "scratch") == where
-    assert {"scratch": TMPFS} == still
-    assert {} == harness.disk.mounted
-    assert ["create", "mount", "mount", "unmount", "unmount"] == [
-        act for act, _ in harness.published()
+    assert still == {"scratch": TMPFS}
+    assert harness.disk.mounted == {}
+    assert [act for act, _ in harness.published()] == [
+        "create",
+        "mount",
+        "mount",
+        "unmount",
+        "unmount",
     ]
 
 
@@ -38,4 +42,4 @@ async def test_failed_mount_is_not_counted(harness: VolumesHarness) -> None:
     with pytest.raises(Internal):
         await mount(harness.env, "scratch", "c1")
 
-    assert [] == harness.env.store.active_mounts("scratch")
+    assert harness.env.store.active_mounts("scratch") == []

@@ -16,7 +16,7 @@ async def test_copy_is_staged_only_while_no_other_container_runs(harness: Volume
     await mount(harness.env, "data", "c2")
     await copy_up(harness.env, Path("/root2"), "/var/www", "data", "sub")
 
-    assert [
+    assert harness.disk.copies == [
         ("data", "", "/root1/var/www", True),
         ("data", "sub", "/root2/var/www", False),
-    ] == harness.disk.copies
+    ]

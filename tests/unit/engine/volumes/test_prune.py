@@ -36,4 +36,4 @@ async def test_prune_removes_only_anonymous_volumes_unless_all_is_set(
     left = [volume.name for volume in harness.env.store.all() if volume.name != anonymous]
     assert kept == left
     assert 4096 * len(response.VolumesDeleted) == response.SpaceReclaimed
-    assert "prune" == harness.published()[-1][0]
+    assert harness.published()[-1][0] == "prune"

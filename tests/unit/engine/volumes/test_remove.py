@@ -20,7 +20,7 @@ async def test_volume_in_use_is_not_removed_even_by_force(harness: VolumesHarnes
     with pytest.raises(Conflict) as refusal:
         await remove(harness.env, "data", force=True)
 
-    assert "remove data: volume is in use - [c1, c2]" == refusal.value.message
+    assert refusal.value.message == "remove data: volume is in use - [c1, c2]"
 
 
 async def test_released_volume_is_removed(harness: VolumesHarness) -> None:
@@ -33,7 +33,7 @@ async def test_released_volume_is_removed(harness: VolumesHarness) -> None:
 
     assert not harness.disk.present
     assert not harness.records.documents
-    assert ("destroy", "data") == harness.published()[-1]
+    assert harness.published()[-1] == ("destroy", "data")
     with pytest.raises(NoSuchVolume, match="get data: no such volume"):
         await inspect(harness.env, "data")
 

@@ -19,8 +19,8 @@ async def test_interrupted_removal_is_finished_at_start(harness: VolumesHarness)
     after = harness.restarted()
     await restore(after.env)
 
-    assert {"other"} == after.disk.present
-    assert ["other"] == [volume.name for volume in after.env.store.all()]
+    assert after.disk.present == {"other"}
+    assert [volume.name for volume in after.env.store.all()] == ["other"]
     assert after.disk.was_swept
 
 

@@ -75,7 +75,7 @@ async def test_removed_network_releases_subnet_port_and_name() -> None:
             await remove_and_wait(cluster, await run_service(cluster, network_id, 1))
             await remove_network(cluster.cluster.env, network_id)
 
-        assert [] == [*cluster.store.view().tasks]
+        assert [*cluster.store.view().tasks] == []
 
 
 @pytest.mark.parametrize("has_new_leader", [False, True])

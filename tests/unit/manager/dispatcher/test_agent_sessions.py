@@ -72,7 +72,7 @@ async def session_harness(workers: int = 1) -> AsyncIterator[SessionHarness]:
     async with small_cluster(workers=workers) as cluster:
         harness = SessionHarness(cluster)
         running = asyncio.create_task(harness.sessions.run())
-        await until(lambda: "unknown" == harness.state("m1"))
+        await until(lambda: harness.state("m1") == "unknown")
         try:
             yield harness
         finally:
@@ -100,16 +100,16 @@ class SessionWatcher:
 async def test_nodes_are_unknown_to_a_new_leader_until_they_register() -> None:
     """Their tasks probably still run: marking them down would start every task twice."""
     async with session_harness() as harness:
-        assert "unknown" == harness.state("w1")
+        assert harness.state("w1") == "unknown"
         assert "leadership change" in harness.cluster.node("w1").status.Message
 
         await harness.sessions.register("w1", ARRIVAL)
 
-        assert "ready" == harness.state("w1")
+        assert harness.state("w1") == "ready"
         await harness.advance(14)
-        assert "unknown" == harness.state("m1")
+        assert harness.state("m1") == "unknown"
         await harness.advance(2)
-        assert "down" == harness.state("m1")
+        assert harness.state("m1") == "down"
 
 
 async def test_registration_stores_description_and_address() -> None:
@@ -117,11 +117,11 @@ async def test_registration_stores_description_and_address() -> None:
         await harness.sessions.register("w1", ARRIVAL)
 
         node = harness.cluster.node("w1")
-        assert ("fresh", "10.0.1.9", "10.0.1.9") == (
+        assert (
             node.description.Hostname,
             node.status.Addr,
             node.data_path_address,
-        )
+        ) == ("fresh", "10.0.1.9", "10.0.1.9")
 
 
 async def test_same_registration_again_writes_nothing() -> None:
@@ -150,8 +150,8 @@ async def test_registration_wins_over_a_concurrent_change_to_unknown() -> None:
         cluster.log.release()
         await registering
 
-        await until(lambda: "unknown" == after.state("m1"))
-        assert "ready" == after.state("w1")
+        await until(lambda: after.state("m1") == "unknown")
+        assert after.state("w1") == "ready"
         new_leader.cancel()
         await asyncio.wait({new_leader})
 
@@ -170,11 +170,11 @@ async def test_node_without_heartbeats_is_marked_down() -> None:
             await harness.advance(4)
             harness.sessions.heartbeat("w2", alive)
 
-        await until(lambda: "down" == harness.state("w1"))
-        assert ("ready", "heartbeat failure") == (
+        await until(lambda: harness.state("w1") == "down")
+        assert (
             harness.state("w2"),
             harness.cluster.node("w1").status.Message,
-        )
+        ) == ("ready", "heartbeat failure")
         with pytest.raises(NoSession):
             harness.sessions.heartbeat("w1", silent)
 
@@ -183,11 +183,11 @@ async def test_node_that_comes_back_is_ready_again() -> None:
     async with session_harness() as harness:
         await harness.sessions.register("w1", ARRIVAL)
         await harness.advance(16)
-        await until(lambda: "down" == harness.state("w1"))
+        await until(lambda: harness.state("w1") == "down")
 
         await harness.sessions.register("w1", ARRIVAL)
 
-        assert ("ready", "") == (harness.state("w1"), harness.cluster.node("w1").status.Message)
+        assert (harness.state("w1"), harness.cluster.node("w1").status.Message) == ("ready", "")
 
 
 async def test_dead_machine_loses_new_tasks_then_traffic_then_its_tasks() -> None:
@@ -283,10 +283,10 @@ async def test_node_is_marked_down_exactly_at_its_deadline() -> None:
         harness.sessions.mark_disconnected("w1", session)
 
         await harness.advance(10.4, 0.1)
-        assert "disconnected" == harness.state("w1")
+        assert harness.state("w1") == "disconnected"
         await harness.advance(0.15, 0.05)
 
-        assert "down" == harness.state("w1")
+        assert harness.state("w1") == "down"
 
 
 async def test_agent_that_pauses_is_not_down_for_its_broken_connection() -> None:
@@ -296,10 +296,10 @@ async def test_agent_that_pauses_is_not_down_for_its_broken_connection() -> None
         harness.sessions.mark_disconnected("w1", session)
 
         await harness.advance(12)
-        assert "disconnected" == harness.state("w1")
+        assert harness.state("w1") == "disconnected"
         await harness.advance(4)
 
-        assert "down" == harness.state("w1")
+        assert harness.state("w1") == "down"
         with pytest.raises(NoSession):
             await harness.sessions.pause("w1", session)
 
@@ -312,7 +312,7 @@ async def test_agent_that_returns_from_a_pause_is_ready_immediately() -> None:
 
         await harness.sessions.register("w1", ARRIVAL)
 
-        assert ("ready", "") == (harness.state("w1"), harness.cluster.node("w1").status.Message)
+        assert (harness.state("w1"), harness.cluster.node("w1").status.Message) == ("ready", "")
 
 
 async def test_pause_survives_a_change_of_leader() -> None:
@@ -324,13 +324,13 @@ async def test_pause_survives_a_change_of_leader() -> None:
         after = SessionHarness(cluster)
         after.unreachable_managers |= {"m1", "m2"}
         leading = asyncio.create_task(after.sessions.run())
-        await until(lambda: "unknown" == after.state("m2"))
+        await until(lambda: after.state("m2") == "unknown")
 
         await after.advance(14)
 
-        assert ("disconnected", "down") == (after.state("m1"), after.state("m2"))
+        assert (after.state("m1"), after.state("m2")) == ("disconnected", "down")
         await after.advance(2)
-        assert "down" == after.state("m1")
+        assert after.state("m1") == "down"
         leading.cancel()
         await asyncio.wait({leading})
 
@@ -349,7 +349,7 @@ async def test_former_leader_has_the_same_time_as_any_other_node(is_host_up: boo
         await harness.advance(2)
 
         await until(lambda: harness.state("m1") == "down")
-        assert ("down", "unknown") == (harness.state("m1"), harness.state("w1"))
+        assert (harness.state("m1"), harness.state("w1")) == ("down", "unknown")
         assert harness.answers("m1") == (False, is_host_up, False)
 
 
@@ -358,8 +358,8 @@ async def test_session_gets_its_info_first_and_again_after_a_change() -> None:
         session = await harness.sessions.register("w1", ARRIVAL)
         watcher = SessionWatcher(harness.sessions, "w1", session)
         first = await watcher.wait_message(1)
-        assert (NodeRole.WORKER, "active", False) == (first.role, first.availability, first.renew)
-        assert ["10.0.0.1:2377"] == [peer.address for peer in first.cluster.managers]
+        assert (first.role, first.availability, first.renew) == (NodeRole.WORKER, "active", False)
+        assert [peer.address for peer in first.cluster.managers] == ["10.0.0.1:2377"]
         assert "BEGIN CERTIFICATE" in first.cluster.roots
 
         await harness.cluster.change_node("w1", lambda node: replace(node, role=NodeRole.MANAGER))
@@ -394,7 +394,7 @@ async def test_all_sessions_are_notified_of_a_new_manager() -> None:
         await harness.cluster.change_node("w2", lambda node: replace(node, manager=member))
 
         managers = (await watcher.wait_message(2)).cluster.managers
-        assert ["10.0.0.1:2377", "10.0.0.9:2377"] == [peer.address for peer in managers]
+        assert [peer.address for peer in managers] == ["10.0.0.1:2377", "10.0.0.9:2377"]
 
 
 async def test_change_of_another_node_sends_no_message() -> None:
@@ -407,7 +407,7 @@ async def test_change_of_another_node_sends_no_message() -> None:
         await harness.sessions.register("w2", ARRIVAL)
         await asyncio.sleep(0.01)
 
-        assert 1 == len(watcher.messages)
+        assert len(watcher.messages) == 1
 
 
 async def test_session_of_a_removed_node_ends() -> None:
@@ -457,9 +457,9 @@ async def test_heartbeat_period_follows_the_cluster_spec() -> None:
         changed = replace(cluster, spec=replace(cluster.spec, Dispatcher=dispatcher))
 
         await harness.cluster.store.update(lambda tx: tx.clusters.update(changed))
-        await until(lambda: 2 == harness.sessions.period_s)
+        await until(lambda: harness.sessions.period_s == 2)
 
-        assert 2 == harness.sessions.heartbeat("w1", session)
+        assert harness.sessions.heartbeat("w1", session) == 2
 
 
 async def test_stall_of_the_manager_marks_no_node_down() -> None:
@@ -470,7 +470,7 @@ async def test_stall_of_the_manager_marks_no_node_down() -> None:
         harness.clock.advance(60)
         await harness.advance(2)
 
-        assert "ready" == harness.state("w1")
+        assert harness.state("w1") == "ready"
 
 
 async def test_many_short_delays_of_the_manager_postpone_the_timeout() -> None:

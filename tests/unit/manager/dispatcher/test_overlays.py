@@ -746,9 +746,9 @@ async def test_scaling_sends_only_the_changed_targets() -> None:
         )
         await harness.cluster.settle(lambda: len(view.targets("net", service_id)) == 3)
 
-        assert [1] == [len(change.targets) for change in added]
+        assert [len(change.targets) for change in added] == [1]
         parts = [part for message in view.messages for part in message.targets]
-        assert 6 == sum(len(change.removed) for change in parts)
+        assert sum(len(change.removed) for change in parts) == 6
         assert not any(change.targets for change in parts)
 
 
@@ -806,7 +806,7 @@ async def test_container_gets_the_requested_address() -> None:
         with pytest.raises(AddressOutside, match=r"192\.0\.2\.9: it does not belong"):
             await attach(store, clock, "w2", "c2", AttachmentRequest("net", [], ["192.0.2.9"]))
 
-        assert [f"{address}/24"] == first
+        assert first == [f"{address}/24"]
         assert not store.view().tasks.by(node="w2")
 
 

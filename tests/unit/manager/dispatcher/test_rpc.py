@@ -97,13 +97,13 @@ async def test_session_registers_the_callers_node() -> None:
         message = await _first(_session(dispatcher, context()))
 
         node = cluster.node("w1")
-        assert ("box", "10.9.8.7", "ready") == (
+        assert (
             node.description.Hostname,
             node.status.Addr,
             node.status.State,
-        )
-        assert (5000, NodeRole.NODE_ROLE_WORKER) == (message.heartbeat_period_ms, message.role)
-        assert ["10.0.0.1:2377"] == [manager.address for manager in message.managers]
+        ) == ("box", "10.9.8.7", "ready")
+        assert (message.heartbeat_period_ms, message.role) == (5000, NodeRole.NODE_ROLE_WORKER)
+        assert [manager.address for manager in message.managers] == ["10.0.0.1:2377"]
         assert message.root_certificates.startswith(b"-----BEGIN CERTIFICATE-----")
 
 
@@ -134,9 +134,8 @@ async def test_heartbeat_needs_the_nodes_own_session() -> None:
         session = (await _first(_session(dispatcher, context()))).session_id
 
         assert (
-            5000
-            == (dispatcher.Heartbeat(HeartbeatRequest(session_id=session), context())).period_ms
-        )
+            dispatcher.Heartbeat(HeartbeatRequest(session_id=session), context())
+        ).period_ms == 5000
         await dispatcher.Pause(PauseRequest(session_id=session), context())
         _call_as("w2")
         with pytest.raises(NoSession):
@@ -158,14 +157,14 @@ async def test_heartbeat_reports_connection_counts_and_returns_the_counted_servi
         request = HeartbeatRequest(session_id=session, connections=counts)
         response = dispatcher.Heartbeat(request, context())
 
-        assert ["s1"] == [*response.counted_services]
-        assert {("w1", "t", 80): Count(9, 2, 1)} == sessions.connections.get_counts({"t"})
+        assert [*response.counted_services] == ["s1"]
+        assert sessions.connections.get_counts({"t"}) == {("w1", "t", 80): Count(9, 2, 1)}
         assert not sessions.connections.nodes_without_counts
         dispatcher.Heartbeat(HeartbeatRequest(session_id=session), context())
-        assert ({}, {"w1"}) == (
+        assert (
             sessions.connections.get_counts({"t"}),
             sessions.connections.nodes_without_counts,
-        )
+        ) == ({}, {"w1"})
 
 
 async def test_follower_redirects_agents_to_the_leader() -> None:
@@ -174,7 +173,7 @@ async def test_follower_redirects_agents_to_the_leader() -> None:
 
     message = await _first(_session(dispatcher, context()))
 
-    assert ("m7", "10.0.0.7:2377") == (message.leader.node_id, message.leader.address)
+    assert (message.leader.node_id, message.leader.address) == ("m7", "10.0.0.7:2377")
     with pytest.raises(NotLeader):
         dispatcher.Heartbeat(HeartbeatRequest(session_id="x"), context())
     with pytest.raises(NotLeader):
@@ -206,7 +205,7 @@ async def test_invalid_descriptions_are_refused(
         with pytest.raises(error):
             await _first(_session(dispatcher, context(), description=description))
 
-        assert 0 == len(sessions)
+        assert len(sessions) == 0
 
 
 async def test_usage_is_recorded_only_from_a_current_session() -> None:

@@ -72,48 +72,48 @@ async def leader_harness() -> AsyncIterator[LeaderHarness]:
 async def test_loops_run_while_this_manager_leads() -> None:
     async with leader_harness() as harness:
         await asyncio.sleep(0)
-        assert [] == harness.calls
+        assert harness.calls == []
 
         harness.terms.set_term(1, is_leader=True)
-        await until(lambda: ["start"] == harness.calls)
+        await until(lambda: harness.calls == ["start"])
         harness.terms.set_term(1, is_leader=False)
-        await until(lambda: ["start", "stop", "close"] == harness.calls)
+        await until(lambda: harness.calls == ["start", "stop", "close"])
 
         harness.terms.set_term(3, is_leader=True)
-        await until(lambda: "start" == harness.calls[-1])
+        await until(lambda: harness.calls[-1] == "start")
 
 
 async def test_next_term_restarts_the_loops() -> None:
     """Between two own terms another leader may have changed anything."""
     async with leader_harness() as harness:
         harness.terms.set_term(1, is_leader=True)
-        await until(lambda: ["start"] == harness.calls)
+        await until(lambda: harness.calls == ["start"])
 
         harness.terms.set_term(3, is_leader=True)
 
-        await until(lambda: ["start", "stop", "close", "start"] == harness.calls)
+        await until(lambda: harness.calls == ["start", "stop", "close", "start"])
 
 
 async def test_failed_loop_restarts_after_a_backoff() -> None:
     async with leader_harness() as harness:
         harness.failures += [ValueError("bug"), NotDone("leadership moves")]
         harness.terms.set_term(1, is_leader=True)
-        await until(lambda: 1 == len(harness.calls))
+        await until(lambda: len(harness.calls) == 1)
 
         harness.clock.advance(0.1)
         await asyncio.sleep(0.01)
-        assert 1 == len(harness.calls)
+        assert len(harness.calls) == 1
         harness.clock.advance(0.1)
-        await until(lambda: 2 == len(harness.calls))
+        await until(lambda: len(harness.calls) == 2)
         harness.clock.advance(0.4)
-        await until(lambda: 3 == len(harness.calls))
+        await until(lambda: len(harness.calls) == 3)
 
-        assert ["start"] * 3 == harness.calls
+        assert harness.calls == ["start"] * 3
 
 
 async def test_term_is_closed_when_the_process_exits() -> None:
     async with leader_harness() as harness:
         harness.terms.set_term(1, is_leader=True)
-        await until(lambda: ["start"] == harness.calls)
+        await until(lambda: harness.calls == ["start"])
 
-    assert ["start", "stop", "close"] == harness.calls
+    assert harness.calls == ["start", "stop", "close"]

@@ -45,8 +45,8 @@ async def test_replicas_reach_running_on_all_nodes() -> None:
 
         await wait_running(cluster, service_id, 4)
 
-        assert {"w1": 2, "w2": 2} == {n: len(a.tasks()) for n, a in cluster.agents.items()}
-        assert [1, 2, 3, 4] == sorted(task.slot for task in cluster.running(service_id))
+        assert {n: len(a.tasks()) for n, a in cluster.agents.items()} == {"w1": 2, "w2": 2}
+        assert sorted(task.slot for task in cluster.running(service_id)) == [1, 2, 3, 4]
 
 
 async def test_scaling_to_zero_deletes_all_tasks() -> None:
@@ -113,8 +113,8 @@ async def test_update_replaces_all_tasks_and_completes() -> None:
 
         await cluster.change(service_id, spec(replicas(3), "b", update=config))
 
-        await cluster.settle(lambda: "completed" == update_state(cluster, service_id))
-        assert {"b"} == {image(task) for task in cluster.running(service_id)}
+        await cluster.settle(lambda: update_state(cluster, service_id) == "completed")
+        assert {image(task) for task in cluster.running(service_id)} == {"b"}
 
 
 async def test_job_reaches_its_total_completions() -> None:
@@ -125,7 +125,7 @@ async def test_job_reaches_its_total_completions() -> None:
         service_id = await cluster.create(spec(job(2, 5)))
 
         await cluster.settle(
-            lambda: [S.COMPLETE] * 5 == [t.status.State for t in cluster.tasks(service_id)]
+            lambda: [t.status.State for t in cluster.tasks(service_id)] == [S.COMPLETE] * 5
         )
 
 
@@ -158,7 +158,7 @@ async def test_task_that_waits_for_its_node_moves_once_another_fits() -> None:
         )
         later_s = cluster.clock.now_s() + 5
         await cluster.settle(lambda: cluster.clock.now_s() > later_s)
-        assert [before.id] == [task.id for task in cluster.tasks(service_id)]
+        assert [task.id for task in cluster.tasks(service_id)] == [before.id]
 
         await cluster.cluster.change_node("w2", with_ssd_label)
 
@@ -181,7 +181,7 @@ async def test_tasks_of_a_down_node_are_rescheduled() -> None:
         )
 
         await cluster.settle(
-            lambda: ["w2", "w2"] == [task.node_id for task in cluster.running(service_id)]
+            lambda: [task.node_id for task in cluster.running(service_id)] == ["w2", "w2"]
         )
 
 
@@ -200,7 +200,7 @@ async def test_tasks_leave_a_node_that_no_longer_satisfies_constraints() -> None
         )
 
         await cluster.settle(
-            lambda: ["w2", "w2"] == [task.node_id for task in cluster.running(service_id)]
+            lambda: [task.node_id for task in cluster.running(service_id)] == ["w2", "w2"]
         )
 
 
@@ -236,8 +236,8 @@ async def test_published_ports_are_allocated_and_copied_to_tasks() -> None:
         await cluster.store.update(lambda tx: add_network(tx, new_ingress_network()))
         await wait_running(cluster, service_id, 1)
         (port,) = cluster.service(service_id).endpoint.Ports
-        assert 30000 <= port.PublishedPort
-        assert [port] == cluster.running(service_id)[0].endpoint.Ports
+        assert port.PublishedPort >= 30000
+        assert cluster.running(service_id)[0].endpoint.Ports == [port]
 
 
 async def test_node_local_network_is_sent_with_its_task() -> None:
@@ -247,7 +247,7 @@ async def test_node_local_network_is_sent_with_its_task() -> None:
 
         await wait_running(cluster, service_id, 1)
 
-        assert [TaskNetwork(network_id="none")] == cluster.tasks(service_id)[0].networks
+        assert cluster.tasks(service_id)[0].networks == [TaskNetwork(network_id="none")]
         assignments = [item for a in cluster.agents.values() for item in a.assigned.values()]
         assert {"none"} <= {item.ID for item in assignments}
 
@@ -310,7 +310,7 @@ async def test_tasks_of_a_node_that_stays_down_are_orphaned_after_a_day() -> Non
             "w1", lambda n: replace(n, status=replace(n.status, State="down"))
         )
         await cluster.settle(
-            lambda: ["w2", "w2"] == [task.node_id for task in cluster.running(service_id)]
+            lambda: [task.node_id for task in cluster.running(service_id)] == ["w2", "w2"]
         )
         assert S.RUNNING is cluster.store.view().tasks.require(lost).status.State
 
@@ -334,8 +334,8 @@ async def test_swarm_label_enables_rebalancing_and_a_service_may_opt_out() -> No
         await label_swarm(cluster, {"skep.rebalance": "auto"})
 
         moved, kept = service_ids
-        await cluster.settle(lambda: ["w1", "w1", "w2", "w2"] == nodes_of(cluster, moved))
-        assert ["w1"] * 4 == nodes_of(cluster, kept)
+        await cluster.settle(lambda: nodes_of(cluster, moved) == ["w1", "w1", "w2", "w2"])
+        assert nodes_of(cluster, kept) == ["w1"] * 4
 
 
 async def set_availability(cluster: ServiceCluster, node_id: str, availability: str) -> None:

@@ -119,8 +119,8 @@ async def test_each_node_is_subscribed_to_its_own_tasks() -> None:
 
         harness.read(WEB, LogOptions())
 
-        assert ("t1",) == (await harness.wait_message("w1")).task_ids
-        assert ("t2",) == (await harness.wait_message("w2")).task_ids
+        assert (await harness.wait_message("w1")).task_ids == ("t1",)
+        assert (await harness.wait_message("w2")).task_ids == ("t2",)
 
 
 async def test_subscription_ends_when_all_nodes_have_finished() -> None:
@@ -136,7 +136,7 @@ async def test_subscription_ends_when_all_nodes_have_finished() -> None:
         await harness.send("w2", reading_id, b"two")
 
         await reader.task
-        assert b"one two" == reader.text
+        assert reader.text == b"one two"
 
 
 async def test_unavailable_node_is_reported_at_the_end() -> None:
@@ -160,7 +160,7 @@ async def test_follow_includes_new_tasks() -> None:
 
         await harness.add_task("t3", "w1")
 
-        assert ("t3",) == (await harness.wait_message("w1", 2)).task_ids
+        assert (await harness.wait_message("w1", 2)).task_ids == ("t3",)
 
 
 async def test_reconnected_node_resumes_at_the_last_position() -> None:
@@ -177,11 +177,11 @@ async def test_reconnected_node_resumes_at_the_last_position() -> None:
         await harness.connect("w1")
 
         message = await harness.wait_message("w1")
-        assert {"t1": LogPosition(2000, 1)} == message.positions
-        assert (LogOptions(follow=True, timestamps=True), ("t1",)) == (
+        assert message.positions == {"t1": LogPosition(2000, 1)}
+        assert (
             message.options,
             message.task_ids,
-        )
+        ) == (LogOptions(follow=True, timestamps=True), ("t1",))
         with pytest.raises(NobodyReads):
             await harness.send("w1", first.reading_id, b"late", session=old_session)
         await harness.send("w1", message.reading_id, b"three")
@@ -201,7 +201,7 @@ async def test_deleted_tasks_are_dropped_from_the_subscription() -> None:
 
         await harness.connect("w1")
 
-        assert ("t3",) == (await harness.wait_message("w1")).task_ids
+        assert (await harness.wait_message("w1")).task_ids == ("t3",)
 
 
 async def test_node_that_reconnects_before_its_old_stream_ends_is_resubscribed() -> None:
@@ -212,7 +212,7 @@ async def test_node_that_reconnects_before_its_old_stream_ends_is_resubscribed()
 
         await harness.connect("w1")
 
-        assert ("t1",) == (await harness.wait_message("w1")).task_ids
+        assert (await harness.wait_message("w1")).task_ids == ("t1",)
 
 
 async def test_interrupted_publish_is_reported_at_the_end() -> None:
@@ -253,7 +253,7 @@ async def test_stalled_reader_is_dropped_with_a_message(monkeypatch: pytest.Monk
         first = asyncio.ensure_future(anext(output))
         reading_id = (await harness.wait_message("w1")).reading_id
         await harness.send("w1", reading_id, b"first")
-        assert b"first" == (await first).data
+        assert (await first).data == b"first"
 
         with pytest.raises(NobodyReads):
             await harness.send("w1", reading_id, bytes(BUFFER_BYTES), b"more")
@@ -283,11 +283,11 @@ async def test_subscription_resumes_after_a_change_of_leader() -> None:
 
         with pytest.raises(NotLeader):
             await reader.task
-        assert {"t1": LogPosition(2000, 1)} == reader.positions
+        assert reader.positions == {"t1": LogPosition(2000, 1)}
         output = harness.broker.read(WEB, FOLLOW, reader.positions)
         resumed = asyncio.ensure_future(anext(output))
         message = await harness.wait_message("w1", 3)
-        assert (reader.positions, ("t1",)) == (message.positions, message.task_ids)
+        assert (message.positions, message.task_ids) == (reader.positions, ("t1",))
         resumed.cancel()
         await asyncio.gather(resumed, return_exceptions=True)
 

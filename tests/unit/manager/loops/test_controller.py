@@ -75,7 +75,7 @@ async def test_idle_controller_reconciles_immediately_and_then_waits() -> None:
         await add_nodes(cluster, 1)
 
         await until(lambda: controller.reconciles == 2)
-        assert ["w1"] == controller.events
+        assert controller.events == ["w1"]
 
 
 async def test_events_during_a_reconcile_are_batched() -> None:

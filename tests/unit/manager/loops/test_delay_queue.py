@@ -12,11 +12,11 @@ def test_key_is_due_once_at_its_earliest_time() -> None:
     queue.add("a", 3.0)
     queue.add("a", 9.0)
 
-    assert [] == queue.pop_due(2.0)
-    assert 1.0 == queue.delay_s(2.0)
-    assert ["a"] == queue.pop_due(3.0)
-    assert [] == queue.pop_due(10.0)
-    assert NEVER == queue.delay_s(10.0)
+    assert queue.pop_due(2.0) == []
+    assert queue.delay_s(2.0) == 1.0
+    assert queue.pop_due(3.0) == ["a"]
+    assert queue.pop_due(10.0) == []
+    assert queue.delay_s(10.0) == NEVER
 
 
 def test_slow_key_cools_down_and_is_not_lost() -> None:
@@ -26,9 +26,9 @@ def test_slow_key_cools_down_and_is_not_lost() -> None:
     queue.add("big")
     queue.add("small")
 
-    assert ["small"] == queue.pop_due(1.6)
+    assert queue.pop_due(1.6) == ["small"]
     assert 3.0 < queue.delay_s(0.0) <= 3.5
-    assert ["big"] == queue.pop_due(3.5)
+    assert queue.pop_due(3.5) == ["big"]
 
 
 def test_fast_key_has_no_cooldown() -> None:
@@ -36,7 +36,7 @@ def test_fast_key_has_no_cooldown() -> None:
     queue.cool_down("a", started_s=1.0, now_s=1.0005)
     queue.add("a")
 
-    assert ["a"] == queue.pop_due(1.0005)
+    assert queue.pop_due(1.0005) == ["a"]
 
 
 def test_unread_keys_stay_ahead_of_a_key_that_is_added_again() -> None:

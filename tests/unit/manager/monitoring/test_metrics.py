@@ -29,10 +29,10 @@ async def test_desired_running_failed_and_restarted_tasks_are_counted() -> None:
         await cluster.agents[lost.node_id].report(lost.id, TaskState.FAILED)
         await cluster.settle(lambda: len(cluster.running(service_id)) == 2)
 
-        assert {
+        assert gauge_values(cluster) == {
             "tasks_wanted": 2, "tasks_running": 2, "tasks_failed": 1, "restarts": 1,
             "tasks_missing": 0, "tasks_waiting_since_timestamp_seconds": 0,
-        } == gauge_values(cluster)  # fmt: skip
+        }  # fmt: skip
 
 
 async def test_task_that_does_not_start_is_missing_unless_an_update_starts_it() -> None:
@@ -63,7 +63,7 @@ async def test_task_on_a_down_node_does_not_count_as_running() -> None:
             "w1", lambda n: replace(n, status=replace(n.status, State="down"))
         )
 
-        assert (1, 0) == (
+        assert (
             gauge_values(cluster)["tasks_wanted"],
             gauge_values(cluster)["tasks_running"],
-        )
+        ) == (1, 0)

@@ -32,7 +32,7 @@ async def test_certificate_of_a_removed_node_is_revoked_until_it_expires() -> No
         await remove_node(cluster.env, "w2", force=True)
 
         [swarm] = cluster.store.view().clusters
-        assert ["w2"] == [*swarm.removed_nodes]
+        assert [*swarm.removed_nodes] == ["w2"]
 
 
 @pytest.mark.parametrize("force", [False, True])

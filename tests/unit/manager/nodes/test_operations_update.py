@@ -81,7 +81,7 @@ async def test_last_manager_cannot_be_demoted() -> None:
         with pytest.raises(LastManager):
             await _demote(cluster, "m1")
 
-        assert "manager" == cluster.node("m1").spec.Role
+        assert cluster.node("m1").spec.Role == "manager"
 
 
 async def test_demotion_that_loses_the_quorum_is_refused() -> None:
@@ -99,7 +99,7 @@ async def test_dead_manager_can_be_demoted() -> None:
 
         await _demote(cluster, "m3")
 
-        assert "worker" == cluster.node("m3").spec.Role
+        assert cluster.node("m3").spec.Role == "worker"
 
 
 async def test_manager_without_a_member_in_raft_can_be_demoted() -> None:
@@ -109,7 +109,7 @@ async def test_manager_without_a_member_in_raft_can_be_demoted() -> None:
 
         await _demote(cluster, "m2")
 
-        assert "worker" == cluster.node("m2").spec.Role
+        assert cluster.node("m2").spec.Role == "worker"
 
 
 async def test_node_without_an_engine_stays_drained() -> None:
@@ -119,7 +119,7 @@ async def test_node_without_an_engine_stays_drained() -> None:
         arrival = Registration(description=described, address="192.0.2.1")
         await cluster.change_node("m1", lambda node: mark_ready(node, arrival))
         spec = cluster.node("m1").spec
-        assert "drain" == spec.Availability
+        assert spec.Availability == "drain"
 
         with pytest.raises(NodeWithoutEngine):
             await update_node(

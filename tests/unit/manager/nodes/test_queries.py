@@ -23,12 +23,12 @@ async def test_manager_status_has_leader_and_reachability() -> None:
         first, second = statuses["m1"], statuses["m2"]
         assert first is not None
         assert second is not None
-        assert (True, "reachable", "10.0.0.1:2377") == (
+        assert (
             first.Leader,
             first.Reachability,
             first.Addr,
-        )
-        assert (False, "unreachable") == (second.Leader, second.Reachability)
+        ) == (True, "reachable", "10.0.0.1:2377")
+        assert (second.Leader, second.Reachability) == (False, "unreachable")
 
 
 @pytest.mark.parametrize(
@@ -53,9 +53,9 @@ async def test_filters_select_nodes(filters: dict[str, list[str]], expected: lis
             "w2", lambda node: replace(node, spec=replace(node.spec, Labels={"disk": "ssd"}))
         )
 
-        assert expected == [
+        assert [
             node.ID for node in (await list_nodes(cluster.env, Filters(filters))).items
-        ]
+        ] == expected
 
 
 @pytest.mark.parametrize("filters", [{"colour": ["red"]}, {"role": ["king"]}, {"membership": [""]}])

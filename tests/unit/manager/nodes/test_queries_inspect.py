@@ -12,7 +12,7 @@ from tests.fakes.small_cluster import small_cluster
 @pytest.mark.parametrize("ref", ["w1", "host-w1", "HOST-W1"])
 async def test_node_is_found_by_id_and_host_name(ref: str) -> None:
     async with small_cluster(workers=1) as cluster:
-        assert "w1" == (await inspect_node(cluster.env, ref)).ID
+        assert (await inspect_node(cluster.env, ref)).ID == "w1"
 
 
 async def test_ambiguous_or_unknown_prefix_is_refused() -> None:

@@ -34,9 +34,9 @@ async def test_demoted_manager_becomes_a_worker() -> None:
         await _loop(cluster).reconcile()
         await _loop(cluster).reconcile()
 
-        assert [1, 2] == [member.raft_id for member in cluster.members.members]
+        assert [member.raft_id for member in cluster.members.members] == [1, 2]
         node = cluster.node("m3")
-        assert (NodeRole.WORKER, None) == (node.role, node.manager)
+        assert (node.role, node.manager) == (NodeRole.WORKER, None)
 
 
 async def test_demotion_finishes_even_if_the_node_is_promoted_meanwhile() -> None:
@@ -47,7 +47,7 @@ async def test_demotion_finishes_even_if_the_node_is_promoted_meanwhile() -> Non
         await _loop(cluster).reconcile()
 
         node = cluster.node("m3")
-        assert ("manager", NodeRole.WORKER) == (node.spec.Role, node.role)
+        assert (node.spec.Role, node.role) == ("manager", NodeRole.WORKER)
 
 
 async def test_role_stays_while_the_member_cannot_be_removed() -> None:
@@ -80,4 +80,4 @@ async def test_demoted_leader_transfers_leadership() -> None:
 
         await _loop(cluster).reconcile()
 
-        assert 1 == cluster.members.transfers
+        assert cluster.members.transfers == 1

@@ -55,7 +55,7 @@ async def test_job_runs_at_each_scheduled_time() -> None:
             agent.outcome = lambda _: S.COMPLETE
         service_id = await cluster.create(cron_spec(at="*/5 * * * *"))
         await pass_time(cluster, 1)
-        assert [] == runs(cluster, service_id)
+        assert runs(cluster, service_id) == []
 
         await pass_time(cluster, 5)
         await cluster.settle(lambda: runs(cluster, service_id) == [1])

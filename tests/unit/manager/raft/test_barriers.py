@@ -49,11 +49,11 @@ async def leader() -> ReadIndexStub:
 async def test_readers_share_a_round_but_never_join_one_in_flight(leader: ReadIndexStub) -> None:
     (first,) = await leader.readers(1)
     later = await leader.readers(5)
-    assert 1 == len(leader.requests)
+    assert len(leader.requests) == 1
 
     leader.respond(0)
     await first
-    assert 2 == len(leader.requests)
+    assert len(leader.requests) == 2
     assert not any(reader.done() for reader in later)
     leader.respond(0)
     await asyncio.gather(*later)

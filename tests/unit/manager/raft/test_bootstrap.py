@@ -20,7 +20,7 @@ async def test_first_member_is_the_only_voter() -> None:
     (entry,) = log.entries
     assert EntryKind.CONF_CHANGE is entry.kind
     assert {7: member_address(7)} == decode_members(decode_conf_change(entry.data).context)
-    assert 1 == log.hard_state.commit
+    assert log.hard_state.commit == 1
 
 
 async def test_bootstrap_from_a_snapshot_continues_at_its_index() -> None:
@@ -28,8 +28,8 @@ async def test_bootstrap_from_a_snapshot_continues_at_its_index() -> None:
 
     await bootstrap_from_snapshot(log, log.stored(), member_address(7), [b"one", b"two"], index=500)
 
-    assert (500, 2) == (log.snapshot.meta.index, log.snapshot.chunk_count)
-    assert (7,) == log.snapshot.meta.conf.voters
+    assert (log.snapshot.meta.index, log.snapshot.chunk_count) == (500, 2)
+    assert log.snapshot.meta.conf.voters == (7,)
     assert 500 == log.hard_state.commit == log.start.index
 
 
@@ -58,8 +58,8 @@ async def test_force_new_cluster_keeps_the_whole_log_and_removes_the_others() ->
         await network.leader(3)
 
         assert before == log.entries[: len(before)]
-        assert [3] == [member.raft_id for member in survivor.membership.list_local()]
-        assert {1, 2} == survivor.membership.removed
+        assert [member.raft_id for member in survivor.membership.list_local()] == [3]
+        assert survivor.membership.removed == {1, 2}
 
 
 async def test_force_new_cluster_refuses_an_empty_log() -> None:

@@ -32,7 +32,7 @@ class LogPair:
         assert (first, end - 1) == (self.cache.first_index(), self.cache.last_index())
         for lo in range(first, end):
             expected = self.plain.entries(lo, end, max_bytes)
-            assert expected == self.cache.entries(lo, end, max_bytes)
+            assert self.cache.entries(lo, end, max_bytes) == expected
             assert self.plain.term(lo) == self.cache.term(lo)
 
     def compressed_indexes(self) -> list[int]:
@@ -59,7 +59,7 @@ def test_compressed_entries_can_be_overwritten() -> None:
     logs.append(*(entry(index, term=3) for index in range(60, 90)))
 
     logs.assert_equal()
-    assert [*range(1, 74)] == logs.compressed_indexes()
+    assert logs.compressed_indexes() == [*range(1, 74)]
 
 
 def test_entries_after_compaction_or_a_snapshot_stay_intact() -> None:
@@ -77,7 +77,7 @@ def test_entries_after_compaction_or_a_snapshot_stay_intact() -> None:
     logs.append(*(entry(index) for index in range(201, 230)))
     logs.append(entry(230))
     logs.assert_equal()
-    assert [*range(201, 215)] == logs.compressed_indexes()
+    assert logs.compressed_indexes() == [*range(201, 215)]
 
 
 def test_size_between_counts_uncompressed_bytes() -> None:
@@ -85,5 +85,5 @@ def test_size_between_counts_uncompressed_bytes() -> None:
     for index in range(1, 60):
         logs.append(entry(index))
 
-    assert 8000 * 40 == logs.cache.size_between(10, 50)
+    assert logs.cache.size_between(10, 50) == 8000 * 40
     assert logs.cache.size_between(20, 20) == 0

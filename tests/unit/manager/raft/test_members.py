@@ -28,9 +28,9 @@ def test_member_is_added_promoted_moved_and_removed() -> None:
     removed = moved.apply(change(ConfChangeKind.REMOVE, LARGE_ID))
 
     assert {LARGE_ID: OLD_ADDRESS} == added.members == promoted.members
-    assert "b:1" == moved.address(LARGE_ID)
-    assert LARGE_ID == moved.find_raft_id("n1")
-    assert MemberTable(removed=frozenset({LARGE_ID})) == removed
+    assert moved.address(LARGE_ID) == "b:1"
+    assert moved.find_raft_id("n1") == LARGE_ID
+    assert removed == MemberTable(removed=frozenset({LARGE_ID}))
     assert removed.address(LARGE_ID) is None
 
 
@@ -40,6 +40,6 @@ def test_member_table_and_members_round_trip() -> None:
     )
 
     assert member_table == decode_member_table(encode_member_table(member_table))
-    assert MemberTable() == decode_member_table(b"")
-    assert {LARGE_ID: OLD_ADDRESS} == decode_members(encode_members({LARGE_ID: OLD_ADDRESS}))
-    assert {} == decode_members(b"")
+    assert decode_member_table(b"") == MemberTable()
+    assert decode_members(encode_members({LARGE_ID: OLD_ADDRESS})) == {LARGE_ID: OLD_ADDRESS}
+    assert decode_members(b"") == {}

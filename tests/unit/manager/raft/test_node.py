@@ -36,7 +36,7 @@ async def test_proposal_is_applied_locally_when_it_returns() -> None:
         index = await wait_for_outcome(network, asyncio.create_task(leader.propose(command(7))))
 
         assert index == leader.status().applied_index
-        assert 7 == network.registers[1].values["a"]
+        assert network.registers[1].values["a"] == 7
 
 
 async def test_follower_refuses_proposals_and_knows_the_leader() -> None:
@@ -44,7 +44,7 @@ async def test_follower_refuses_proposals_and_knows_the_leader() -> None:
         with pytest.raises(NotLeader):
             await network.members[2].propose(command(1))
 
-        assert "host1:2377" == network.members[2].leader_address
+        assert network.members[2].leader_address == "host1:2377"
 
 
 async def test_oversized_command_is_refused_immediately() -> None:
@@ -89,7 +89,7 @@ async def test_quorum_without_the_leaders_own_disk_commits() -> None:
 
         # It is applied here only once it is stored here, too.
         await network.until(
-            lambda: 7 == network.registers[2].values.get("a"), "a follower to apply it"
+            lambda: network.registers[2].values.get("a") == 7, "a follower to apply it"
         )
         assert not proposal.done()
         network.logs[1].release()
@@ -145,7 +145,7 @@ async def test_proposal_superseded_by_a_new_leader_fails_as_not_done() -> None:
 
         with pytest.raises(NotDone):
             await wait_for_outcome(network, proposal)
-        await network.until(lambda: 8 == network.registers[1].values.get("a"), "it to follow")
+        await network.until(lambda: network.registers[1].values.get("a") == 8, "it to follow")
 
 
 async def test_proposal_without_a_quorum_ends_as_unknown() -> None:
@@ -172,7 +172,7 @@ async def test_proposal_covered_by_a_snapshot_ends_as_unknown_or_not_done() -> N
 
         with pytest.raises((OutcomeUnknown, NotDone)):
             await wait_for_outcome(network, proposal)
-        await network.until(lambda: 39 == network.registers[1].values.get("a"), "it to catch up")
+        await network.until(lambda: network.registers[1].values.get("a") == 39, "it to catch up")
 
 
 async def test_many_proposals_share_writes() -> None:
@@ -194,7 +194,7 @@ async def test_read_on_any_member_sees_acknowledged_writes() -> None:
             reading = asyncio.create_task(network.members[raft_id].read_barrier())
             await network.until(reading.done, "the read")
 
-            assert 7 == network.registers[raft_id].values["a"]
+            assert network.registers[raft_id].values["a"] == 7
 
 
 async def test_read_without_a_leader_fails() -> None:
@@ -238,7 +238,7 @@ async def test_member_restarts_from_its_snapshot_and_later_entries() -> None:
         await network.start(1)
         await network.leader()
 
-        assert 34 == network.registers[1].values["a"]
+        assert network.registers[1].values["a"] == 34
 
 
 async def test_restarted_member_remembers_the_committed_membership() -> None:
@@ -251,9 +251,9 @@ async def test_restarted_member_remembers_the_committed_membership() -> None:
 
         assert not restarted.is_leader
         await network.until(
-            lambda: 3 == len(restarted.membership.list_local()), "it to apply its log"
+            lambda: len(restarted.membership.list_local()) == 3, "it to apply its log"
         )
-        assert {1, 2, 3} == set(restarted.status().raft.conf.voters)
+        assert set(restarted.status().raft.conf.voters) == {1, 2, 3}
 
 
 async def test_watchers_are_notified_of_lost_leadership() -> None:

@@ -49,11 +49,12 @@ async def test_snapshot_is_saved_and_the_log_compacted_to_a_tail() -> None:
 
     await harness.snapshot_at(50)
 
-    assert 50 == harness.log.snapshot.meta.index
-    assert 46 == harness.log.start.index
-    assert 47 == harness.cache.first_index()
-    assert [b"one", b"two"] == [
-        chunk async for chunk in harness.snapshots.read_chunks(harness.snapshots.current)
+    assert harness.log.snapshot.meta.index == 50
+    assert harness.log.start.index == 46
+    assert harness.cache.first_index() == 47
+    assert [chunk async for chunk in harness.snapshots.read_chunks(harness.snapshots.current)] == [
+        b"one",
+        b"two",
     ]
 
 
@@ -75,7 +76,7 @@ async def test_new_retention_settings_apply_immediately() -> None:
         while harness.log.start.index == 0:  # noqa: ASYNC110 - compaction is the last step
             await asyncio.sleep(0)
 
-    assert 82 == harness.log.start.index
+    assert harness.log.start.index == 82
     running.cancel()
 
 
@@ -84,7 +85,7 @@ async def test_tail_is_bounded_in_bytes_too() -> None:
 
     await harness.snapshot_at(50)
 
-    assert 49 == harness.log.start.index
+    assert harness.log.start.index == 49
 
 
 async def test_old_snapshot_is_deleted_unless_it_is_being_read() -> None:
@@ -94,11 +95,11 @@ async def test_old_snapshot_is_deleted_unless_it_is_being_read() -> None:
         await harness.snapshot_at(60)
         await harness.snapshot_at(90)
 
-        assert [b"one", b"two"] == [chunk async for chunk in chunks]
-        assert 20 == stored.meta.index
+        assert [chunk async for chunk in chunks] == [b"one", b"two"]
+        assert stored.meta.index == 20
         assert harness.cache.first_index() <= 21, "the receiver needs the entries after it"
 
-    assert {harness.snapshots.current.handle} == {handle for handle, _ in harness.log.chunks}
+    assert {handle for handle, _ in harness.log.chunks} == {harness.snapshots.current.handle}
 
 
 async def test_local_snapshot_older_than_a_received_one_is_dropped() -> None:
@@ -113,7 +114,7 @@ async def test_local_snapshot_older_than_a_received_one_is_dropped() -> None:
     await taking
 
     assert received == harness.snapshots.current
-    assert {} == harness.log.chunks
+    assert harness.log.chunks == {}
 
 
 async def test_snapshots_are_triggered_by_entries_and_by_bytes() -> None:
@@ -130,7 +131,7 @@ async def test_snapshots_are_triggered_by_entries_and_by_bytes() -> None:
         taken.append(harness.snapshots.current.meta.index)
     running.cancel()
 
-    assert [0, 30, 30, 36] == taken
+    assert taken == [0, 30, 30, 36]
 
 
 async def test_large_snapshot_is_replaced_only_when_the_log_has_grown_by_its_size() -> None:
@@ -150,4 +151,4 @@ def test_snapshot_that_lacks_a_member_is_withheld() -> None:
 
     with pytest.raises(SnapshotUnavailable):
         harness.cache.snapshot()
-    assert [True] == requests
+    assert requests == [True]

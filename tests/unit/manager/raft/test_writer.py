@@ -86,12 +86,12 @@ async def test_responses_wait_for_the_disk(harness: WriterHarness) -> None:
     harness.log.hold()
     harness.writer.put(storage_append(entry(1), reply_index=1))
     await harness.settle()
-    assert [] == harness.replies
+    assert harness.replies == []
 
     harness.log.release()
     await harness.settle()
-    assert [1] == harness.replies
-    assert 1 == harness.cache.last_index()
+    assert harness.replies == [1]
+    assert harness.cache.last_index() == 1
 
 
 async def test_appends_during_a_write_share_one_batch(harness: WriterHarness) -> None:
@@ -102,8 +102,8 @@ async def test_appends_during_a_write_share_one_batch(harness: WriterHarness) ->
     harness.log.release()
     await harness.settle()
 
-    assert [1, 4] == [len(batch.entries) for batch in harness.log.batches]
-    assert [1, 2, 3, 4, 5] == harness.replies
+    assert [len(batch.entries) for batch in harness.log.batches] == [1, 4]
+    assert harness.replies == [1, 2, 3, 4, 5]
 
 
 async def test_commit_index_is_written_only_with_the_next_batch(harness: WriterHarness) -> None:
@@ -111,12 +111,12 @@ async def test_commit_index_is_written_only_with_the_next_batch(harness: WriterH
     harness.writer.put(storage_append(entry(1)))
     await harness.settle()
     harness.writer.put(storage_append(state=HardState(term=1, vote=1, commit=1), reply_index=7))
-    assert [7] == harness.replies
-    assert 1 == len(harness.log.batches)
+    assert harness.replies == [7]
+    assert len(harness.log.batches) == 1
 
     harness.writer.put(storage_append(entry(2)))
     await harness.settle()
-    assert 1 == harness.log.hard_state.commit
+    assert harness.log.hard_state.commit == 1
 
 
 async def test_commit_index_is_written_on_request(harness: WriterHarness) -> None:
@@ -138,22 +138,22 @@ async def test_response_without_a_write_waits_for_earlier_writes(
     await harness.settle()
     harness.writer.put(storage_append(reply_index=2))
     await harness.settle()
-    assert [] == harness.replies
+    assert harness.replies == []
 
     harness.log.release()
     await harness.settle()
-    assert [1, 2] == harness.replies
+    assert harness.replies == [1, 2]
 
 
 async def test_vote_is_written_before_it_is_sent(harness: WriterHarness) -> None:
     harness.log.hold()
     harness.writer.put(storage_append(state=HardState(term=2, vote=3), reply_index=1))
     await harness.settle()
-    assert [] == harness.replies
+    assert harness.replies == []
 
     harness.log.release()
     await harness.settle()
-    assert HardState(term=2, vote=3) == harness.log.hard_state
+    assert harness.log.hard_state == HardState(term=2, vote=3)
 
 
 async def test_received_snapshot_is_restored_before_it_is_acknowledged(
@@ -169,9 +169,9 @@ async def test_received_snapshot_is_restored_before_it_is_acknowledged(
     harness.writer.put(message)
     await harness.settle()
 
-    assert [snapshot.meta] == [stored.meta for stored in harness.restored]
-    assert [40] == harness.replies
-    assert 40 == harness.cache.last_index()
+    assert [stored.meta for stored in harness.restored] == [snapshot.meta]
+    assert harness.replies == [40]
+    assert harness.cache.last_index() == 40
 
 
 def test_merged_entries_replace_from_their_first_index_on() -> None:

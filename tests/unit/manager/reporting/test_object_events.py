@@ -47,14 +47,14 @@ def update_attributes(kind: str, new: Any, old: Any) -> dict[str, str] | None:
 def test_create_and_remove_events_have_the_name() -> None:
     secret = Secret(id="x", spec=SecretSpec(Name="pw", Data=b"hunter2"))
 
-    assert ObjectEvent("secret", "create", "x", {"name": "pw"}) == event_for(
-        "secret", Action.CREATE, secret
+    assert event_for("secret", Action.CREATE, secret) == ObjectEvent(
+        "secret", "create", "x", {"name": "pw"}
     )
-    assert ObjectEvent("secret", "remove", "x", {"name": "pw"}) == event_for(
-        "secret", Action.REMOVE, secret, secret
+    assert event_for("secret", Action.REMOVE, secret, secret) == ObjectEvent(
+        "secret", "remove", "x", {"name": "pw"}
     )
-    assert ObjectEvent("node", "create", "n", {"name": "host"}) == event_for(
-        "node", Action.CREATE, NODE
+    assert event_for("node", Action.CREATE, NODE) == ObjectEvent(
+        "node", "create", "n", {"name": "host"}
     )
 
 
@@ -74,7 +74,7 @@ def test_create_and_remove_events_have_the_name() -> None:
     ],
 )
 def test_node_update_event_has_old_and_new_values(changed: Node, expected: dict[str, str]) -> None:
-    assert {"name": "host", **expected} == update_attributes("node", changed, NODE)
+    assert update_attributes("node", changed, NODE) == {"name": "host", **expected}
 
 
 def test_invisible_changes_cause_no_event() -> None:
@@ -88,23 +88,28 @@ def test_service_update_event_has_old_and_new_values() -> None:
     other = replace(SPEC, TaskTemplate=TaskSpec(ContainerSpec=ContainerSpec(Image="b")))
     updating = replace(SERVICE, update_status=UpdateStatus(State="updating"))
 
-    assert {"name": "web", "replicas.old": "1", "replicas.new": "3"} == update_attributes(
-        "service", replace(SERVICE, spec=scaled), SERVICE
-    )
-    assert {"name": "web", "image.old": "a", "image.new": "b"} == update_attributes(
-        "service", replace(SERVICE, spec=other), SERVICE
-    )
-    assert {"name": "web", "updatestate.new": "updating"} == update_attributes(
-        "service", updating, SERVICE
-    )
+    assert update_attributes("service", replace(SERVICE, spec=scaled), SERVICE) == {
+        "name": "web",
+        "replicas.old": "1",
+        "replicas.new": "3",
+    }
+    assert update_attributes("service", replace(SERVICE, spec=other), SERVICE) == {
+        "name": "web",
+        "image.old": "a",
+        "image.new": "b",
+    }
+    assert update_attributes("service", updating, SERVICE) == {
+        "name": "web",
+        "updatestate.new": "updating",
+    }
 
 
 def test_removed_service_causes_one_remove_event() -> None:
     """The service stays in the store until its last task has ended."""
     ending = replace(SERVICE, is_removed=True)
 
-    assert ObjectEvent("service", "remove", "s", {"name": "web"}) == event_for(
-        "service", Action.UPDATE, ending, SERVICE
+    assert event_for("service", Action.UPDATE, ending, SERVICE) == ObjectEvent(
+        "service", "remove", "s", {"name": "web"}
     )
     assert event_for("service", Action.UPDATE, ending, ending) is None
     assert event_for("service", Action.REMOVE, ending, ending) is None

@@ -54,7 +54,7 @@ def test_weights_keep_the_share_of_a_service_with_thousands_of_tasks(share: int)
 def test_only_side_with_tasks_or_share_gets_all_traffic(
     arguments: tuple[int, int, int], expected: tuple[int, int]
 ) -> None:
-    assert expected == compute_side_weights(*arguments)
+    assert compute_side_weights(*arguments) == expected
 
 
 STEPS = [Step(10, 60 * SECOND), Step(50), Step(100)]
@@ -64,17 +64,17 @@ STARTED = Rollout(id="s1", steps=STEPS, bake_ns=60 * SECOND, deadline_ns=600 * S
 def test_canary_count_follows_the_share_and_is_at_least_one() -> None:
     steps = [replace(STARTED, step=number) for number in range(3)]
 
-    assert [1, 2, 4] == [desired_canaries(rollout, 4) for rollout in steps]
-    assert 4 == desired_canaries(replace(STARTED, canaries=FULL_SET), 4)
+    assert [desired_canaries(rollout, 4) for rollout in steps] == [1, 2, 4]
+    assert desired_canaries(replace(STARTED, canaries=FULL_SET), 4) == 4
 
 
 def test_rollout_aborts_when_canaries_miss_the_deadline() -> None:
     timed_out, _ = advance(STARTED, TaskCounts(replicas=4, ready=0), 600 * SECOND)
 
-    assert (S.ABORTED, "only 0 of 1 new tasks became ready in time") == (
+    assert (
         timed_out.state,
         timed_out.reason,
-    )
+    ) == (S.ABORTED, "only 0 of 1 new tasks became ready in time")
 
 
 @given(
@@ -121,6 +121,7 @@ def test_share_rises_only_when_enough_canaries_are_ready(
 def test_placeholder_of_an_empty_side_matches_no_task() -> None:
     task = Task(id="t1", service_name="web", slot=2)
 
-    assert 'a{t=~"web[.]2[.]t1"} - a{t=~"[.]"}' == substitute_task_names(
-        'a{t=~"$canary"} - a{t=~"$stable"}', [task], []
+    assert (
+        substitute_task_names('a{t=~"$canary"} - a{t=~"$stable"}', [task], [])
+        == 'a{t=~"web[.]2[.]t1"} - a{t=~"[.]"}'
     )

@@ -55,7 +55,7 @@ async def test_canary_advances_through_its_steps_beside_the_old_tasks() -> None:
             await cluster.settle(
                 lambda expected=share: rollout(cluster, service_id).share == expected
             )
-            assert {"old": 4, "new": new} == images(cluster, service_id)
+            assert images(cluster, service_id) == {"old": 4, "new": new}
         await cluster.settle(lambda: images(cluster, service_id) == {"new": 4})
 
         assert rollout(cluster, service_id).state is RolloutState.COMPLETED
@@ -77,7 +77,7 @@ async def test_failing_canary_aborts_and_keeps_the_old_tasks() -> None:
 
         assert before == {task.id for task in cluster.running(service_id)}
         service = cluster.service(service_id)
-        assert "old" == service.spec.TaskTemplate.ContainerSpec.Image
+        assert service.spec.TaskTemplate.ContainerSpec.Image == "old"
         assert service.update_status.State == "rollback_paused"
         assert "web.1." in service.update_status.Message
 
@@ -110,8 +110,8 @@ async def test_blue_green_starts_a_full_set_and_switches_all_traffic() -> None:
 
         await cluster.settle(is_baking)
 
-        assert {0, 100} == shares
-        assert {"old": 4, "new": 4} == images(cluster, service_id)
+        assert shares == {0, 100}
+        assert images(cluster, service_id) == {"old": 4, "new": 4}
 
 
 async def test_retry_restarts_an_aborted_rollout_at_its_first_step() -> None:
@@ -127,8 +127,8 @@ async def test_retry_restarts_an_aborted_rollout_at_its_first_step() -> None:
         await retry_rollout(env, service_id, user("somebody"))
         await cluster.settle(lambda: rollout(cluster, service_id).state is RolloutState.PAUSED)
 
-        assert {"old": 4, "new": 1} == images(cluster, service_id)
-        assert (0, 25) == (rollout(cluster, service_id).step, rollout(cluster, service_id).share)
+        assert images(cluster, service_id) == {"old": 4, "new": 1}
+        assert (rollout(cluster, service_id).step, rollout(cluster, service_id).share) == (0, 25)
 
 
 async def test_docker_service_rollback_aborts() -> None:
@@ -212,7 +212,7 @@ async def test_without_data_nothing_is_promoted(is_down: bool) -> None:
         await cluster.settle(lambda: rollout(cluster, service_id).state is RolloutState.PAUSED)
 
         assert "check errors" in rollout(cluster, service_id).reason
-        assert {"old": 4, "new": 1} == images(cluster, service_id)
+        assert images(cluster, service_id) == {"old": 4, "new": 1}
 
 
 async def test_missing_data_is_tolerated_until_the_step_ends() -> None:

@@ -30,14 +30,14 @@ async def test_every_state_and_step_publishes_one_event() -> None:
             ]
 
     assert [
+        (event.Action, event.Attributes["step"], event.Attributes.get("share")) for event in events
+    ] == [
         ("rollout_starting", "1/2", "0"),
         ("rollout_holding", "1/2", "25"),
         ("rollout_starting", "2/2", "25"),
         ("rollout_baking", "2/2", "100"),
         ("rollout_completed", "2/2", None),
-    ] == [
-        (event.Action, event.Attributes["step"], event.Attributes.get("share")) for event in events
     ]
-    assert {("service", service_id, "web")} == {
-        (event.Type, event.ID, event.Attributes["name"]) for event in events
+    assert {(event.Type, event.ID, event.Attributes["name"]) for event in events} == {
+        ("service", service_id, "web")
     }

@@ -135,10 +135,10 @@ async def test_step_restarts_when_its_canary_stops() -> None:
         until_s = cluster.clock.now_s() + 20
         await cluster.settle(lambda: cluster.clock.now_s() > until_s)
 
-        assert (R.STARTING, 0) == (
+        assert (
             rollout(cluster, service_id).state,
             rollout(cluster, service_id).step,
-        )
+        ) == (R.STARTING, 0)
 
 
 async def test_canary_that_fails_at_a_gate_aborts_the_rollout() -> None:
@@ -175,7 +175,7 @@ async def test_only_one_of_two_promotions_of_a_step_succeeds() -> None:
         with pytest.raises(Conflict, match="the rollout is at step 2, not 1"):
             await send_command(cluster, service_id, RolloutCommand.PROMOTE, step=1)
 
-        assert {"old": 4, "new": 2} == images(cluster, service_id)
+        assert images(cluster, service_id) == {"old": 4, "new": 2}
 
 
 async def test_promotion_is_refused_while_baking() -> None:
@@ -187,7 +187,7 @@ async def test_promotion_is_refused_while_baking() -> None:
 
         with pytest.raises(Conflict, match="cannot promote a rollout that is baking"):
             await send_command(cluster, service_id, RolloutCommand.PROMOTE)
-        assert {"old": 4, "new": 4} == images(cluster, service_id)
+        assert images(cluster, service_id) == {"old": 4, "new": 4}
         await send_command(cluster, service_id, RolloutCommand.COMPLETE)
         await cluster.settle(lambda: images(cluster, service_id) == {"new": 4})
 
@@ -217,7 +217,7 @@ async def test_on_fail_pause_keeps_new_tasks_without_traffic_until_resume() -> N
         service_id = await start_rollout(cluster, **GATED, on_fail="pause")
         await wait_for_state(cluster, service_id, R.PAUSED)
         assert "failed" in rollout(cluster, service_id).reason
-        assert 0 == rollout(cluster, service_id).share
+        assert rollout(cluster, service_id).share == 0
 
         for agent in cluster.agents.values():
             agent.outcome = lambda _: S.RUNNING

@@ -47,7 +47,7 @@ async def test_failing_smoke_test_aborts_before_any_traffic() -> None:
         service_id = await run_smoke_tested_rollout(cluster, TaskState.FAILED)
 
         result = rollout(cluster, service_id)
-        assert (RolloutState.ABORTED, 0) == (result.state, result.step)
+        assert (result.state, result.step) == (RolloutState.ABORTED, 0)
         assert result.reason.startswith("smoke test smoke.")
 
 

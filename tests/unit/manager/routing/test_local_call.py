@@ -38,20 +38,20 @@ def _request(path: str) -> ApiRequest:
 async def test_response_is_that_of_the_route() -> None:
     response = await serve_forwarded(_app(FakeLeadership()), _request("/v1.40/echo"))
 
-    assert (201, b'["a=1","text","b"]\n') == (response.status, response.body)
+    assert (response.status, response.body) == (201, b'["a=1","text","b"]\n')
     assert (b"content-type", b"application/json") in response.headers
 
 
 async def test_empty_response_stays_empty() -> None:
     response = await serve_forwarded(_app(FakeLeadership()), _request("/nothing"))
 
-    assert (204, b"") == (response.status, response.body)
+    assert (response.status, response.body) == (204, b"")
 
 
 async def test_error_is_returned_in_the_body() -> None:
     response = await serve_forwarded(_app(FakeLeadership()), _request("/unknown"))
 
-    assert (404, b'{"message":"page not found"}\n') == (response.status, response.body)
+    assert (response.status, response.body) == (404, b'{"message":"page not found"}\n')
 
 
 async def test_follower_raises_not_leader() -> None:

@@ -17,4 +17,4 @@ async def test_update_without_a_version_is_refused(
 ) -> None:
     status, message = await api.expect_error("POST", f"{target}{version}", {})
 
-    assert (400, True) == (status, message.startswith(f"invalid {noun} version '"))
+    assert (status, message.startswith(f"invalid {noun} version '")) == (400, True)

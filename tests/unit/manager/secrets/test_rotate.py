@@ -70,7 +70,7 @@ async def test_new_version_reaches_every_service_and_can_be_rolled_back() -> Non
 
         rotated = await rotate_secret_or_config(env, SECRET, "key", b"new", user("ann@host"))
 
-        assert ["web"] == rotated.Services
+        assert rotated.Services == ["web"]
         await cluster.settle(lambda: secret_values(cluster, service_id) == [b"new"])
         await roll_back_to_revision(env, "web", 1, user("ann@host"))
         await cluster.settle(lambda: secret_values(cluster, service_id) == [b"old"])
@@ -84,8 +84,8 @@ async def test_unchanged_content_creates_no_version() -> None:
 
         again = await rotate_secret_or_config(env, SECRET, "key", b"old", SYSTEM, {"a": "b"})
 
-        assert (secret.ID, []) == (again.ID, again.Services)
-        assert {"a": "b"} == cluster.store.view().secrets.require(secret.ID).spec.Labels
+        assert (again.ID, again.Services) == (secret.ID, [])
+        assert cluster.store.view().secrets.require(secret.ID).spec.Labels == {"a": "b"}
 
 
 @pytest.mark.parametrize("labels", [{}, CANARY], ids=["rollback", "abort"])

@@ -17,11 +17,11 @@ async def test_only_labels_can_be_updated(api: ApiHarness, noun: str) -> None:
 
     for change in ({"Name": "m"}, {"Data": base64.b64encode(b"other").decode()}):
         status, message = await api.expect_error("POST", target, {"Name": "n", **change})
-        assert (400, True) == (status, "only updates to Labels are allowed" in message)
+        assert (status, "only updates to Labels are allowed" in message) == (400, True)
     changed = {"Name": "n", "Data": DATA, "Labels": {"a": "b"}}
-    assert (200, None) == await api.app.request("POST", target, changed)
+    assert await api.app.request("POST", target, changed) == (200, None)
 
-    assert {"a": "b"} == (await api.app.get(f"/{noun}s/n"))["Spec"]["Labels"]
+    assert (await api.app.get(f"/{noun}s/n"))["Spec"]["Labels"] == {"a": "b"}
 
 
 async def test_secret_data_is_never_returned(api: ApiHarness) -> None:
@@ -34,7 +34,7 @@ async def test_secret_data_is_never_returned(api: ApiHarness) -> None:
 async def test_config_data_is_returned(api: ApiHarness) -> None:
     await api.create("configs", {"Name": "n", "Data": DATA})
 
-    assert DATA == (await api.app.get("/configs/n"))["Spec"]["Data"]
+    assert (await api.app.get("/configs/n"))["Spec"]["Data"] == DATA
 
 
 @pytest.mark.parametrize(
@@ -51,14 +51,14 @@ async def test_secret_or_config_in_use_cannot_be_removed(
     await api.create("services", {"Name": "user", "TaskTemplate": {"ContainerSpec": container}})
 
     status, message = await api.expect_error("DELETE", f"/{noun}s/n")
-    assert (400, True) == (
+    assert (
         status,
         f"{noun} 'n' is in use by the following service: user" in message,
-    )
+    ) == (400, True)
 
     await api.app.request("DELETE", "/services/user")
-    assert (204, None) == await api.app.request("DELETE", f"/{noun}s/n")
-    assert 404 == (await api.expect_error("GET", f"/{noun}s/n"))[0]
+    assert await api.app.request("DELETE", f"/{noun}s/n") == (204, None)
+    assert (await api.expect_error("GET", f"/{noun}s/n"))[0] == 404
 
 
 async def test_mistyped_label_is_refused_with_its_spelling(api: ApiHarness) -> None:

@@ -46,4 +46,4 @@ async def test_responses_match_the_reference_schemas(api: ApiHarness, path: str)
 
     schema = reference().schema(path, "GET", 200)
     assert schema is not None
-    assert [] == list(reference().violations(body, schema))
+    assert list(reference().violations(body, schema)) == []

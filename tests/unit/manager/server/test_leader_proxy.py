@@ -77,7 +77,7 @@ async def test_read_waits_for_the_barrier(tmp_path: Path) -> None:
     async with serve(harness.app, tmp_path / "s") as client:
         response = await client.request("GET", "/things")
 
-    assert (200, ["here"], 1) == (response.status, response.json(), harness.leadership.barriers)
+    assert (response.status, response.json(), harness.leadership.barriers) == (200, ["here"], 1)
 
 
 async def test_read_without_a_leader_is_refused_with_dockers_message(tmp_path: Path) -> None:
@@ -86,7 +86,7 @@ async def test_read_without_a_leader_is_refused_with_dockers_message(tmp_path: P
     async with serve(harness.app, tmp_path / "s") as client:
         response = await client.request("GET", "/things")
 
-    assert 503 == response.status
+    assert response.status == 503
     assert NO_LEADER in response.json()["message"]
 
 
@@ -96,13 +96,13 @@ async def test_health_is_served_without_a_leader(tmp_path: Path) -> None:
     async with serve(harness.app, tmp_path / "s") as client:
         response = await client.request("GET", "/health/live")
 
-    assert "alive" == response.json()
+    assert response.json() == "alive"
 
 
 async def test_leader_serves_a_write_itself(tmp_path: Path) -> None:
     harness = ProxyHarness(FakeLeadership(), FakeLeader())
 
-    assert (201, {"made": '"x"'}) == await harness.post(tmp_path)
+    assert await harness.post(tmp_path) == (201, {"made": '"x"'})
 
 
 async def test_follower_forwards_a_write_unchanged(tmp_path: Path) -> None:
@@ -111,10 +111,10 @@ async def test_follower_forwards_a_write_unchanged(tmp_path: Path) -> None:
 
     harness = ProxyHarness(_follower_of("a:1"), FakeLeader({"a:1": respond}))
 
-    assert (201, "from a") == await harness.post(tmp_path)
+    assert await harness.post(tmp_path) == (201, "from a")
     [(_, request)] = harness.leader.requests
-    assert ("POST", "/v1.44/things/create") == (request.method, request.path)
-    assert (b"a=%20b", b'"x"') == (request.query, request.body)
+    assert (request.method, request.path) == ("POST", "/v1.44/things/create")
+    assert (request.query, request.body) == (b"a=%20b", b'"x"')
     assert (b"content-type", b"application/json") in request.headers
 
 
@@ -131,14 +131,14 @@ async def test_write_that_was_not_done_is_retried_on_the_next_leader(tmp_path: P
     harness.leader.managers = {"a:1": refuse, "b:1": respond}
     harness.leadership.set_leader(is_leader=False, leader_address="a:1")
 
-    assert (201, "from b") == await harness.post(tmp_path)
+    assert await harness.post(tmp_path) == (201, "from b")
 
 
 async def test_dropped_proposal_is_retried_with_its_body(tmp_path: Path) -> None:
     harness = ProxyHarness(FakeLeadership(), FakeLeader())
     harness.failures.append(NotDone("dropped"))
 
-    assert (201, {"made": '"y"'}) == await harness.post(tmp_path, b'"y"')
+    assert await harness.post(tmp_path, b'"y"') == (201, {"made": '"y"'})
 
 
 async def test_write_without_a_leader_times_out(
@@ -149,7 +149,7 @@ async def test_write_without_a_leader_times_out(
 
     status, content = await harness.post(tmp_path)
 
-    assert 503 == status
+    assert status == 503
     assert NO_LEADER in str(content)
 
 
@@ -180,9 +180,9 @@ async def test_leader_lost_during_a_request_leaves_the_outcome_unknown(tmp_path:
 
     status, content = await harness.post(tmp_path)
 
-    assert 503 == status
+    assert status == 503
     assert "it is unknown whether the change was made" in str(content)
-    assert 1 == len(harness.leader.requests)
+    assert len(harness.leader.requests) == 1
 
 
 async def test_leader_lost_before_the_connection_allows_a_retry(
@@ -200,7 +200,7 @@ async def test_leader_lost_before_the_connection_allows_a_retry(
         0.1, lambda: harness.leadership.set_leader(is_leader=False, leader_address="b:1")
     )
 
-    assert (201, "from b") == await harness.post(tmp_path)
+    assert await harness.post(tmp_path) == (201, "from b")
 
 
 async def test_response_just_after_a_change_of_leader_is_used(tmp_path: Path) -> None:
@@ -214,7 +214,7 @@ async def test_response_just_after_a_change_of_leader_is_used(tmp_path: Path) ->
 
     harness.leader.managers = {"a:1": respond}
 
-    assert (201, "just in time") == await harness.post(tmp_path)
+    assert await harness.post(tmp_path) == (201, "just in time")
 
 
 async def test_forwarded_request_is_not_forwarded_again() -> None:
@@ -241,7 +241,7 @@ async def test_forwarded_request_is_not_forwarded_again() -> None:
     await harness.app(scope, receive, send)
 
     assert isinstance(forwarded.not_done, NotLeader)
-    assert 503 == sent[0]["status"]
+    assert sent[0]["status"] == 503
     assert not harness.leader.requests
 
 

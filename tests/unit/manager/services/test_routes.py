@@ -17,7 +17,7 @@ async def test_new_service_is_shown_as_docker_shows_it(api: ApiHarness) -> None:
     body = await api.app.get(f"/services/{service_id}")
 
     port = {"Protocol": "tcp", "TargetPort": 80, "PublishedPort": 8080, "PublishMode": "ingress"}
-    assert {
+    assert body["Spec"] == {
         "Name": "web",
         "Labels": {},
         "TaskTemplate": {
@@ -27,7 +27,7 @@ async def test_new_service_is_shown_as_docker_shows_it(api: ApiHarness) -> None:
         },
         "Mode": {"Replicated": {"Replicas": 1}},
         "EndpointSpec": {"Mode": "vip", "Ports": [port]},
-    } == body["Spec"]
+    }
     assert "PreviousSpec" not in body
 
 
@@ -38,8 +38,8 @@ async def test_insert_defaults_fills_in_the_spec(api: ApiHarness) -> None:
 
     policy = {"Condition": "any", "Delay": 5_000_000_000, "MaxAttempts": 0}
     assert policy == spec["TaskTemplate"]["RestartPolicy"]
-    assert 10_000_000_000 == spec["TaskTemplate"]["ContainerSpec"]["StopGracePeriod"]
-    assert {"Limits": {}, "Reservations": {}} == spec["TaskTemplate"]["Resources"]
+    assert spec["TaskTemplate"]["ContainerSpec"]["StopGracePeriod"] == 10_000_000_000
+    assert spec["TaskTemplate"]["Resources"] == {"Limits": {}, "Reservations": {}}
     update = {
         "Parallelism": 1,
         "FailureAction": "pause",
@@ -63,7 +63,7 @@ async def test_duplicate_service_name_is_refused(api: ApiHarness) -> None:
         "POST", "/services/create", {**WEB, "EndpointSpec": {}}
     )
 
-    assert (409, True) == (status, "service web already exists" in message)
+    assert (status, "service web already exists" in message) == (409, True)
 
 
 @pytest.mark.parametrize(
@@ -106,7 +106,7 @@ async def test_missing_secrets_and_configs_are_named(api: ApiHarness, *, is_othe
         "POST", "/services/create", {"Name": "x", "TaskTemplate": {"ContainerSpec": container}}
     )
 
-    assert (400, True) == (status, "secret not found: hush" in message)
+    assert (status, "secret not found: hush" in message) == (400, True)
 
 
 async def test_unknown_network_is_refused_and_host_network_is_not(api: ApiHarness) -> None:
@@ -114,7 +114,7 @@ async def test_unknown_network_is_refused_and_host_network_is_not(api: ApiHarnes
     refused = await api.expect_error(
         "POST", "/services/create", {"Name": "x", "TaskTemplate": task}
     )
-    assert (404, "network nowhere not found") == refused
+    assert refused == (404, "network nowhere not found")
 
     task["Networks"] = [{"Target": "host"}]
     await api.create("services", {"Name": "x", "TaskTemplate": task})
@@ -128,16 +128,16 @@ async def test_update_keeps_the_previous_spec_and_rollback_restores_it(
     spec = {**first["Spec"], "Labels": {"a": "b"}}
 
     target = f"/services/web/update?version={first['Version']['Index']}"
-    assert (200, {"Warnings": None}) == await api.app.request("POST", target, spec)
+    assert await api.app.request("POST", target, spec) == (200, {"Warnings": None})
     second = await api.app.get("/services/web")
-    assert ({"a": "b"}, {}) == (second["Spec"]["Labels"], second["PreviousSpec"]["Labels"])
-    assert 500 == (await api.expect_error("POST", target, spec))[0]
+    assert (second["Spec"]["Labels"], second["PreviousSpec"]["Labels"]) == ({"a": "b"}, {})
+    assert (await api.expect_error("POST", target, spec))[0] == 500
 
     target = f"/services/web/update?version={second['Version']['Index']}&rollback=previous"
-    assert 200 == (await api.app.request("POST", target, second["Spec"]))[0]
+    assert (await api.app.request("POST", target, second["Spec"]))[0] == 200
     third = await api.app.get("/services/web")
-    assert ({}, {"a": "b"}) == (third["Spec"]["Labels"], third["PreviousSpec"]["Labels"])
-    assert "rollback_started" == third["UpdateStatus"]["State"]
+    assert (third["Spec"]["Labels"], third["PreviousSpec"]["Labels"]) == ({}, {"a": "b"})
+    assert third["UpdateStatus"]["State"] == "rollback_started"
 
 
 async def test_rollback_restores_the_spec_version(api: ApiHarness) -> None:
@@ -149,7 +149,7 @@ async def test_rollback_restores_the_spec_version(api: ApiHarness) -> None:
         await api.app.request("POST", target, {**current["Spec"], "Labels": {"a": "b"}})
 
     service = api.cluster.store.view().services.require(service_id)
-    assert 0 == service.spec_version
+    assert service.spec_version == 0
     assert service.previous_spec_version > 0
 
 
@@ -169,7 +169,7 @@ async def test_rename_and_mode_change_are_refused(
 
     refused = await api.expect_error("POST", target, {**current["Spec"], **change})
 
-    assert (status, True) == (refused[0], message in refused[1])
+    assert (refused[0], message in refused[1]) == (status, True)
 
 
 async def test_service_without_a_previous_spec_cannot_be_rolled_back(api: ApiHarness) -> None:
@@ -179,7 +179,7 @@ async def test_service_without_a_previous_spec_cannot_be_rolled_back(api: ApiHar
 
     status, message = await api.expect_error("POST", target, current["Spec"])
 
-    assert (400, True) == (status, "does not have a previous spec" in message)
+    assert (status, "does not have a previous spec" in message) == (400, True)
 
 
 async def test_removed_service_disappears_while_its_tasks_stop(api: ApiHarness) -> None:
@@ -187,11 +187,11 @@ async def test_removed_service_disappears_while_its_tasks_stop(api: ApiHarness) 
     service_id = await api.create("services", WEB)
     await api.create_task(service_id, 1)
 
-    assert (200, None) == await api.app.request("DELETE", "/services/web")
+    assert await api.app.request("DELETE", "/services/web") == (200, None)
 
-    assert 404 == (await api.expect_error("GET", "/services/web"))[0]
-    assert 404 == (await api.expect_error("GET", f"/services/{service_id}"))[0]
-    assert [] == await api.app.get("/services")
+    assert (await api.expect_error("GET", "/services/web"))[0] == 404
+    assert (await api.expect_error("GET", f"/services/{service_id}"))[0] == 404
+    assert await api.app.get("/services") == []
     await api.create("services", WEB)
     assert api.cluster.store.view().services.require(service_id).is_removed
 
@@ -216,12 +216,12 @@ async def test_registry_credentials_follow_their_spec_and_are_never_shown(api: A
     await update("&rollback=previous")
     await update("&registryAuthFrom=previous-spec")
 
-    assert ["one", "two", "one", "two"] == auth
+    assert auth == ["one", "two", "one", "two"]
     assert "two" not in str(await app.get("/services/web"))
     refused = await api.expect_error(
         "POST", "/services/web/update?version=1&registryAuthFrom=x", WEB
     )
-    assert (400, "unsupported registryAuthFrom value") == refused
+    assert refused == (400, "unsupported registryAuthFrom value")
 
 
 async def test_status_counts_tasks(api: ApiHarness) -> None:
@@ -232,7 +232,7 @@ async def test_status_counts_tasks(api: ApiHarness) -> None:
     [plain], [counted] = await api.app.get("/services"), await api.app.get("/services?status=true")
 
     assert "ServiceStatus" not in plain
-    assert {"RunningTasks": 1, "DesiredTasks": 3, "CompletedTasks": 0} == counted["ServiceStatus"]
+    assert counted["ServiceStatus"] == {"RunningTasks": 1, "DesiredTasks": 3, "CompletedTasks": 0}
 
 
 @pytest.mark.parametrize(
@@ -254,4 +254,4 @@ async def test_filters_select_services(api: ApiHarness, filters: str, expected: 
 
     body = await api.app.get(f"/services?filters={filters}")
 
-    assert expected == [service["Spec"]["Name"] for service in body]
+    assert [service["Spec"]["Name"] for service in body] == expected

@@ -42,8 +42,8 @@ async def test_unreachable_manager_is_skipped() -> None:
 
     await join_cluster(cluster, ["10.0.0.1:2377", "10.0.0.2:2377"], 7, LOCAL_MEMBER, FakeClock())
 
-    assert ["10.0.0.1:2377", "10.0.0.2:2377"] == cluster.contacted
-    assert ["10.0.0.2:2377 7 10.0.0.9:2377"] == cluster.joined
+    assert cluster.contacted == ["10.0.0.1:2377", "10.0.0.2:2377"]
+    assert cluster.joined == ["10.0.0.2:2377 7 10.0.0.9:2377"]
 
 
 async def test_managers_from_the_member_list_are_tried_too() -> None:
@@ -57,4 +57,4 @@ async def test_managers_from_the_member_list_are_tried_too() -> None:
     clock.advance(1)
 
     await joining
-    assert ["10.0.0.2:2377 7 10.0.0.9:2377"] == cluster.joined
+    assert cluster.joined == ["10.0.0.2:2377 7 10.0.0.9:2377"]

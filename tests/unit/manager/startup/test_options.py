@@ -15,8 +15,8 @@ _COMMON = ("--state-dir", "/s", "--socket", "/m.sock", "--listen", "0.0.0.0:2377
 def test_address_to_advertise_is_the_listening_one_by_default() -> None:
     options = parse_options(_COMMON)
 
-    assert "0.0.0.0:2377" == options.advertise
-    assert (Path("/s"), False, ()) == (options.state_dir, options.init, options.join)
+    assert options.advertise == "0.0.0.0:2377"
+    assert (options.state_dir, options.init, options.join) == (Path("/s"), False, ())
 
 
 def test_init_and_join_exclude_one_another(capsys: pytest.CaptureFixture[str]) -> None:
@@ -46,7 +46,7 @@ def test_invalid_flag_combinations_are_refused(
 
 
 def test_join_may_be_repeated() -> None:
-    assert ("a:1", "b:2") == parse_options([*_COMMON, "--join", "a:1", "--join", "b:2"]).join
+    assert parse_options([*_COMMON, "--join", "a:1", "--join", "b:2"]).join == ("a:1", "b:2")
 
 
 @pytest.mark.parametrize("text", ["", "host", "host:0", "host:70000", "a:b:1", "h ost:1"])
@@ -58,7 +58,7 @@ def test_address_without_a_port_is_refused(text: str, capsys: pytest.CaptureFixt
 
 
 def test_ipv6_address_is_accepted_in_brackets() -> None:
-    assert "[fd00::1]:2377" == parse_options([*_COMMON, "--advertise", "[fd00::1]:2377"]).advertise
+    assert parse_options([*_COMMON, "--advertise", "[fd00::1]:2377"]).advertise == "[fd00::1]:2377"
 
 
 def test_init_config_has_the_request_and_the_node_description() -> None:
@@ -66,11 +66,11 @@ def test_init_config_has_the_request_and_the_node_description() -> None:
         b'{"Request": {"AutoLockManagers": true}, "Description": {"Hostname": "h"}}'
     )
 
-    assert (True, "h") == (config.Request.AutoLockManagers, config.Description.Hostname)
+    assert (config.Request.AutoLockManagers, config.Description.Hostname) == (True, "h")
 
 
 def test_empty_init_config_gives_the_defaults() -> None:
-    assert InitConfig() == parse_init_config(b"\n")
+    assert parse_init_config(b"\n") == InitConfig()
 
 
 def test_malformed_init_config_is_refused() -> None:

@@ -149,9 +149,9 @@ class StoreModel(RuleBasedStateMachine):
         view = View(self.state)
         for kind, rows in (("service", view.services), ("task", view.tasks)):
             expected = {i: item for (k, i), item in self.model.items() if k == kind}
-            assert expected == {
+            assert {
                 item.id: replace(item, meta=expected[item.id].meta) for item in rows
-            }
+            } == expected
 
     @invariant()
     def indexes_match_a_full_scan(self) -> None:
@@ -162,7 +162,7 @@ class StoreModel(RuleBasedStateMachine):
                 for item in table.all():
                     for key in index.keys(item):
                         expected.setdefault(key, set()).add(item.id)
-                assert expected == actual
+                assert actual == expected
 
     @invariant()
     def replicas_have_equal_snapshots(self) -> None:

@@ -66,7 +66,7 @@ async def test_update_is_visible_when_it_returns(harness: StoreHarness) -> None:
     await harness.store.update(create("a"))
 
     view = harness.store.view()
-    assert ["a"] == harness.names()
+    assert harness.names() == ["a"]
     assert harness.log.index == view.version == view.services.require("a").meta.version_index
 
 
@@ -80,8 +80,8 @@ async def test_updates_that_wait_share_one_entry(harness: StoreHarness) -> None:
     harness.log.release()
     await asyncio.gather(first, *others)
 
-    assert 2 == len(harness.log.entries)
-    assert list("abcd") == harness.names()
+    assert len(harness.log.entries) == 2
+    assert harness.names() == list("abcd")
 
 
 async def test_change_that_raises_undoes_only_itself(harness: StoreHarness) -> None:
@@ -98,8 +98,8 @@ async def test_change_that_raises_undoes_only_itself(harness: StoreHarness) -> N
 
     await blocker
     assert isinstance(results[1], ServiceExists)
-    assert ["a", "b", "z"] == harness.names()
-    assert 2 == len(harness.log.entries)
+    assert harness.names() == ["a", "b", "z"]
+    assert len(harness.log.entries) == 2
 
 
 async def test_second_of_two_updates_of_one_version_is_out_of_sequence(
@@ -117,7 +117,7 @@ async def test_second_of_two_updates_of_one_version_is_out_of_sequence(
     )
 
     assert isinstance(results[1], StaleVersion)
-    assert 1 == harness.store.view().services.require("a").spec_version
+    assert harness.store.view().services.require("a").spec_version == 1
 
 
 @pytest.mark.parametrize(
@@ -131,9 +131,9 @@ async def test_failed_update_leaves_no_trace(
     with pytest.raises(error):
         await harness.store.update(create("a"))
 
-    assert [] == harness.names()
+    assert harness.names() == []
     await harness.store.update(create("a"))
-    assert ["a"] == harness.names()
+    assert harness.names() == ["a"]
 
 
 async def test_update_with_an_unknown_outcome_may_be_applied(harness: StoreHarness) -> None:
@@ -142,7 +142,7 @@ async def test_update_with_an_unknown_outcome_may_be_applied(harness: StoreHarne
     with pytest.raises(OutcomeUnknown):
         await harness.store.update(create("a"))
 
-    assert ["a"] == harness.names()
+    assert harness.names() == ["a"]
 
 
 async def test_all_waiting_updates_fail_when_leadership_is_lost(harness: StoreHarness) -> None:
@@ -156,8 +156,8 @@ async def test_all_waiting_updates_fail_when_leadership_is_lost(harness: StoreHa
     harness.log.release()
     results = await asyncio.gather(first, second, return_exceptions=True)
 
-    assert [NotLeader, NotLeader] == [type(result) for result in results]
-    assert [] == harness.names()
+    assert [type(result) for result in results] == [NotLeader, NotLeader]
+    assert harness.names() == []
 
 
 async def test_change_on_an_outdated_state_is_retried(
@@ -174,7 +174,7 @@ async def test_change_on_an_outdated_state_is_retried(
     harness.log.release()
     await update
 
-    assert ["ours", "b"] == harness.names()
+    assert harness.names() == ["ours", "b"]
 
 
 async def test_read_only_change_returns_only_after_a_read_barrier(harness: StoreHarness) -> None:
@@ -187,7 +187,7 @@ async def test_read_only_change_returns_only_after_a_read_barrier(harness: Store
     harness.log.release()
     await update
 
-    assert ["ours"] == harness.names()
+    assert harness.names() == ["ours"]
 
 
 async def test_cancelled_caller_does_not_cancel_others(harness: StoreHarness) -> None:
@@ -202,7 +202,7 @@ async def test_cancelled_caller_does_not_cancel_others(harness: StoreHarness) ->
     harness.log.release()
     await third
 
-    assert ["a", "c"] == harness.names()
+    assert harness.names() == ["a", "c"]
 
 
 async def test_stopping_the_store_fails_waiting_updates() -> None:
@@ -229,7 +229,7 @@ async def test_batch_takes_as_few_entries_as_limits_allow() -> None:
     await harness.stop()
 
     assert [f"s{n:02}" for n in range(35)] == [result.id for result in results]
-    assert 4 == len(harness.log.entries)
+    assert len(harness.log.entries) == 4
 
 
 async def test_batch_is_also_split_by_bytes() -> None:
@@ -240,14 +240,14 @@ async def test_batch_is_also_split_by_bytes() -> None:
 
     assert len(harness.log.entries) > 2
     assert all(len(data) <= 1000 for _, data in harness.log.entries)
-    assert 9 == len(harness.names())
+    assert len(harness.names()) == 9
 
 
 async def test_batch_ends_at_the_change_that_raises(harness: StoreHarness) -> None:
     with pytest.raises(ServiceExists):
         await harness.store.batch(create(name) for name in ("a", "b", "A", "c"))
 
-    assert ["a", "b"] == harness.names()
+    assert harness.names() == ["a", "b"]
 
 
 async def test_batch_ends_when_its_iterator_raises(harness: StoreHarness) -> None:
@@ -258,8 +258,8 @@ async def test_batch_ends_when_its_iterator_raises(harness: StoreHarness) -> Non
     with pytest.raises(UnreadableState):
         await harness.store.batch(changes())
 
-    assert ["a"] == harness.names()
-    assert [] == await harness.store.batch([])
+    assert harness.names() == ["a"]
+    assert await harness.store.batch([]) == []
 
 
 async def test_update_does_not_wait_for_a_large_batch() -> None:
@@ -312,7 +312,7 @@ async def test_time_never_falls_behind_a_committed_timestamp(harness: StoreHarne
     for index, data in harness.log.entries:
         behind.apply(index, data)
 
-    assert NOW_NS == behind.now_ns()
+    assert behind.now_ns() == NOW_NS
 
 
 async def test_watch_receives_committed_changes(harness: StoreHarness) -> None:
@@ -321,7 +321,7 @@ async def test_watch_receives_committed_changes(harness: StoreHarness) -> None:
 
         events = await anext(changes)
 
-    assert [(Action.CREATE, "a")] == [(event.action, event.object.id) for event in events]
+    assert [(event.action, event.object.id) for event in events] == [(Action.CREATE, "a")]
 
 
 async def test_watch_since_a_view_misses_nothing(harness: StoreHarness) -> None:
@@ -330,7 +330,7 @@ async def test_watch_since_a_view_misses_nothing(harness: StoreHarness) -> None:
     await harness.store.update(create("b"))
 
     with harness.store.watch(WatchFilter(SERVICES), since=view.version) as changes:
-        assert ["b"] == [event.object.id for event in await anext(changes)]
+        assert [event.object.id for event in await anext(changes)] == ["b"]
 
 
 async def test_restored_store_continues_from_the_snapshot(harness: StoreHarness) -> None:
@@ -343,7 +343,7 @@ async def test_restored_store_continues_from_the_snapshot(harness: StoreHarness)
     await other.store.update(rename("a", "b"))
     await other.stop()
 
-    assert ["b"] == other.names()
+    assert other.names() == ["b"]
     with pytest.raises(LaggedBehind):
         await anext(changes)
     changes.close()
@@ -358,7 +358,7 @@ async def test_snapshot_excludes_later_changes(harness: StoreHarness) -> None:
     other.store.load(chunks)(1)
     await other.stop()
 
-    assert ["a"] == other.names()
+    assert other.names() == ["a"]
 
 
 async def test_damaged_snapshot_leaves_the_state_unchanged(harness: StoreHarness) -> None:
@@ -367,7 +367,7 @@ async def test_damaged_snapshot_leaves_the_state_unchanged(harness: StoreHarness
     with pytest.raises(UnreadableState):
         harness.store.load(list(harness.store.snapshot())[:-1])(1)
 
-    assert ["a"] == harness.names()
+    assert harness.names() == ["a"]
 
 
 async def test_write_past_the_limit_of_the_queue_is_told_when_to_retry(

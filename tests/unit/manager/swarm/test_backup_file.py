@@ -38,8 +38,8 @@ def test_backup_round_trips_its_chunks(tmp_path: Path) -> None:
     key = new_key()
     path = _write_backup(tmp_path / "b", key, CHUNKS)
 
-    assert CHUNKS == list(unseal(path, parse_key(format_key(key))))
-    assert ("c", 7) == (_read_header(path).ClusterID, _read_header(path).Index)
+    assert list(unseal(path, parse_key(format_key(key)))) == CHUNKS
+    assert (_read_header(path).ClusterID, _read_header(path).Index) == ("c", 7)
 
 
 def test_backup_contains_no_plaintext(tmp_path: Path) -> None:
@@ -116,4 +116,4 @@ def test_malformed_key_is_refused(text: str) -> None:
 def test_empty_state_can_be_backed_up(tmp_path: Path) -> None:
     key = new_key()
 
-    assert [b""] == list(unseal(_write_backup(tmp_path / "b", key, []), key))
+    assert list(unseal(_write_backup(tmp_path / "b", key, []), key)) == [b""]

@@ -73,8 +73,8 @@ async def test_forced_leave_makes_the_manager_a_worker_first() -> None:
 
         await leave(cluster.env, call_api, force=True)
 
-        assert "worker" == cluster.node("m1").spec.Role
-        assert [2, 3] == [member.raft_id for member in cluster.members.members]
+        assert cluster.node("m1").spec.Role == "worker"
+        assert [member.raft_id for member in cluster.members.members] == [2, 3]
 
 
 async def test_forced_leave_of_the_last_manager_does_not_retry_the_demotion() -> None:
@@ -83,7 +83,7 @@ async def test_forced_leave_of_the_last_manager_does_not_retry_the_demotion() ->
 
         await leave(cluster.env, partial(serve_local, app.app), force=True)
 
-        assert "manager" == cluster.node("m1").spec.Role
+        assert cluster.node("m1").spec.Role == "manager"
 
 
 async def test_forced_leave_times_out_if_the_member_is_not_removed(
@@ -95,4 +95,4 @@ async def test_forced_leave_times_out_if_the_member_is_not_removed(
 
         await leave(cluster.env, partial(serve_local, app.app), force=True)
 
-        assert 3 == len(cluster.members.members)
+        assert len(cluster.members.members) == 3

@@ -63,9 +63,9 @@ async def test_lag_is_counted_from_the_most_advanced_manager() -> None:
 
         status = await _get_status(cluster, FakeStatusSource(others, _status(1)))
 
-        assert ("m1", True, "c1") == (status.LeaderID, status.HasQuorum, status.ClusterID)
-        assert [0, 5, 0] == [member.Lag for member in status.Members]
-        assert ["host-m1", "host-m2", "host-m3"] == [member.Hostname for member in status.Members]
+        assert (status.LeaderID, status.HasQuorum, status.ClusterID) == ("m1", True, "c1")
+        assert [member.Lag for member in status.Members] == [0, 5, 0]
+        assert [member.Hostname for member in status.Members] == ["host-m1", "host-m2", "host-m3"]
 
 
 async def test_unreachable_manager_is_shown_with_the_reason() -> None:
@@ -76,11 +76,11 @@ async def test_unreachable_manager_is_shown_with_the_reason() -> None:
 
         unreachable = status.Members[2]
         assert status.HasQuorum
-        assert (False, 0, True) == (
+        assert (
             unreachable.IsReachable,
             unreachable.Term,
             "cannot be" in unreachable.Error,
-        )
+        ) == (False, 0, True)
 
 
 async def test_quorum_needs_a_reachable_majority_and_a_leader() -> None:
@@ -98,4 +98,4 @@ async def test_learners_do_not_count_towards_the_quorum() -> None:
         status = await _get_status(cluster, FakeStatusSource({}, _status(1)))
 
         assert status.HasQuorum
-        assert [True, False] == [member.IsVoter for member in status.Members]
+        assert [member.IsVoter for member in status.Members] == [True, False]

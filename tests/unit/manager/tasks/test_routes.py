@@ -16,16 +16,16 @@ async def test_filters_select_tasks(api: ApiHarness) -> None:
     async def ids(filters: str) -> list[str]:
         return [task["ID"] for task in await api.app.get(f"/tasks?filters={filters}")]
 
-    assert ["task1", "task2"] == await ids('{"service":["web"]}')
-    assert ["task2"] == await ids('{"node":["host-w2"]}')
-    assert ["task1"] == await ids('{"desired-state":["running"],"service":["web"]}')
-    assert ["task1", "task2"] == await ids('{"label":["a"]}')
-    assert ["task2"] == await ids('{"id":["task2"]}')
-    assert ["task2"] == await ids('{"name":["web.2"]}')
-    assert ["task1", "task2"] == await ids('{"name":["web"]}')
+    assert await ids('{"service":["web"]}') == ["task1", "task2"]
+    assert await ids('{"node":["host-w2"]}') == ["task2"]
+    assert await ids('{"desired-state":["running"],"service":["web"]}') == ["task1"]
+    assert await ids('{"label":["a"]}') == ["task1", "task2"]
+    assert await ids('{"id":["task2"]}') == ["task2"]
+    assert await ids('{"name":["web.2"]}') == ["task2"]
+    assert await ids('{"name":["web"]}') == ["task1", "task2"]
     refused = await api.expect_error("GET", '/tasks?filters={"desired-state":["asleep"]}')
-    assert (400, "Invalid desired-state filter: 'asleep'") == refused
-    assert 404 == (await api.expect_error("GET", '/tasks?filters={"service":["none"]}'))[0]
+    assert refused == (400, "Invalid desired-state filter: 'asleep'")
+    assert (await api.expect_error("GET", '/tasks?filters={"service":["none"]}'))[0] == 404
 
 
 async def test_task_on_a_down_node_shows_as_pending_with_the_reason(
@@ -39,17 +39,17 @@ async def test_task_on_a_down_node_shows_as_pending_with_the_reason(
     )
 
     status = (await api.app.get("/tasks/task1"))["Status"]
-    assert ("pending", "node host-w1 is down, and the task fits no other node") == (
+    assert (
         status["State"], status["Err"]
-    )  # fmt: skip
+    ) == ("pending", "node host-w1 is down, and the task fits no other node")  # fmt: skip
 
 
 async def test_task_is_found_by_its_container_name(api: ApiHarness) -> None:
     """Source: docker service logs, which asks for a task by what `docker ps` shows."""
     await api.create_task(await api.create("services", WEB), 1)
 
-    assert "task1" == (await api.app.get("/tasks/web.1.task1"))["ID"]
-    assert 404 == (await api.expect_error("GET", "/tasks/web.2.task1"))[0]
+    assert (await api.app.get("/tasks/web.1.task1"))["ID"] == "task1"
+    assert (await api.expect_error("GET", "/tasks/web.2.task1"))[0] == 404
 
 
 async def test_tasks_of_an_older_spec_are_not_up_to_date(api: ApiHarness) -> None:
@@ -60,4 +60,4 @@ async def test_tasks_of_an_older_spec_are_not_up_to_date(api: ApiHarness) -> Non
 
     tasks = await api.app.get('/tasks?filters={"service":["web"],"_up-to-date":["true"]}')
 
-    assert ["task1"] == [task["ID"] for task in tasks]
+    assert [task["ID"] for task in tasks] == ["task1"]

@@ -64,7 +64,7 @@ async def test_schema_is_raised_only_after_the_last_manager_is_upgraded(
         clock.advance(2)
         await asyncio.sleep(0)
 
-    assert (1, 2) == (before, store.view().schema)
+    assert (before, store.view().schema) == (1, 2)
     for task in running:
         task.cancel()
         with suppress(asyncio.CancelledError):

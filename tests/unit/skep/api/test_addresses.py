@@ -131,4 +131,4 @@ def test_usage_counts_used_and_available_addresses() -> None:
     subnet = Subnet("10.0.0.0/24", "10.0.0.128/30", ["10.0.0.1"])
     subnet.allocate()
 
-    assert (4, 3) == subnet.usage()
+    assert subnet.usage() == (4, 3)

@@ -38,10 +38,10 @@ def test_placeholders_are_expanded_in_hostname_env_and_mounts() -> None:
 
     expanded = expand_container(spec, context, Budget())
 
-    assert ("{{.Service.Name}}", "box-linux") == (expanded.Image, expanded.Hostname)
-    assert ["ID=t1", "X=1"] == expanded.Env
+    assert (expanded.Image, expanded.Hostname) == ("{{.Service.Name}}", "box-linux")
+    assert expanded.Env == ["ID=t1", "X=1"]
     volume, tmpfs = expanded.Mounts
-    assert ("d-1", UNSET, "/n1") == (volume.Source, tmpfs.Source, tmpfs.Target)
+    assert (volume.Source, tmpfs.Source, tmpfs.Target) == ("d-1", UNSET, "/n1")
     assert isinstance(volume.VolumeOptions, VolumeOptions)
-    assert {"of": "web.1.t1"} == volume.VolumeOptions.Labels
-    assert VolumeDriverConfig(Options={"host": "box"}) == volume.VolumeOptions.DriverConfig
+    assert volume.VolumeOptions.Labels == {"of": "web.1.t1"}
+    assert volume.VolumeOptions.DriverConfig == VolumeDriverConfig(Options={"host": "box"})

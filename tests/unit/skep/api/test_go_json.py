@@ -60,7 +60,7 @@ _decode = build_json_decoder(_Tree)
     ],
 )
 def test_null_is_decoded_as_in_go(raw: bytes, expected: _Tree) -> None:
-    assert expected == _decode(raw)
+    assert _decode(raw) == expected
 
 
 @pytest.mark.parametrize(
@@ -81,7 +81,7 @@ def test_null_is_decoded_as_in_go(raw: bytes, expected: _Tree) -> None:
 )
 def test_field_names_are_case_insensitive(raw: bytes, expected: _Tree) -> None:
     """Hand-written clients rely on it: Go's decoder takes a name in any case."""
-    assert expected == _decode(raw)
+    assert _decode(raw) == expected
 
 
 @pytest.mark.parametrize(

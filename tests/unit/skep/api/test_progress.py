@@ -19,16 +19,17 @@ from skep.api.progress import (
 
 def test_lines_have_dockers_fields_in_its_order() -> None:
     """Some clients compare text."""
-    assert b'{"status":"Pulling from a","id":"latest"}\r\n' == status_line(
-        "Pulling from a", "latest"
+    assert (
+        status_line("Pulling from a", "latest") == b'{"status":"Pulling from a","id":"latest"}\r\n'
     )
-    assert b'{"status":"Digest: x"}\r\n' == status_line("Digest: x")
-    assert b'{"status":"Waiting","progressDetail":{},"id":"a"}\r\n' == layer_status_line(
-        "Waiting", "a"
+    assert status_line("Digest: x") == b'{"status":"Digest: x"}\r\n'
+    assert (
+        layer_status_line("Waiting", "a")
+        == b'{"status":"Waiting","progressDetail":{},"id":"a"}\r\n'
     )
     line = progress_line("Downloading", "a", 5, 10)
-    assert ["status", "progressDetail", "progress", "id"] == list(json.loads(line))
-    assert b'{"errorDetail":{"message":"no"},"error":"no"}\r\n' == error_line("no")
+    assert list(json.loads(line)) == ["status", "progressDetail", "progress", "id"]
+    assert error_line("no") == b'{"errorDetail":{"message":"no"},"error":"no"}\r\n'
 
 
 def test_bar_for_half_complete_and_unknown_total() -> None:
@@ -38,8 +39,12 @@ def test_bar_for_half_complete_and_unknown_total() -> None:
 
 
 def test_sizes_are_decimal_with_four_significant_digits() -> None:
-    assert ["0B", "999B", "1kB", "1.234MB", "12GB"] == [
-        human_size(size) for size in (0, 999, 1000, 1_234_000, 12_000_000_000)
+    assert [human_size(size) for size in (0, 999, 1000, 1_234_000, 12_000_000_000)] == [
+        "0B",
+        "999B",
+        "1kB",
+        "1.234MB",
+        "12GB",
     ]
 
 
@@ -48,4 +53,4 @@ def test_the_bar_never_changes_its_width(current: int, total: int) -> None:
     """A line that grows would break the terminal."""
     bar = render_bar(current, total)
 
-    assert 51 == bar.index("]")
+    assert bar.index("]") == 51

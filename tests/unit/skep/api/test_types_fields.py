@@ -61,7 +61,7 @@ def test_type_has_every_swagger_field(document: dict[str, Any], module: str, nam
 
     missing = list(_missing_fields(document, document["definitions"][name], type_info(kind), name))
 
-    assert [] == missing
+    assert missing == []
 
 
 def _missing_fields(
@@ -99,7 +99,7 @@ def _resolve(document: dict[str, Any], schema: dict[str, Any]) -> dict[str, Any]
 def test_task_states_match_swagger(document: dict[str, Any]) -> None:
     states = set(document["definitions"]["TaskState"]["enum"])
 
-    assert states - {"allocated"} == {state.value for state in TaskState}
+    assert {state.value for state in TaskState} == states - {"allocated"}
 
 
 def test_schema_names_do_not_collide() -> None:

@@ -123,13 +123,13 @@ def test_zero_replicas_differs_from_unset() -> None:
         build_json_decoder(ReplicatedService)(raw) for raw in (b"{}", b'{"Replicas": 0}')
     )
 
-    assert (ReplicatedService(), b'{"Replicas":0}') == (unset, msgspec.json.encode(zero))
+    assert (unset, msgspec.json.encode(zero)) == (ReplicatedService(), b'{"Replicas":0}')
 
 
 def test_data_of_secrets_is_base64_on_the_wire() -> None:
     spec = build_json_decoder(SecretSpec)(b'{"Name": "pw", "Data": "aHVudGVyMgo="}')
 
-    assert (b"hunter2\n", {}) == (spec.Data, spec.Labels)
+    assert (spec.Data, spec.Labels) == (b"hunter2\n", {})
 
 
 @pytest.mark.parametrize(
@@ -152,13 +152,13 @@ def test_empty_objects_keep_fields_without_omitempty() -> None:
     }
 
     meta = {"ID", "Version", "CreatedAt", "UpdatedAt", "Spec"}
-    assert {Service: meta | {"Endpoint"}, ClusterNetwork: meta | {"DriverState"}} == keys
+    assert keys == {Service: meta | {"Endpoint"}, ClusterNetwork: meta | {"DriverState"}}
 
 
 def test_generic_resource_omits_unset_variant() -> None:
     resource = GenericResource(NamedResourceSpec=NamedGenericResource("GPU", "UUID1"))
 
-    assert b'{"NamedResourceSpec":{"Kind":"GPU","Value":"UUID1"}}' == msgspec.json.encode(resource)
+    assert msgspec.json.encode(resource) == b'{"NamedResourceSpec":{"Kind":"GPU","Value":"UUID1"}}'
 
 
 def test_task_states_are_ordered_by_lifecycle() -> None:

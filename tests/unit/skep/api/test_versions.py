@@ -25,7 +25,7 @@ from skep.api.versions import (
     ],
 )
 def test_version_is_split_from_the_path(path: str, expected: tuple[tuple[int, int], str]) -> None:
-    assert expected == split_version(path)
+    assert split_version(path) == expected
 
 
 @pytest.mark.parametrize("version", ["1.23", "0.99", "1.9"])
@@ -45,6 +45,6 @@ def test_docker_compose_1_is_limited_to_api_1_44() -> None:
     """It requests the newest version, but understands only 1.44."""
     compose = "docker-compose/1.29.2 docker-py/5.0.3 Linux/6.1"
 
-    assert (1, 44) == effective_version(CURRENT, compose)
-    assert (1, 30) == effective_version((1, 30), compose)
-    assert CURRENT == effective_version(CURRENT, "Docker-Client/28.0 (linux)")
+    assert effective_version(CURRENT, compose) == (1, 44)
+    assert effective_version((1, 30), compose) == (1, 30)
+    assert effective_version(CURRENT, "Docker-Client/28.0 (linux)") == CURRENT

@@ -37,24 +37,24 @@ def second_version(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_node_advertises_wire_version_in_description() -> None:
-    assert (1, 2) == (supported_version(OLD.description), supported_version(NEW.description))
+    assert (supported_version(OLD.description), supported_version(NEW.description)) == (1, 2)
 
 
 def test_value_without_new_fields_needs_version_1() -> None:
-    assert (1, 2) == (required_version(PLAIN), required_version(NEWER))
+    assert (required_version(PLAIN), required_version(NEWER)) == (1, 2)
 
 
 def test_scheduler_picks_nodes_that_support_the_version() -> None:
     scheduler = new_scheduler([OLD, NEW], [*tasks("web", 2, spec=NEWER)])
 
-    assert {"web.1": "new", "web.2": "new"} == assigned_nodes(decide(scheduler))
+    assert assigned_nodes(decide(scheduler)) == {"web.1": "new", "web.2": "new"}
 
 
 def test_task_too_new_for_all_nodes_reports_why_it_is_pending() -> None:
     scheduler = new_scheduler([OLD], tasks("web", 1, spec=NEWER))
 
     expected = "no suitable node (this task is too new for the Skep version of 1 node)"
-    assert {"web.1": expected} == reasons(decide(scheduler))
+    assert reasons(decide(scheduler)) == {"web.1": expected}
 
 
 def test_downgraded_node_loses_unsupported_tasks() -> None:
@@ -66,10 +66,10 @@ def test_downgraded_node_loses_unsupported_tasks() -> None:
         )
     ]
 
-    assert [("new.1", AGENT_TOO_OLD)] == [
+    assert [
         (eviction.task_id, eviction.reason)
         for eviction in enforce_constraints(OLD, running, lambda _: None)
-    ]
+    ] == [("new.1", AGENT_TOO_OLD)]
 
 
 def test_assignments_omit_unsupported_tasks() -> None:
@@ -84,7 +84,7 @@ def test_assignments_omit_unsupported_tasks() -> None:
     def assigned_ids(version: int) -> list[str]:
         return [task.ID for task in NodeAssignments("old", version).compute_complete(view).items]
 
-    assert (["plain.1"], ["new.1", "plain.1"]) == (assigned_ids(1), assigned_ids(2))
+    assert (assigned_ids(1), assigned_ids(2)) == (["plain.1"], ["new.1", "plain.1"])
 
 
 def test_node_list_marks_outdated_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -95,4 +95,4 @@ def test_node_list_marks_outdated_nodes(monkeypatch: pytest.MonkeyPatch) -> None
         described = replace(member, description=replace(member.description, Engine=engine))
         return queries.to_api(described, {}).Description.Engine.EngineVersion
 
-    assert ("0.1 (too old for some tasks)", "0.1") == (engine_version(OLD), engine_version(NEW))
+    assert (engine_version(OLD), engine_version(NEW)) == ("0.1 (too old for some tasks)", "0.1")

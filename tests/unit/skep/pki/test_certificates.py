@@ -26,7 +26,7 @@ WORKER = Identity("node1", CertificateRole.WORKER, "cluster1")
 
 
 def test_identity_is_read_from_the_subject() -> None:
-    assert WORKER == parse_identity(Authority().issue(WORKER).certificate)
+    assert parse_identity(Authority().issue(WORKER).certificate) == WORKER
 
 
 @pytest.mark.parametrize(
@@ -135,4 +135,4 @@ def test_encrypted_key_needs_its_passphrase() -> None:
 def test_pem_chain_round_trip() -> None:
     first, second = Authority("a").certificate, Authority("b").certificate
 
-    assert [first, second] == load_chain(to_pem(first, second))
+    assert load_chain(to_pem(first, second)) == [first, second]

@@ -18,6 +18,11 @@ def test_delays_stay_within_their_bounds(failures: int, random: float) -> None:
 def test_delays_double_up_to_the_limit() -> None:
     backoff = Backoff(0.1, 1.0)
 
-    assert [0.1, 0.2, 0.4, 0.8, 1.0, 1.0] == [
-        backoff.delay_s(failures, 0.0) for failures in range(1, 7)
+    assert [backoff.delay_s(failures, 0.0) for failures in range(1, 7)] == [
+        0.1,
+        0.2,
+        0.4,
+        0.8,
+        1.0,
+        1.0,
     ]

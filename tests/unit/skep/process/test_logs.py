@@ -24,7 +24,7 @@ def _log_in_child(offset: str) -> str:
 
 
 def test_journal_gets_priority_instead_of_time_and_level() -> None:
-    assert "<4>disk.full path='/a b'\n" == _log_in_child("0")
+    assert _log_in_child("0") == "<4>disk.full path='/a b'\n"
 
 
 def test_other_files_get_time_and_level() -> None:

@@ -49,7 +49,7 @@ async def test_cancel_leaves_a_finished_task_unchanged() -> None:
 
     await cancel(task)
 
-    assert "done" == task.result()
+    assert task.result() == "done"
 
 
 async def test_run_to_completion_keeps_the_callers_lock_until_done() -> None:
@@ -96,7 +96,7 @@ async def test_wait_first_returns_the_first_result_after_cancelling_the_rest() -
 
     result = await wait_first(other.run(), asyncio.sleep(0, "result"))
 
-    assert "result" == result
+    assert result == "result"
     assert other.has_ended
 
 
@@ -114,7 +114,7 @@ async def test_wait_first_raises_the_first_error_after_cancelling_the_rest() -> 
 
 async def test_wait_first_prefers_the_earlier_argument_in_a_tie() -> None:
     """A caller names a timeout last, so that no result is lost to it."""
-    assert "result" == await wait_first(asyncio.sleep(0, "result"), asyncio.sleep(0, "limit"))
+    assert await wait_first(asyncio.sleep(0, "result"), asyncio.sleep(0, "limit")) == "result"
 
 
 async def test_cancelled_wait_first_leaks_no_task() -> None:
@@ -151,4 +151,4 @@ async def test_error_during_cancellation_is_not_logged_as_never_retrieved() -> N
     gc.collect()
 
     assert other.has_ended
-    assert [] == lost
+    assert lost == []

@@ -40,4 +40,4 @@ def test_nothing_is_raised_in_except_star(package: str) -> None:
         if isinstance(inner, ast.Raise)
     ]
 
-    assert [] == wrapped
+    assert wrapped == []

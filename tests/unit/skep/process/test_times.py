@@ -28,9 +28,9 @@ def test_timestamps_are_formatted_as_in_go(time_ns: int, text: str) -> None:
 
 
 def test_utc_offset_is_applied() -> None:
-    assert 1_000_000_000 == from_api_time("1970-01-01T02:00:01+02:00")
+    assert from_api_time("1970-01-01T02:00:01+02:00") == 1_000_000_000
 
 
 @pytest.mark.parametrize("text", ["", "soon", ZERO_TIME, "2025-13-01T00:00:00Z"])
 def test_invalid_timestamp_parses_as_zero(text: str) -> None:
-    assert 0 == from_api_time(text)
+    assert from_api_time(text) == 0

@@ -13,7 +13,7 @@ def test_entries_expire_after_the_default_or_their_own_ttl() -> None:
 
     now[0] = 106
 
-    assert (1, None, None) == (cache.get("a"), cache.get("b"), cache.get("c"))
+    assert (cache.get("a"), cache.get("b"), cache.get("c")) == (1, None, None)
     now[0] = 110
     assert cache.get("a") is None
 

@@ -40,7 +40,7 @@ def test_revision_is_read_from_a_checkout(
 
 
 def test_revision_is_empty_without_a_checkout(tmp_path: Path) -> None:
-    assert "" == revision(tmp_path / ".git")
+    assert revision(tmp_path / ".git") == ""
 
 
 def test_revision_is_read_from_a_package_installed_from_git(

@@ -18,6 +18,6 @@ def test_malformed_header_is_ignored_and_logged_without_its_content(document: by
     with capture_logs() as lines:
         assert parse_credentials(header) is None
 
-    assert ["registry.malformed_credentials_ignored"] == [line["event"] for line in lines]
+    assert [line["event"] for line in lines] == ["registry.malformed_credentials_ignored"]
     assert "secret" not in str(lines)
     assert header not in str(lines)

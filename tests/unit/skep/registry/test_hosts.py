@@ -22,11 +22,12 @@ async def test_insecure_range_applies_to_names_that_resolve_into_it() -> None:
     """As in Docker, the loopback range is always insecure."""
     registry_hosts = hosts(insecure_registries=("10.0.0.0/8",))
 
-    assert ["https://r.lan:5000", "http://r.lan:5000"] == [
-        endpoint.url for endpoint in await registry_hosts.get_endpoints("r.lan:5000")
+    assert [endpoint.url for endpoint in await registry_hosts.get_endpoints("r.lan:5000")] == [
+        "https://r.lan:5000",
+        "http://r.lan:5000",
     ]
-    assert 1 == len(await hosts().get_endpoints("r.lan:5000"))
-    assert 2 == len(await hosts().get_endpoints("k3d.localhost:5000"))
+    assert len(await hosts().get_endpoints("r.lan:5000")) == 1
+    assert len(await hosts().get_endpoints("k3d.localhost:5000")) == 2
 
 
 async def test_failed_mirror_is_skipped_for_a_while() -> None:
@@ -36,9 +37,10 @@ async def test_failed_mirror_is_skipped_for_a_while() -> None:
 
     registry_hosts.record_failure("docker.io", first, "no answer")
 
-    assert "https://a.lan" == first.url
-    assert ["https://b.lan", "https://registry-1.docker.io"] == [
-        endpoint.url for endpoint in await registry_hosts.get_endpoints("docker.io")
+    assert first.url == "https://a.lan"
+    assert [endpoint.url for endpoint in await registry_hosts.get_endpoints("docker.io")] == [
+        "https://b.lan",
+        "https://registry-1.docker.io",
     ]
 
 
@@ -49,6 +51,6 @@ async def test_last_working_endpoint_is_used_until_it_fails() -> None:
 
     registry_hosts.record_success("localhost:5000", plain)
 
-    assert [plain] == await registry_hosts.get_endpoints("localhost:5000")
+    assert await registry_hosts.get_endpoints("localhost:5000") == [plain]
     registry_hosts.record_failure("localhost:5000", plain, "no answer")
-    assert 2 == len(await registry_hosts.get_endpoints("localhost:5000"))
+    assert len(await registry_hosts.get_endpoints("localhost:5000")) == 2

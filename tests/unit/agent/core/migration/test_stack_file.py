@@ -46,15 +46,15 @@ def test_services_become_a_stack() -> None:
 
     assert list(list_unexported_settings(saved)) == []
     web = stack["services"]["web"]
-    assert ("web:1@sha256:" + "a" * 64, ["echo", "$$HOME"]) == (web["image"], web["command"])
-    assert {"shop_front": {"aliases": ["web"]}} == web["networks"]
-    assert [{"target": 80, "published": 8080}] == web["ports"]
-    assert {"cpus": "0.5", "memory": "1048576"} == web["deploy"]["resources"]["limits"]
-    assert (3, {"team": "a"}) == (web["deploy"]["replicas"], web["deploy"]["labels"])
-    assert {"shop_front": {"name": "shop_front", "driver": "overlay"}} == stack["networks"]
-    assert {"key": {"external": True}} == stack["secrets"]
-    assert ({"data": {"name": "data"}}, {"config-site": b"hi"}) == (stack["volumes"], files)
-    assert 2 == len(notes)
+    assert (web["image"], web["command"]) == ("web:1@sha256:" + "a" * 64, ["echo", "$$HOME"])
+    assert web["networks"] == {"shop_front": {"aliases": ["web"]}}
+    assert web["ports"] == [{"target": 80, "published": 8080}]
+    assert web["deploy"]["resources"]["limits"] == {"cpus": "0.5", "memory": "1048576"}
+    assert (web["deploy"]["replicas"], web["deploy"]["labels"]) == (3, {"team": "a"})
+    assert stack["networks"] == {"shop_front": {"name": "shop_front", "driver": "overlay"}}
+    assert stack["secrets"] == {"key": {"external": True}}
+    assert (stack["volumes"], files) == ({"data": {"name": "data"}}, {"config-site": b"hi"})
+    assert len(notes) == 2
 
 
 def test_characters_that_yaml_treats_specially_are_escaped() -> None:

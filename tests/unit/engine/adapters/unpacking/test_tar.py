@@ -55,7 +55,7 @@ def test_last_file_may_lack_its_padding() -> None:
         entry.size = 3
         archive.addfile(entry, io.BytesIO(b"abc"))
 
-    assert [(b"a", 0, 0, b"abc")] == parsed(out.getvalue()[: 512 + 3])
+    assert parsed(out.getvalue()[: 512 + 3]) == [(b"a", 0, 0, b"abc")]
     with pytest.raises(tar.TarError):
         parsed(out.getvalue()[: 512 + 2])
 

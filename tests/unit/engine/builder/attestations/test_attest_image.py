@@ -77,7 +77,7 @@ async def test_tag_points_to_index_of_image_and_attestations() -> None:
     document, media_type = await push_attestations(registry, BUILDX_DEFAULT)
 
     image, attestation = msgspec.json.decode(document)["manifests"]
-    assert OCI_INDEX == media_type
+    assert media_type == OCI_INDEX
     assert image["digest"] == attestation["annotations"]["vnd.docker.reference.digest"]
     assert {f"host:5000/a@{entry['digest']}" for entry in (image, attestation)} < set(
         registry.manifests
@@ -85,8 +85,9 @@ async def test_tag_points_to_index_of_image_and_attestations() -> None:
 
 
 async def test_registry_without_index_support_gets_only_the_image() -> None:
-    assert (IMAGE, DOCKER_MANIFEST) == await push_attestations(
-        FakeManifestRegistry(OCI_INDEX), BUILDX_DEFAULT
+    assert await push_attestations(FakeManifestRegistry(OCI_INDEX), BUILDX_DEFAULT) == (
+        IMAGE,
+        DOCKER_MANIFEST,
     )
 
     with pytest.raises(Internal, match="manifest invalid"):

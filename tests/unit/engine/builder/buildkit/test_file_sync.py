@@ -92,7 +92,7 @@ def test_unchanged_files_are_not_requested(source: Path, copy: Path) -> None:
     sync_directory(source, copy)
     before = {path: path.lstat().st_ino for path in copy.rglob("*")}
 
-    assert [] == sync_directory(source, copy)
+    assert sync_directory(source, copy) == []
     assert before == {path: path.lstat().st_ino for path in copy.rglob("*")}
 
 
@@ -126,7 +126,7 @@ def test_only_changed_files_are_transferred(source: Path, copy: Path) -> None:
     requested = sync_directory(source, copy)
 
     assert describe_entries(source) == describe_entries(copy)
-    assert ["a/b/deep", "a-b/new", "empty", "link"] == requested
+    assert requested == ["a/b/deep", "a-b/new", "empty", "link"]
 
 
 def test_partially_received_file_is_requested_again(source: Path, copy: Path) -> None:
@@ -168,7 +168,7 @@ def test_path_through_a_symlink_is_rejected(copy: Path, tmp_path: Path) -> None:
             Stat(path=b"a", mode=LINK, linkname=os.fsencode(outside)),
             Stat(path=b"a/file", mode=DIRECTORY),
         )
-    assert [] == list(outside.iterdir())
+    assert list(outside.iterdir()) == []
 
 
 @pytest.mark.parametrize(
@@ -219,5 +219,5 @@ def test_copy_belongs_to_the_owner_of_its_root(source: Path, copy: Path) -> None
     sync_directory(source, copy)
 
     owners = {(path.lstat().st_uid, path.lstat().st_gid) for path in copy.rglob("*")}
-    assert {(100_000, 100_001)} == owners
+    assert owners == {(100_000, 100_001)}
     assert describe_entries(source) == describe_entries(copy)

@@ -26,14 +26,14 @@ def test_plain_build() -> None:
     attributes = {"filename": "Dockerfile"}
 
     request = BuildRequest(ref="r", frontend="dockerfile.v0", attributes=attributes)
-    assert FrontendRequest(request=request) == parse(attributes)
+    assert parse(attributes) == FrontendRequest(request=request)
 
 
 def test_subrequests_ignore_attestations() -> None:
     attributes = {"attest:sbom": "generator=mine", "attest:provenance": "mode=max"}
 
-    assert "mine" == parse(attributes).request.options.sbom_generator
-    assert "" == parse({**attributes, "requestid": "frontend.lint"}).request.options.sbom_generator
+    assert parse(attributes).request.options.sbom_generator == "mine"
+    assert parse({**attributes, "requestid": "frontend.lint"}).request.options.sbom_generator == ""
 
 
 def test_all_options_are_parsed() -> None:
@@ -80,7 +80,7 @@ def test_all_options_are_parsed() -> None:
 
 
 def test_no_cache_lists_stage_names() -> None:
-    assert ("a", "b") == parse({"no-cache": "a,b"}).request.options.no_cache
+    assert parse({"no-cache": "a,b"}).request.options.no_cache == ("a", "b")
 
 
 @pytest.mark.parametrize(

@@ -83,7 +83,7 @@ def test_remote_inputs_become_context_urls() -> None:
         attributes, {"context": files, "dockerfile": files, "other": files}
     )
 
-    assert {**attributes, "context": files.address, "context:other": files.address} == resolved
+    assert resolved == {**attributes, "context": files.address, "context:other": files.address}
 
 
 def test_attributes_of_a_git_source_reach_the_fetch() -> None:

@@ -26,12 +26,12 @@ def test_each_event_type_maps_to_its_status_response_field() -> None:
 
     (step,), (status,) = response.vertexes, response.statuses
     (log,), (warning,) = response.logs, response.warnings
-    assert ("s", "RUN x", ["b"], "bad") == (step.digest, step.name, list(step.inputs), step.error)
-    assert (1, 5) == (step.started.seconds, step.started.nanos)
+    assert (step.digest, step.name, list(step.inputs), step.error) == ("s", "RUN x", ["b"], "bad")
+    assert (step.started.seconds, step.started.nanos) == (1, 5)
     assert not step.HasField("completed")
-    assert ("s", 3, 9) == (status.vertex, status.current, status.total)
-    assert (2, b"out") == (log.stream, log.msg)
-    assert (b"Rule", b"FROM x", 2) == (warning.short, warning.info.data, warning.ranges[0].end.line)
+    assert (status.vertex, status.current, status.total) == ("s", 3, 9)
+    assert (log.stream, log.msg) == (2, b"out")
+    assert (warning.short, warning.info.data, warning.ranges[0].end.line) == (b"Rule", b"FROM x", 2)
 
 
 def test_long_logs_are_split_across_messages() -> None:
@@ -51,9 +51,9 @@ def test_step_error_includes_source_lines() -> None:
 
     (detail,) = status.details
     source = Source.FromString(detail.value)
-    assert (2, "exit code: 1", "errdefs.Source") == (status.code, status.message, detail.type_url)
-    assert ("Dockerfile", 2) == (source.info.filename, source.ranges[0].start.line)
+    assert (status.code, status.message, detail.type_url) == (2, "exit code: 1", "errdefs.Source")
+    assert (source.info.filename, source.ranges[0].start.line) == ("Dockerfile", 2)
 
 
 def test_other_errors_keep_their_grpc_code() -> None:
-    assert 5 == to_status(NotFound("no such thing")).code
+    assert to_status(NotFound("no such thing")).code == 5

@@ -53,7 +53,7 @@ async def test_sessions_with_the_same_credentials_share_tokens() -> None:
     ]
 
     auths = [credentials.auth for credentials in all_credentials if credentials]
-    assert [True, True, True] == [isinstance(auth, DelegatedAuth) for auth in auths]
+    assert [isinstance(auth, DelegatedAuth) for auth in auths] == [True, True, True]
     first, second, other = (auth.identity for auth in auths if isinstance(auth, DelegatedAuth))
     assert first == second != other
     assert "Credentials" not in session.calls
@@ -70,4 +70,4 @@ async def test_password_is_requested_if_client_tokens_are_disabled() -> None:
     credentials = await find_credentials(FakeSession(gives_tokens=False), "host")
 
     assert credentials is not None
-    assert ("ann", "secret") == (credentials.auth.username, credentials.auth.password)
+    assert (credentials.auth.username, credentials.auth.password) == ("ann", "secret")

@@ -59,7 +59,7 @@ async def test_shared_directory_has_concurrent_users_and_persists() -> None:
         later = await harness.lease(stack)
 
     assert first == second == later
-    assert [3] == [record.uses for record in harness.directories.all()]
+    assert [record.uses for record in harness.directories.all()] == [3]
 
 
 async def test_private_directory_is_created_per_concurrent_user() -> None:
@@ -94,7 +94,7 @@ async def test_retired_directory_is_deleted_after_its_last_use() -> None:
         await harness.directories.invalidate("c")
         async with AsyncExitStack() as later:
             assert old != await harness.lease(later)
-        assert 2 == len(harness.disk.names)
+        assert len(harness.disk.names) == 2
 
     assert str(old) not in harness.disk.names
 
@@ -109,7 +109,7 @@ async def test_directory_is_deleted_if_filling_fails() -> None:
         async with harness.directories.lease("c", "shared", FilePermissions(), fill):
             pass
 
-    assert (set(), []) == (harness.disk.names, harness.directories.all())
+    assert (harness.disk.names, harness.directories.all()) == (set(), [])
 
 
 async def test_load_reconciles_records_with_the_disk() -> None:
@@ -124,7 +124,7 @@ async def test_load_reconciles_records_with_the_disk() -> None:
     await restarted.load()
 
     assert [str(intact)] == [record.name for record in restarted.all()]
-    assert {str(intact)} == harness.disk.names
+    assert harness.disk.names == {str(intact)}
 
 
 async def test_sizes_are_measured_on_demand() -> None:
@@ -132,8 +132,8 @@ async def test_sizes_are_measured_on_demand() -> None:
     async with AsyncExitStack() as stack:
         await harness.lease(stack)
 
-    assert [0] == [record.size for record in harness.directories.all()]
-    assert [7] == [record.size for record in await harness.directories.measure()]
+    assert [record.size for record in harness.directories.all()] == [0]
+    assert [record.size for record in await harness.directories.measure()] == [7]
 
 
 @pytest.mark.parametrize("exists", [True, False])

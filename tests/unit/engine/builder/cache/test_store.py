@@ -41,7 +41,7 @@ async def test_written_record_is_found_after_a_restart() -> None:
     cache = await harness.restart()
 
     assert step("one", "base") == cache.find("key one")
-    assert {"one", "base"} == harness.images.held()
+    assert harness.images.held() == {"one", "base"}
 
 
 async def test_new_record_takes_over_keys_of_an_older_one() -> None:
@@ -52,7 +52,7 @@ async def test_new_record_takes_over_keys_of_an_older_one() -> None:
 
     cache = await harness.restart()
 
-    assert ["new", "old"] == [record.id for key in "ab" if (record := cache.find(key))]
+    assert [record.id for key in "ab" if (record := cache.find(key))] == ["new", "old"]
 
 
 async def test_failed_write_is_retried() -> None:
@@ -65,7 +65,7 @@ async def test_failed_write_is_retried() -> None:
     harness.records.is_failing = False
     await harness.cache.write()
 
-    assert [("build step", "one")] == list(harness.records.documents)
+    assert list(harness.records.documents) == [("build step", "one")]
 
 
 async def test_layer_in_use_is_not_dropped() -> None:
@@ -76,16 +76,16 @@ async def test_layer_in_use_is_not_dropped() -> None:
     with harness.cache.hold(["used"]):
         freed = await harness.cache.drop(["used", "free"])
 
-    assert ["free", "base"] == freed
-    assert ["used"] == [record.id for record in harness.cache.all()]
-    assert {"used", "base"} == harness.images.held()
+    assert freed == ["free", "base"]
+    assert [record.id for record in harness.cache.all()] == ["used"]
+    assert harness.images.held() == {"used", "base"}
 
 
 async def test_exported_layer_is_stored_under_its_chain_id() -> None:
     harness = CacheHarness()
     harness.cache.add(StepRecord(id="one", chain_id="chain", diff_id="diff"))
 
-    assert ["base", "chain"] == harness.cache.disk_names(["base", "one"])
+    assert harness.cache.disk_names(["base", "one"]) == ["base", "chain"]
 
 
 async def test_last_use_is_written_at_most_once_a_minute() -> None:
@@ -98,4 +98,4 @@ async def test_last_use_is_written_at_most_once_a_minute() -> None:
     for now_ns in (MINUTE_NS, MINUTE_NS + 1, 2 * MINUTE_NS):
         await harness.cache.record_use(["one", "unknown"], now_ns)
 
-    assert (2, 3) == (len(writes), harness.cache.all()[0].uses)
+    assert (len(writes), harness.cache.all()[0].uses) == (2, 3)

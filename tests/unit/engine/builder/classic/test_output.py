@@ -51,18 +51,18 @@ def test_steps_are_rendered_in_dockerfile_order() -> None:
     """Instructions without a step are counted; unused stages are not."""
     output = ClassicOutput(parse_dockerfile(FILE))
 
-    assert "" == render(output, *ALL)
-    assert "Step 1/7 : FROM a AS one\n" == render(output, started(FROM_B), started(FROM_A))
-    assert "" == render(output, completed(FROM_B), started(RUN_Y), log(RUN_Y, b"why\n"))
-    assert "Step 2/7 : RUN x\n" == render(output, completed(FROM_A), started(RUN_X))
-    assert "ex\n" == render(output, log(RUN_X, b"ex\n"))
-    assert "Step 3/7 : FROM b\nStep 4/7 : ENV A=b\n" == render(output, completed(RUN_X))
+    assert render(output, *ALL) == ""
+    assert render(output, started(FROM_B), started(FROM_A)) == "Step 1/7 : FROM a AS one\n"
+    assert render(output, completed(FROM_B), started(RUN_Y), log(RUN_Y, b"why\n")) == ""
+    assert render(output, completed(FROM_A), started(RUN_X)) == "Step 2/7 : RUN x\n"
+    assert render(output, log(RUN_X, b"ex\n")) == "ex\n"
+    assert render(output, completed(RUN_X)) == "Step 3/7 : FROM b\nStep 4/7 : ENV A=b\n"
     assert render(output, completed(COPY, is_cached=True)) == (
         " ---> Using cache\nStep 5/7 : COPY --from=one /x /\n"
         " ---> Using cache\nStep 6/7 : RUN y\nwhy\n"
     )
-    assert 'Step 7/7 : CMD ["z"]\n' == render(output, completed(RUN_Y))
-    assert [] == list(output.finish())
+    assert render(output, completed(RUN_Y)) == 'Step 7/7 : CMD ["z"]\n'
+    assert list(output.finish()) == []
 
 
 def test_utf8_character_split_across_chunks_is_preserved() -> None:
@@ -71,15 +71,15 @@ def test_utf8_character_split_across_chunks_is_preserved() -> None:
 
     text = render(output, run, started(run), log(run, b"\xc3"), log(run, b"\xa9\xff"))
 
-    assert "Step 1/2 : FROM scratch\nStep 2/2 : RUN x\né\ufffd" == text
+    assert text == "Step 1/2 : FROM scratch\nStep 2/2 : RUN x\né\ufffd"
 
 
 def test_dockerfile_without_steps_is_rendered_at_the_end() -> None:
     """Only the target stage is shown, and its name is case-insensitive."""
     output = ClassicOutput(parse_dockerfile(b"FROM scratch AS a\nENV A=b\nFROM a"), "A")
 
-    assert "" == render(output)
-    assert ["Step 1/2 : FROM scratch AS a\n", "Step 2/2 : ENV A=b\n"] == list(output.finish())
+    assert render(output) == ""
+    assert list(output.finish()) == ["Step 1/2 : FROM scratch AS a\n", "Step 2/2 : ENV A=b\n"]
 
 
 def test_vertex_names_are_used_without_a_dockerfile() -> None:
@@ -88,15 +88,15 @@ def test_vertex_names_are_used_without_a_dockerfile() -> None:
 
     text = render(output, replace(FROM_B, name="[build 1/2] FROM b"), run, started(FROM_B))
 
-    assert "Step 1/2 : FROM b\n" == text
-    assert "Step 2/2 : RUN y\n" == render(output, completed(FROM_B))
+    assert text == "Step 1/2 : FROM b\n"
+    assert render(output, completed(FROM_B)) == "Step 2/2 : RUN y\n"
 
 
 def test_internal_vertexes_are_ignored() -> None:
     output = ClassicOutput(parse_dockerfile(FILE))
     internal = Vertex(id="i", name="[internal] load build context", started_ns=1)
 
-    assert "" == render(output, internal, log(internal, b"x"))
+    assert render(output, internal, log(internal, b"x")) == ""
 
 
 def test_stderr_is_red() -> None:

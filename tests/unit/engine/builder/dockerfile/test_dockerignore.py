@@ -8,4 +8,4 @@ from engine.builder.dockerfile.dockerignore import parse_dockerignore
 def test_lines_are_cleaned_and_comments_dropped() -> None:
     content = b"\xef\xbb\xbf# all\n\n  /a/./b/ \r\n #c\n! /x//y\n!\nd/../e\n/\n..\n"
 
-    assert ("a/b", "#c", "!x/y", "!", "e", "/", "..") == parse_dockerignore(content)
+    assert parse_dockerignore(content) == ("a/b", "#c", "!x/y", "!", "e", "/", "..")

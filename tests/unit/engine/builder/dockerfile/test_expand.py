@@ -48,7 +48,7 @@ VARIABLES = {"FOO": "xxyy", "EMPTY": "", "PATH": "/tmp/tmp/a*b.txt", "STAR": "\\
     ],
 )
 def test_substitutions_follow_the_reference(word: str, expected: str) -> None:
-    assert expected == expand(word, VARIABLES)
+    assert expand(word, VARIABLES) == expected
 
 
 @pytest.mark.parametrize(
@@ -83,13 +83,13 @@ def test_substitutions_nest_128_levels_deep_and_no_deeper() -> None:
 
 
 def test_backtick_can_be_the_escape_character() -> None:
-    assert "c:\\xxyy $FOO" == expand("c:\\$FOO `$FOO", VARIABLES, "`")
+    assert expand("c:\\$FOO `$FOO", VARIABLES, "`") == "c:\\xxyy $FOO"
 
 
 def test_here_documents_keep_their_quotes() -> None:
     text = 'it\'s "$FOO" \\$FOO \\\\\n'
 
-    assert 'it\'s "xxyy" $FOO \\\n' == expand(text, VARIABLES, keep_quotes=True)
+    assert expand(text, VARIABLES, keep_quotes=True) == 'it\'s "xxyy" $FOO \\\n'
 
 
 def test_undefined_variables_are_collected() -> None:
@@ -97,7 +97,7 @@ def test_undefined_variables_are_collected() -> None:
 
     expand("$A ${B:-$C} $FOO ${D#x}", VARIABLES, undefined=undefined)
 
-    assert {"A", "B", "C", "D"} == undefined
+    assert undefined == {"A", "B", "C", "D"}
 
 
 def test_expansion_size_is_limited() -> None:
@@ -112,7 +112,7 @@ def test_expansion_size_is_limited() -> None:
 
 def test_patterns_take_linear_time() -> None:
     """A backtracking matcher would not return."""
-    assert "a" * 5000 == expand(f"${{A#{'*a' * 100}b}}", {"A": "a" * 5000})
+    assert expand(f"${{A#{'*a' * 100}b}}", {"A": "a" * 5000}) == "a" * 5000
 
 
 @given(st.lists(st.sampled_from([*"$A{}:-+?#%/\\'\"* ", "${A", "$A"]), max_size=20).map("".join))

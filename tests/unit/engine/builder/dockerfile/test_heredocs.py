@@ -24,4 +24,4 @@ def test_lone_heredoc_is_the_script(text: str, is_script: bool, expected: str) -
 
     assert isinstance(run, Run)
     assert is_script is (find_script_heredoc(run) is not None)
-    assert expected == build_shell_script(run)
+    assert build_shell_script(run) == expected

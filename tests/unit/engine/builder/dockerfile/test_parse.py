@@ -74,30 +74,30 @@ def test_every_instruction_is_parsed() -> None:
     dockerfile = parse_dockerfile(EVERYTHING.encode())
 
     first = dockerfile.stages[0]
-    assert ["syntax", "check"] == list(dockerfile.directives)
-    assert (("VERSION", "1"), ("EMPTY", None)) == dockerfile.arguments[0].variables
-    assert "golang:${VERSION}" == first.image
-    assert ("$BUILDPLATFORM", "build", "compiles it") == (
+    assert list(dockerfile.directives) == ["syntax", "check"]
+    assert dockerfile.arguments[0].variables == (("VERSION", "1"), ("EMPTY", None))
+    assert first.image == "golang:${VERSION}"
+    assert (
         first.platform,
         first.alias,
         first.comment,
-    )
+    ) == ("$BUILDPLATFORM", "build", "compiles it")
     names = [
         " ".join(instruction.name for instruction in stage.instructions)
         for stage in dockerfile.stages
     ]
-    assert "ARG ENV ENV LABEL RUN RUN COPY ADD" == names[0]
-    assert (
+    assert names[0] == "ARG ENV ENV LABEL RUN RUN COPY ADD"
+    assert names[1] == (
         "COPY WORKDIR USER EXPOSE VOLUME SHELL STOPSIGNAL MAINTAINER HEALTHCHECK "
         "ONBUILD ENTRYPOINT CMD"
-    ) == names[1]
+    )
 
 
 def test_lines_of_an_instruction_include_continuations_and_here_documents() -> None:
     first, second = parse_dockerfile(EVERYTHING.encode()).stages
 
-    assert LineRange(12, 16) == first.instructions[4].lines
-    assert LineRange(21, 25) == second.instructions[0].lines
+    assert first.instructions[4].lines == LineRange(12, 16)
+    assert second.instructions[0].lines == LineRange(21, 25)
 
 
 @pytest.mark.parametrize(
@@ -139,7 +139,7 @@ def test_instruction_arguments_are_parsed(text: str, field: str, value: Any) -> 
 def test_continuation_lines_are_joined_without_comments_and_empty_lines() -> None:
     instruction = parse_instruction("RUN a \\  \n\n  # comment \\\n  b \\\n\n")
 
-    assert "RUN a   b" == instruction.text
+    assert instruction.text == "RUN a   b"
 
 
 def test_escape_directive_selects_backtick() -> None:
@@ -148,8 +148,8 @@ def test_escape_directive_selects_backtick() -> None:
     env, workdir, _ = parse_dockerfile(file.encode()).stages[0].instructions
 
     assert isinstance(env, KeyValueInstruction)
-    assert (("A", "b` c"), ("B", '"`""')) == env.pairs
-    assert "WORKDIR c:\\" == workdir.text
+    assert env.pairs == (("A", "b` c"), ("B", '"`""'))
+    assert workdir.text == "WORKDIR c:\\"
 
 
 @pytest.mark.parametrize(
@@ -167,13 +167,13 @@ def test_bom_crlf_tabs_and_latin_1_are_accepted(source: bytes) -> None:
 
     run, user = stage.instructions
     assert isinstance(run, Run)
-    assert ("a", (Heredoc("E", "x\n"),), "USER b") == (stage.image, run.heredocs, user.text)
+    assert (stage.image, run.heredocs, user.text) == ("a", (Heredoc("E", "x\n"),), "USER b")
 
 
 def test_latin_1_line_is_decoded() -> None:
     instruction = parse_dockerfile(b"FROM a\nLABEL by=Jos\xe9 is=\xa9").stages[0].instructions[0]
 
-    assert "LABEL by=José is=©" == instruction.text
+    assert instruction.text == "LABEL by=José is=©"
 
 
 @pytest.mark.parametrize(
@@ -204,7 +204,7 @@ def test_heredoc_source_is_normalized() -> None:
     instruction = parse_instruction('COPY a <<-"E" /x/\nE')
 
     assert isinstance(instruction, Copy)
-    assert ("a", "<<E") == instruction.sources
+    assert instruction.sources == ("a", "<<E")
 
 
 def test_onbuild_trigger_keeps_its_here_documents() -> None:
@@ -213,8 +213,8 @@ def test_onbuild_trigger_keeps_its_here_documents() -> None:
     assert isinstance(instruction, OnBuild)
     trigger = parse_trigger(instruction.trigger, LineRange(7, 7))
     assert isinstance(trigger, Run)
-    assert (Heredoc("A", "a\n"), Heredoc("B", "b\n")) == trigger.heredocs
-    assert LineRange(7, 7) == trigger.lines
+    assert trigger.heredocs == (Heredoc("A", "a\n"), Heredoc("B", "b\n"))
+    assert trigger.lines == LineRange(7, 7)
 
 
 @pytest.mark.parametrize("trigger", ["FROM a", "ONBUILD RUN x", "", "RUN a\nRUN b", "RUNN x"])
@@ -222,7 +222,7 @@ def test_invalid_onbuild_trigger_is_rejected(trigger: str) -> None:
     with pytest.raises(DockerfileError) as caught:
         parse_trigger(trigger, LineRange(3, 3))
 
-    assert (LineRange(3, 3),) == caught.value.lines
+    assert caught.value.lines == (LineRange(3, 3),)
 
 
 RESET = 'invalid FROM --reset value: "{}" (did you mean {}?)'
@@ -299,9 +299,9 @@ def test_parse_errors_have_message_and_lines(
         parse_dockerfile(text.encode(), "Dockerfile.dev")
 
     error = caught.value
-    assert f"dockerfile parse error on line {lines[0]}: {message}" == error.message
-    assert (LineRange(*lines),) == error.lines
-    assert ("Dockerfile.dev", text.encode()) == (error.filename, error.source)
+    assert error.message == f"dockerfile parse error on line {lines[0]}: {message}"
+    assert error.lines == (LineRange(*lines),)
+    assert (error.filename, error.source) == ("Dockerfile.dev", text.encode())
 
 
 ERROR_PREFIX = "dockerfile parse error on line "

@@ -112,4 +112,4 @@ def test_malformed_pattern_is_refused(pattern: str) -> None:
 def test_escaped_wildcard_is_literal() -> None:
     assert has_wildcards("a/*.txt")
     assert not has_wildcards(r"a/\*.txt")
-    assert "a/*.txt" == unescape(r"a/\*.txt")
+    assert unescape(r"a/\*.txt") == "a/*.txt"

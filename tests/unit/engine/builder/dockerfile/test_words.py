@@ -16,12 +16,12 @@ from skep.api.errors import InvalidArgument
 
 
 def test_quotes_and_escapes_keep_words_together() -> None:
-    assert ['a" b"', "'c \\'", "d\\ e", 'f" '] == split_words('a" b"  \'c \\\'\td\\ e f" ')
-    assert ["a` b", "c\\"] == split_words("a` b c\\", "`")
+    assert split_words('a" b"  \'c \\\'\td\\ e f" ') == ['a" b"', "'c \\'", "d\\ e", 'f" ']
+    assert split_words("a` b c\\", "`") == ["a` b", "c\\"]
 
 
 def test_copy_arguments_split_at_whitespace_despite_quotes() -> None:
-    assert ['"a', 'b"', "c"] == split_at_whitespace('"a b"\t c ')
+    assert split_at_whitespace('"a b"\t c ') == ['"a', 'b"', "c"]
 
 
 @pytest.mark.parametrize(
@@ -37,7 +37,7 @@ def test_copy_arguments_split_at_whitespace_despite_quotes() -> None:
     ],
 )
 def test_json_form_is_an_array_of_strings(text: str, expected: list[str] | None) -> None:
-    assert expected == parse_json_array(text)
+    assert parse_json_array(text) == expected
 
 
 def test_json_array_with_non_strings_is_rejected() -> None:
@@ -46,8 +46,8 @@ def test_json_array_with_non_strings_is_rejected() -> None:
 
 
 def test_flags_end_at_the_first_argument() -> None:
-    assert (["--a=b c", "--d"], "x --e") == split_flags('--a="b c" --d x --e')
-    assert (["--a"], "--b") == split_flags("--a -- --b")
+    assert split_flags('--a="b c" --d x --e') == (["--a=b c", "--d"], "x --e")
+    assert split_flags("--a -- --b") == (["--a"], "--b")
 
 
 def test_string_list_and_boolean_flags_are_parsed() -> None:
@@ -55,12 +55,12 @@ def test_string_list_and_boolean_flags_are_parsed() -> None:
 
     flags = parse_flags(["--a=1", "--b=2", "--b=3", "--c"], spec)
 
-    assert ("1", ("2", "3"), True, None) == (
+    assert (
         flags.get("a"),
         flags.get_all("b"),
         flags.get_bool("c"),
         flags.get_bool("d"),
-    )
+    ) == ("1", ("2", "3"), True, None)
 
 
 @pytest.mark.parametrize(

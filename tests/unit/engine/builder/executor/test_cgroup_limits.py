@@ -8,24 +8,24 @@ ALL = CgroupLimits(memory_bytes=1 << 30, cpus=1.5, pids=99)
 
 
 def test_cgroup_v2_limits_swap_separately() -> None:
-    assert {
+    assert render_limit_files(ALL, is_unified=True) == {
         "memory.max": "1073741824",
         "memory.swap.max": "0",
         "cpu.max": "150000 100000",
         "pids.max": "99",
-    } == render_limit_files(ALL, is_unified=True)
+    }
 
 
 def test_cgroup_v1_sets_memory_before_memsw() -> None:
     """The kernel rejects a memsw limit below the memory limit."""
-    assert [
+    assert list(render_limit_files(ALL, is_unified=False).items()) == [
         ("memory.limit_in_bytes", "1073741824"),
         ("memory.memsw.limit_in_bytes", "1073741824"),
         ("cpu.cfs_period_us", "100000"),
         ("cpu.cfs_quota_us", "150000"),
         ("pids.max", "99"),
-    ] == list(render_limit_files(ALL, is_unified=False).items())
+    ]
 
 
 def test_only_limits_that_are_set_are_written() -> None:
-    assert {"pids.max": "5"} == render_limit_files(CgroupLimits(pids=5), is_unified=True)
+    assert render_limit_files(CgroupLimits(pids=5), is_unified=True) == {"pids.max": "5"}

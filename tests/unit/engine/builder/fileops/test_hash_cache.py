@@ -15,6 +15,7 @@ def test_cleanup_removes_stale_files_but_not_temporary_ones(tmp_path: Path) -> N
 
     remove_stale_files(tmp_path)
 
-    assert {"kept", "being-written.1-2"} == {
-        path.name for path in tmp_path.iterdir() if path.exists()
+    assert {path.name for path in tmp_path.iterdir() if path.exists()} == {
+        "kept",
+        "being-written.1-2",
     }

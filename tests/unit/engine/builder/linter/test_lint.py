@@ -164,7 +164,7 @@ ONCE = "instructions should not be used in the same stage because only the last 
     ],
 )
 def test_each_rule_reports_its_warning(text: str, expected: list[str]) -> None:
-    assert expected == check(text)
+    assert check(text) == expected
 
 
 @pytest.mark.parametrize(
@@ -183,7 +183,7 @@ def test_rules_are_skipped_by_directive_build_arg_or_comment(
 
 
 def test_instructions_of_stages_that_are_not_built_are_not_checked() -> None:
-    assert [] == check("FROM a\nENV a b\nFROM a", built_stages=[1])
+    assert check("FROM a\nENV a b\nFROM a", built_stages=[1]) == []
 
 
 def test_warnings_fail_the_build_with_error_true() -> None:
@@ -196,7 +196,7 @@ def test_warnings_fail_the_build_with_error_true() -> None:
         linter.raise_if_fatal(dockerfile)
 
     rules = "JSONArgsRecommended, LegacyKeyValueFormat"
-    assert f"lint violation found for rules: {rules}" == caught.value.message
+    assert caught.value.message == f"lint violation found for rules: {rules}"
 
 
 @pytest.mark.parametrize("setting", ["skip", "error=maybe", "sikp=all"])
@@ -204,7 +204,7 @@ def test_malformed_setting_is_refused(setting: str) -> None:
     with pytest.raises(DockerfileError) as caught:
         check(f"# check={setting}\nFROM a")
 
-    assert f'invalid check option "{setting}"' == caught.value.message
+    assert caught.value.message == f'invalid check option "{setting}"'
 
 
 def test_plan_checks_report_variables_workdir_ignored_file_and_platform() -> None:
@@ -218,7 +218,7 @@ def test_plan_checks_report_variables_workdir_ignored_file_and_platform() -> Non
     check_base_platform(linter, lines, "a", "linux/amd64", "linux/arm64")
     check_base_platform(linter, lines, "a", "linux/amd64", "linux/amd64")
 
-    assert [
+    assert [warning.short for warning in linter.warnings] == [
         "UndefinedVar: Usage of undefined variable '$PAHT' (did you mean $PATH?) (line 2)",
         "UndefinedVar: Usage of undefined variable '$x' (line 2)",
         'WorkdirRelativePath: Relative workdir "app/" can have unexpected results if the base '
@@ -227,7 +227,7 @@ def test_plan_checks_report_variables_workdir_ignored_file_and_platform() -> Non
         "(line 2)",
         'InvalidBaseImagePlatform: Base image a was pulled with platform "linux/arm64", expected '
         '"linux/amd64" for current build (line 2)',
-    ] == [warning.short for warning in linter.warnings]
+    ]
 
 
 def test_warning_converts_to_vertex_warning_and_json_report() -> None:
@@ -243,8 +243,8 @@ def test_warning_converts_to_vertex_warning_and_json_report() -> None:
     )
 
     page = "https://docs.docker.com/go/dockerfile/rule/legacy-key-value-format/"
-    assert (page, ((2, 2),), dockerfile.source) == (event.url, event.lines, event.source)
+    assert (event.url, event.lines, event.source) == (page, ((2, 2),), dockerfile.source)
     (warning,) = report["warnings"]
-    assert "LegacyKeyValueFormat" == warning["ruleName"]
-    assert [{"start": {"line": 2}, "end": {"line": 2}}] == warning["location"]["ranges"]
+    assert warning["ruleName"] == "LegacyKeyValueFormat"
+    assert warning["location"]["ranges"] == [{"start": {"line": 2}, "end": {"line": 2}}]
     assert dockerfile.source == base64.b64decode(report["sources"][0]["data"])

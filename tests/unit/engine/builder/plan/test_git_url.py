@@ -28,7 +28,7 @@ COMMIT = "a" * 40
     ],
 )  # fmt: skip
 def test_git_url_is_parsed_into_remote_ref_and_subdir(url: str, expected: GitUrl) -> None:
-    assert expected == parse_git_url(url)
+    assert parse_git_url(url) == expected
 
 
 @pytest.mark.parametrize(
@@ -54,7 +54,7 @@ def test_invalid_git_url_is_rejected(url: str, reason: str) -> None:
 
 
 def test_checksum_flag_must_match_the_url() -> None:
-    assert COMMIT == parse_git_url(REPO, checksum=COMMIT).commit
+    assert parse_git_url(REPO, checksum=COMMIT).commit == COMMIT
     with pytest.raises(InvalidGitUrl, match="checksum conflicts"):
         parse_git_url(f"{REPO}?checksum={'b' * 40}", checksum=COMMIT)
 

@@ -80,18 +80,18 @@ from skep.api.errors import InvalidArgument
     ],
 )
 def test_keys_and_defaults_of_each_mount_type(text: str, expected: MountFlag) -> None:
-    assert (expected,) == parse_mounts([text], "/w")
+    assert parse_mounts([text], "/w") == (expected,)
 
 
 def test_each_ssh_mount_gets_its_own_socket() -> None:
     flags = parse_mounts(["type=ssh", "type=tmpfs,target=/t", "type=ssh,id=b", "type=ssh,dst=/s"])
 
     sockets = [(flag.mount.id, flag.mount.target) for flag in flags if flag.mount.kind == "ssh"]
-    assert [
+    assert sockets == [
         ("default", "/run/buildkit/ssh_agent.0"),
         ("b", "/run/buildkit/ssh_agent.1"),
         ("default", "/s"),
-    ] == sockets
+    ]
 
 
 def test_variables_are_expanded_in_values_only() -> None:
@@ -100,7 +100,7 @@ def test_variables_are_expanded_in_values_only() -> None:
         ["type=cache,target=$T"], expand_word=lambda value: value.replace("$T", "/a,b")
     )
 
-    assert "/a,b" == flag.mount.target
+    assert flag.mount.target == "/a,b"
 
 
 @pytest.mark.parametrize(

@@ -31,8 +31,8 @@ def test_generator_mounts_the_result_read_only() -> None:
 
     rootfs_step = plan.targets[0].rootfs_step
     assert rootfs_step is not None
-    assert ("scan", "all") == command.arguments
-    assert {"/run/src/core/sbom": StepFiles(rootfs_step)} == bind_mounts(command)
+    assert command.arguments == ("scan", "all")
+    assert bind_mounts(command) == {"/run/src/core/sbom": StepFiles(rootfs_step)}
     assert all(mount.read_only for mount in command.mounts if mount.kind == "bind")
     assert {
         "BUILDKIT_SCAN_DESTINATION=/run/out",
@@ -60,7 +60,7 @@ def test_scan_args_add_stages_and_context(
     extras = {path: source for path, source in bind_mounts(command).items() if "/extras/" in path}
     assert {f"/run/src/extras/{name}" for name in expected} == set(extras)
     if "sbom-context" in expected:
-        assert [LocalFiles("context")] == list(extras.values())
+        assert list(extras.values()) == [LocalFiles("context")]
 
 
 def test_stage_arg_scans_only_that_stage() -> None:
@@ -68,7 +68,7 @@ def test_stage_arg_scans_only_that_stage() -> None:
 
     _, command = plan_with_sbom(text)
 
-    assert ["/run/src/core/sbom", "/run/src/extras/sbom-two"] == list(bind_mounts(command))
+    assert list(bind_mounts(command)) == ["/run/src/core/sbom", "/run/src/extras/sbom-two"]
 
 
 def test_generator_without_a_command_is_rejected() -> None:

@@ -41,7 +41,7 @@ def environment(text: str) -> list[str]:
 
 
 def test_reset_all_clears_every_field() -> None:
-    assert ContainerConfig(Env=[PATH]) == config("FROM --reset=all full")
+    assert config("FROM --reset=all full") == ContainerConfig(Env=[PATH])
 
 
 def test_single_fields_are_reset() -> None:
@@ -49,17 +49,17 @@ def test_single_fields_are_reset() -> None:
 
     assert not remaining.Labels
     assert not remaining.Volumes
-    assert (["PATH=/base", "A=a"], "/work", "1000") == (
+    assert (
         remaining.Env,
         remaining.WorkingDir,
         remaining.User,
-    )
+    ) == (["PATH=/base", "A=a"], "/work", "1000")
 
 
 def test_args_survive_reset_env() -> None:
     base = "FROM full AS one\nENV B=b\nARG C=c\nFROM --reset=env,onbuild one\nRUN env"
 
-    assert ["C=c", PATH] == environment(base.replace("FROM full", "FROM --reset=onbuild full"))
+    assert environment(base.replace("FROM full", "FROM --reset=onbuild full")) == ["C=c", PATH]
 
 
 def test_variables_labels_and_volumes_are_unset() -> None:
@@ -70,9 +70,9 @@ def test_variables_labels_and_volumes_are_unset() -> None:
     )
     target = plan_target(text, {"full": image_config(**FULL)})
 
-    assert ["N=l", "PATH=/base", "X=none"] == environment(text)
-    assert ["PATH=/base", "X=none"] == target.config.config.Env
-    assert ({}, {"/w": {}}) == (target.config.config.Labels, target.config.config.Volumes)
+    assert environment(text) == ["N=l", "PATH=/base", "X=none"]
+    assert target.config.config.Env == ["PATH=/base", "X=none"]
+    assert (target.config.config.Labels, target.config.config.Volumes) == ({}, {"/w": {}})
     assert {"ENV --unset A B c", "LABEL --unset l", "VOLUME --unset [/v /x]"} < {*history(target)}
 
 

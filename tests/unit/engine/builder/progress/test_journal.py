@@ -26,8 +26,8 @@ def test_step_log_is_clipped_once_without_affecting_other_steps() -> None:
 
     loud = log(journal, "loud", MEGABYTE, MEGABYTE, b"more")
 
-    assert [MEGABYTE, b"\n[output clipped, log limit 2MiB reached]\n"] == loud
-    assert [b"hello"] == log(journal, "quiet", b"hello")
+    assert loud == [MEGABYTE, b"\n[output clipped, log limit 2MiB reached]\n"]
+    assert log(journal, "quiet", b"hello") == [b"hello"]
 
 
 async def test_events_within_the_interval_form_one_batch_that_closing_releases() -> None:
@@ -47,8 +47,8 @@ async def test_events_within_the_interval_form_one_batch_that_closing_releases()
 
 def test_logs_are_clipped_at_the_build_limit() -> None:
     journal = ProgressJournal()
-    assert all([MEGABYTE] == log(journal, str(number), MEGABYTE) for number in range(128))
+    assert all(log(journal, str(number), MEGABYTE) == [MEGABYTE] for number in range(128))
 
     last = log(journal, "last", b"one", b"two")
 
-    assert [b"\n[output clipped, log limit 128MiB reached]\n"] == last
+    assert last == [b"\n[output clipped, log limit 128MiB reached]\n"]

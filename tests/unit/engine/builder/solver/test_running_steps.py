@@ -53,7 +53,7 @@ async def run_in_two_builds(work: FakeStep) -> tuple[list[object], list[bytes]]:
 async def test_two_builds_get_one_result_and_all_output() -> None:
     results, outputs = await run_in_two_builds(FakeStep())
 
-    assert (["1", "1"], [b"begun done"] * 2) == (results, outputs)
+    assert (results, outputs) == (["1", "1"], [b"begun done"] * 2)
 
 
 async def test_failing_command_fails_all_waiting_builds() -> None:
@@ -61,7 +61,7 @@ async def test_failing_command_fails_all_waiting_builds() -> None:
 
     results, _ = await run_in_two_builds(FakeStep(failure))
 
-    assert [failure, failure] == results
+    assert results == [failure, failure]
 
 
 async def test_other_errors_fail_only_the_running_build() -> None:
@@ -71,7 +71,7 @@ async def test_other_errors_fail_only_the_running_build() -> None:
 
     results, _ = await run_in_two_builds(work)
 
-    assert ([failure, failure], 2) == (results, work.count)
+    assert (results, work.count) == ([failure, failure], 2)
 
 
 async def test_waiting_build_takes_over_when_the_running_one_is_cancelled() -> None:
@@ -86,4 +86,4 @@ async def test_waiting_build_takes_over_when_the_running_one_is_cancelled() -> N
         await first
     work.may_end.set()
 
-    assert "2" == (await second).id
+    assert (await second).id == "2"

@@ -71,19 +71,19 @@ async def test_source_is_fetched_once_and_released(harness: FetchHarness) -> Non
         harness.sources.fetch_source(source), harness.sources.fetch_source(source)
     )
 
-    assert (first, 1) == (second, harness.provider.leases)
-    assert {"https://xxxxx@host.test/file"} == set(harness.vertex_names())
+    assert (second, harness.provider.leases) == (first, 1)
+    assert set(harness.vertex_names()) == {"https://xxxxx@host.test/file"}
     last = [event for event in harness.journal.events if isinstance(event, VertexStatus)][-1]
-    assert (10, 10) == (last.current, last.total)
+    assert (last.current, last.total) == (10, 10)
     assert last.completed_ns
     harness.sources.close()
-    assert 0 == harness.provider.leases
+    assert harness.provider.leases == 0
 
 
 async def test_here_document_reports_no_vertex(harness: FetchHarness) -> None:
     await harness.sources.fetch_source(InlineFiles((("EOF", b""),)))
 
-    assert [] == harness.vertex_names()
+    assert harness.vertex_names() == []
 
 
 async def test_repository_is_read_with_the_clients_token(harness: FetchHarness) -> None:
@@ -91,10 +91,10 @@ async def test_repository_is_read_with_the_clients_token(harness: FetchHarness) 
 
     await harness.sources.fetch_source(GitFiles(f"{REPO}#v1", keep_git_dir=True))
 
-    assert [GitUrl(remote=REPO, ref="v1", keep_git_dir=True)] == harness.provider.requests
+    assert harness.provider.requests == [GitUrl(remote=REPO, ref="v1", keep_git_dir=True)]
     [access] = harness.provider.credentials
     kind, _, pair = access.header.removeprefix("Authorization: ").partition(" ")
-    assert ("Basic", b"x-access-token:own") == (kind, base64.b64decode(pair))
+    assert (kind, base64.b64decode(pair)) == ("Basic", b"x-access-token:own")
     assert "own" not in repr(access)
 
 
@@ -108,7 +108,7 @@ async def test_repository_is_read_with_the_clients_agent(
 
     [access] = harness.provider.credentials
     assert has_agent is (access.agent is not None)
-    assert {} == harness.pins.held
+    assert harness.pins.held == {}
 
 
 async def test_remote_context_is_a_repository_or_a_file(harness: FetchHarness) -> None:
@@ -116,8 +116,8 @@ async def test_remote_context_is_a_repository_or_a_file(harness: FetchHarness) -
     await harness.sources.fetch_context("https://host.test/context.tar", "Dockerfile")
 
     repository, file = harness.provider.requests
-    assert GitUrl(remote=REPO, ref="main", subdir="docs") == repository
-    assert ("https://host.test/context.tar", "Dockerfile") == file
+    assert repository == GitUrl(remote=REPO, ref="main", subdir="docs")
+    assert file == ("https://host.test/context.tar", "Dockerfile")
     assert "[internal] load remote build context" in harness.vertex_names()
 
 
@@ -129,6 +129,6 @@ async def test_remote_context_replaces_only_the_main_context(tmp_path: Path) -> 
     )
 
     paths = ["Dockerfile", "other"]
-    assert {"Dockerfile": b"remote"} == await remote.read("context", paths)
-    assert {"Dockerfile": b"own"} == await remote.read("dockerfile", paths)
-    assert b"secret" == await remote.secret("s")
+    assert await remote.read("context", paths) == {"Dockerfile": b"remote"}
+    assert await remote.read("dockerfile", paths) == {"Dockerfile": b"own"}
+    assert await remote.secret("s") == b"secret"

@@ -59,11 +59,11 @@ async def test_context_is_requested_once_and_released() -> None:
     await contexts.close()
 
     root = Path("/folder")
-    assert [FileTree(root, (root,))] * 2 == trees
-    assert [LocalFilesRequest("context", ("a",), ("*.tmp",))] == client.requests
-    assert 1 == client.releases
+    assert trees == [FileTree(root, (root,))] * 2
+    assert client.requests == [LocalFilesRequest("context", ("a",), ("*.tmp",))]
+    assert client.releases == 1
     lines = [event for event in journal.events if isinstance(event, VertexStatus)]
-    assert ("transferring context:", 7) == (lines[-1].id, lines[-1].current)
+    assert (lines[-1].id, lines[-1].current) == ("transferring context:", 7)
 
 
 @pytest.mark.parametrize("failure", [NotFound("no access allowed to dir"), OSError("gone")])

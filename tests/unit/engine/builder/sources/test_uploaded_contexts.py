@@ -33,7 +33,7 @@ def names(root: Path) -> set[str]:
 async def test_small_files_are_read_by_path(client: UploadedClient) -> None:
     files = await client.read("dockerfile", ["Dockerfile", "docs/README.md", "nope", "a.log/x"])
 
-    assert {"Dockerfile": b"Dockerfile", "docs/README.md": b"docs/README.md"} == files
+    assert files == {"Dockerfile": b"Dockerfile", "docs/README.md": b"docs/README.md"}
 
 
 @pytest.mark.parametrize("target", ["../secret", "/../../secret", "{}/secret"])
@@ -42,7 +42,7 @@ async def test_symlink_cannot_escape_the_context(
 ) -> None:
     (tmp_path / "files/link").symlink_to(target.format(tmp_path))
 
-    assert {} == await client.read("context", ["link", "../secret", str(tmp_path / "secret")])
+    assert await client.read("context", ["link", "../secret", str(tmp_path / "secret")]) == {}
 
 
 async def test_reading_a_directory_is_rejected(client: UploadedClient) -> None:
@@ -55,17 +55,17 @@ async def test_ignored_files_are_readable_but_not_in_the_context(client: Uploade
     request = LocalFilesRequest("context", exclude=["Dockerfile", "**/*.log"])
 
     async with client.open_directory(request, lambda _: None) as root:
-        assert {"docs", "docs/README.md", "docs/more", "docs/more/b"} == names(root)
-    assert {"Dockerfile": b"Dockerfile"} == await client.read("dockerfile", ["Dockerfile"])
+        assert names(root) == {"docs", "docs/README.md", "docs/more", "docs/more/b"}
+    assert await client.read("dockerfile", ["Dockerfile"]) == {"Dockerfile": b"Dockerfile"}
 
 
 async def test_ignored_directory_stays_for_exception_pattern(client: UploadedClient) -> None:
     request = LocalFilesRequest("context", exclude=["*", "!docs/README.md"])
 
     async with client.open_directory(request, lambda _: None) as root:
-        assert {"docs", "docs/README.md"} == names(root)
+        assert names(root) == {"docs", "docs/README.md"}
     async with client.open_directory(request, lambda _: None) as root:
-        assert {"docs", "docs/README.md"} == names(root)
+        assert names(root) == {"docs", "docs/README.md"}
 
 
 async def test_other_contexts_secrets_and_agents_are_not_offered(client: UploadedClient) -> None:
@@ -76,8 +76,8 @@ async def test_other_contexts_secrets_and_agents_are_not_offered(client: Uploade
 
 
 async def test_credentials_are_found_by_registry_domain(client: UploadedClient) -> None:
-    assert RegistryCredentials("ann", "a") == await client.credentials("docker.io")
-    assert RegistryCredentials("ann", "a") == await client.credentials("registry-1.docker.io")
+    assert await client.credentials("docker.io") == RegistryCredentials("ann", "a")
+    assert await client.credentials("registry-1.docker.io") == RegistryCredentials("ann", "a")
     assert await client.credentials("r.io") is None
 
 
@@ -90,7 +90,7 @@ def test_contexts_of_an_earlier_daemon_are_deleted(tmp_path: Path) -> None:
 
     contexts._trash._executor.submit(lambda: None).result(10)  # wait for the queued deletions
 
-    assert {".trash"} == names(tmp_path)
+    assert names(tmp_path) == {".trash"}
     contexts.close()
 
 
@@ -101,7 +101,7 @@ async def test_invalid_tar_leaves_no_files(tmp_path: Path) -> None:
         async with contexts.receive(_plain_text(), {}, is_classic=True):
             pass
 
-    assert [".trash"] == os.listdir(tmp_path)
+    assert os.listdir(tmp_path) == [".trash"]
     contexts.close()
 
 

@@ -38,8 +38,8 @@ def test_every_status_can_be_reached_and_left() -> None:
     reached = set(TRANSITIONS.values()) | {Status.CREATED}
     left = {status for (status, _), target in TRANSITIONS.items() if target is not status}
 
-    assert set(Status) == reached
-    assert set(Status) == left
+    assert reached == set(Status)
+    assert left == set(Status)
 
 
 def test_starting_a_running_container_is_not_modified() -> None:
@@ -64,7 +64,7 @@ def test_apply_event_updates_other_fields() -> None:
 
     ended = apply_event(state, LifecycleEvent.EXIT, "c1", pid=0, exit_code=3)
 
-    assert LifecycleState(status=Status.EXITED, exit_code=3) == ended
+    assert ended == LifecycleState(status=Status.EXITED, exit_code=3)
 
 
 @pytest.mark.parametrize("status", list(Status))

@@ -98,7 +98,7 @@ def test_options_of_another_type_of_mount_were_ignored_before_1_42() -> None:
     new, _ = _translate_host(HostConfig(Mounts=[mount]), (1, 42))
 
     expected = Mount(Type="volume", Target="/x", VolumeOptions=VolumeOptions(NoCopy=True))
-    assert ([expected], [mount]) == (old.Mounts, new.Mounts)
+    assert (old.Mounts, new.Mounts) == ([expected], [mount])
     assert UNSET is expected.BindOptions
 
 

@@ -44,7 +44,7 @@ def test_host_gateway_without_a_gateway_is_refused() -> None:
 )
 def test_extra_host_is_parsed(entry: str, expected: tuple[str, str]) -> None:
     """Both separators and both address families are accepted."""
-    assert expected == parse_extra_host(entry)
+    assert parse_extra_host(entry) == expected
 
 
 @pytest.mark.parametrize("entry", ["", "a", ":1.2.3.4", "a:", "a:b", "a b:1.2.3.4", "a\nb:1.2.3.4"])

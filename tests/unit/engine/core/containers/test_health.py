@@ -75,7 +75,7 @@ def test_consecutive_failures_make_unhealthy_and_one_success_healthy() -> None:
 
     observed = [(item.status, item.failing_streak) for item in (once, twice, again)]
     expected = [(HealthStatus.STARTING, 1), (HealthStatus.UNHEALTHY, 2), (HealthStatus.HEALTHY, 0)]
-    assert expected == observed
+    assert observed == expected
 
 
 def test_start_period_ignores_failures_until_the_first_success() -> None:

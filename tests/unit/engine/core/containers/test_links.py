@@ -57,5 +57,5 @@ def test_links_are_removed_by_alias_and_follow_a_rename() -> None:
     """The alias stays when the other container gets another name."""
     host = HostConfig(Links=["db", "cache:c"])
 
-    assert ["cache:c"] == without_link(host, "db")
-    assert ["store:db", "cache:c"] == with_renamed_target(host, "db", "store")
+    assert without_link(host, "db") == ["cache:c"]
+    assert with_renamed_target(host, "db", "store") == ["store:db", "cache:c"]

@@ -45,14 +45,14 @@ def test_request_env_overrides_image_env() -> None:
     """The request's variables come first, as in Docker."""
     merged = merge(ContainerConfig(Env=["A=mine", "B"]), IMAGE)
 
-    assert ["A=mine", "B", "PATH=/bin"] == merged.Env
+    assert merged.Env == ["A=mine", "B", "PATH=/bin"]
 
 
 def test_empty_fields_are_inherited_from_the_image() -> None:
     """Maps are merged, and the request's values win."""
     merged = merge(ContainerConfig(Labels={"a": "mine"}, ExposedPorts={"81/tcp": {}}), IMAGE)
 
-    assert {"a": "mine", "b": "image"} == merged.Labels
-    assert {"80/tcp": {}, "81/tcp": {}} == merged.ExposedPorts
-    assert {"/data": {}} == merged.Volumes
-    assert ("www", "/srv", "SIGINT") == (merged.User, merged.WorkingDir, merged.StopSignal)
+    assert merged.Labels == {"a": "mine", "b": "image"}
+    assert merged.ExposedPorts == {"80/tcp": {}, "81/tcp": {}}
+    assert merged.Volumes == {"/data": {}}
+    assert (merged.User, merged.WorkingDir, merged.StopSignal) == ("www", "/srv", "SIGINT")

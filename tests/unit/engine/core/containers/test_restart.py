@@ -54,7 +54,7 @@ def test_only_always_starts_a_stopped_container_with_the_daemon(name: str, due: 
 
 
 def test_back_off_doubles_up_to_a_minute() -> None:
-    assert [0.1, 0.2, 0.4] == [back_off_s(attempt) for attempt in range(3)]
+    assert [back_off_s(attempt) for attempt in range(3)] == [0.1, 0.2, 0.4]
     assert back_off_s(10_000) == 60
 
 

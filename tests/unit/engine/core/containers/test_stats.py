@@ -47,7 +47,7 @@ def test_cgroup_v1_cpu_usage() -> None:
         usage_in_usermode=810_000_000,
     )
     expected = ThrottlingData(periods=10, throttled_periods=2, throttled_time=3000)
-    assert expected == cpu.throttling_data
+    assert cpu.throttling_data == expected
 
 
 def test_cgroup_v2_cpu_usage() -> None:
@@ -60,7 +60,7 @@ def test_cgroup_v2_cpu_usage() -> None:
         usage_in_usermode=1_000_000_000,
     )
     expected = ThrottlingData(periods=20, throttled_periods=3, throttled_time=4_500_000)
-    assert expected == cpu.throttling_data
+    assert cpu.throttling_data == expected
 
 
 @pytest.mark.parametrize("version", [1, 2])
@@ -93,8 +93,8 @@ def test_cgroup_v2_memory_usage() -> None:
 
 def test_pids_count_and_limit() -> None:
     """Under cgroup v2, no limit is reported as the largest number."""
-    assert PidsStats(current=1, limit=50) == sample(1).pids
-    assert PidsStats(current=4, limit=(1 << 64) - 1) == sample(2).pids
+    assert sample(1).pids == PidsStats(current=1, limit=50)
+    assert sample(2).pids == PidsStats(current=4, limit=(1 << 64) - 1)
 
 
 def test_cgroup_v1_omits_an_unlimited_pids_limit() -> None:

@@ -59,7 +59,7 @@ def test_empty_list_removes_all_device_limits() -> None:
     host = HostConfig(BlkioDeviceReadIOps=[ThrottleDevice("/dev/sda", 9)])
 
     assert (
-        [] == apply_update(host, ContainerUpdateRequest(BlkioDeviceReadIOps=[])).BlkioDeviceReadIOps
+        apply_update(host, ContainerUpdateRequest(BlkioDeviceReadIOps=[])).BlkioDeviceReadIOps == []
     )
     assert host == apply_update(host, ContainerUpdateRequest())
 

@@ -29,8 +29,8 @@ def test_emulated_platforms_need_enabled_fixed_handlers() -> None:
     arm = [OciPlatform(os="linux", architecture="arm", variant=variant) for variant in ("v7", "v6")]
 
     assert [arm64, *arm] == emulated_platforms(parse_handlers([JAVA, ARM64, ARM]))
-    assert [] == emulated_platforms(parse_handlers([ARM64.replace("OCF", "OC")]))
-    assert [] == emulated_platforms(parse_handlers([ARM64.replace("enabled", "disabled")]))
+    assert emulated_platforms(parse_handlers([ARM64.replace("OCF", "OC")])) == []
+    assert emulated_platforms(parse_handlers([ARM64.replace("enabled", "disabled")])) == []
 
 
 def test_platform_is_read_from_the_elf_header() -> None:

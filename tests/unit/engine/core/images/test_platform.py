@@ -39,7 +39,7 @@ def entry(text: str) -> Descriptor:
     ],
 )
 def test_platform_is_normalized(text: str, expected: str) -> None:
-    assert expected == format_platform(parse_platform(text, AMD64))
+    assert format_platform(parse_platform(text, AMD64)) == expected
 
 
 @pytest.mark.parametrize("text", ["a/b/c/d", "linux/", "/", "linux/../x", "linux amd64", "a" * 99])
@@ -71,7 +71,7 @@ def test_best_matching_entry_is_chosen(
     """An exact match wins over a compatible platform."""
     match = best_match([entry(text) for text in offered], parse_platform(requested, AMD64))
 
-    assert expected == (match.mediaType if match else None)
+    assert (match.mediaType if match else None) == expected
 
 
 def test_entry_without_platform_is_the_last_choice() -> None:
@@ -85,7 +85,7 @@ def test_entry_without_platform_is_the_last_choice() -> None:
     )
 
     assert bare is best_match([attestation, bare, entry("linux/arm64")], AMD64)
-    assert "linux/amd64" == best_match([bare, entry("linux/amd64")], AMD64).mediaType
+    assert best_match([bare, entry("linux/amd64")], AMD64).mediaType == "linux/amd64"
     assert best_match([attestation], AMD64) is None
 
 

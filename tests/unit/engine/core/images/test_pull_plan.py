@@ -53,10 +53,12 @@ def test_plan_marks_unpacked_and_fetched_layers() -> None:
         image, DIFFS, lambda chain: chain == chains[0], lambda blob: blob == image.layers[2].digest
     )
 
-    assert [(True, False), (False, False), (False, True)] == [
-        (plan.is_unpacked, plan.is_fetched) for plan in plans
+    assert [(plan.is_unpacked, plan.is_fetched) for plan in plans] == [
+        (True, False),
+        (False, False),
+        (False, True),
     ]
-    assert [None, chains[0], chains[1]] == [plan.parent for plan in plans]
+    assert [plan.parent for plan in plans] == [None, chains[0], chains[1]]
     assert chains == [plan.chain_id for plan in plans]
 
 

@@ -30,7 +30,7 @@ def test_manifest_keeps_the_original_format() -> None:
         manifest = parse_manifest(document)
 
         assert isinstance(manifest, Manifest)
-        assert expected == manifest.mediaType
+        assert manifest.mediaType == expected
         assert is_config(manifest.config.mediaType)
         assert is_layer(manifest.layers[0].mediaType)
 
@@ -39,7 +39,7 @@ def test_zstd_layer_requires_an_oci_manifest() -> None:
     """Docker's schema 2 has no media type for it."""
     manifest = build_manifest((A, 1), [(B, 2)], ["zstd"], is_oci=False)
 
-    assert OCI_MANIFEST == manifest.mediaType
+    assert manifest.mediaType == OCI_MANIFEST
     assert manifest.layers[0].mediaType.endswith("+zstd")
 
 
@@ -47,7 +47,7 @@ def test_compression_is_detected_by_magic_bytes() -> None:
     """See RFC 1952 and RFC 8878."""
     heads = (b"\x1f\x8b\x08\x00", b"\x28\xb5\x2f\xfd", b"etc/", b"")
 
-    assert ["gzip", "zstd", "", ""] == [detect_compression(head) for head in heads]
+    assert [detect_compression(head) for head in heads] == ["gzip", "zstd", "", ""]
 
 
 def test_mount_sources_are_digest_references_in_the_same_registry() -> None:
@@ -57,7 +57,7 @@ def test_mount_sources_are_digest_references_in_the_same_registry() -> None:
         f"h:5000/b@{A}", f"h:5000/a@{A}", f"other:5000/c@{A}", "h:5000/d:tag", f"h:5000/new@{A}"
     ]  # fmt: skip
 
-    assert ["a", "b"] == list_mount_sources(target, names)
+    assert list_mount_sources(target, names) == ["a", "b"]
 
 
 def test_names_of_matches_the_whole_repository_name() -> None:
@@ -65,4 +65,4 @@ def test_names_of_matches_the_whole_repository_name() -> None:
 
     names = find_repository_references(parse_normalized("h:5000/a"), references)
 
-    assert [f"h:5000/a@{A}", "h:5000/a:1", "h:5000/a:2"] == [str(name) for name in names]
+    assert [str(name) for name in names] == [f"h:5000/a@{A}", "h:5000/a:1", "h:5000/a:2"]

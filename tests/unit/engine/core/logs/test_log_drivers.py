@@ -54,7 +54,7 @@ def write(driver: str, line: LogLine, options: Mapping[str, str] | None = None) 
 )
 def test_syslog_formats(options: dict[str, str], expected: bytes) -> None:
     """Over TLS, the length precedes the message."""
-    assert [expected] == write("syslog", OUT, options)
+    assert write("syslog", OUT, options) == [expected]
 
 
 def test_stderr_has_the_severity_of_errors() -> None:

@@ -36,7 +36,7 @@ def test_rotation_limits_match_docker(
     driver: str, options: dict[str, str], expected: Rotation | None
 ) -> None:
     """Sizes are decimal; `max-file` without `max-size` has no effect."""
-    assert expected == parse_rotation(LogConfig(driver, options))
+    assert parse_rotation(LogConfig(driver, options)) == expected
 
 
 @pytest.mark.parametrize(

@@ -88,7 +88,7 @@ def test_details_split_an_overlong_line() -> None:
 
     assert [len(text) > MAX_LINE_BYTES for _, text in first] == [True]
     assert all(text.startswith(b"app=x y") for _, text in [*first, *rest])
-    assert 40 * 8000 == sum(text.count(b"y") for _, text in [*first, *rest])
+    assert sum(text.count(b"y") for _, text in [*first, *rest]) == 40 * 8000
 
 
 def test_details_keep_a_progress_bar_on_one_line() -> None:
@@ -187,7 +187,7 @@ def test_resuming_from_a_position_returns_exactly_the_rest(
     if position is not None:
         query = replace(query, since_ns=position.moment_ns, skip=position.count)
     else:
-        assert b"" == sent
+        assert sent == b""
 
     assert render(LogQuery(raw=not timestamps, timestamps=timestamps), log) == sent + render(
         query, log, later_cuts

@@ -57,7 +57,7 @@ def test_line_continued_in_a_newer_file_is_not_counted_twice() -> None:
     log = full(b"first") + full(b"second") + begun
 
     offset, count = find_tail_offset(lambda at, n: log[at : at + n], len(log), 0, is_continued=True)
-    assert (begun, 0) == (log[offset:], count)
+    assert (log[offset:], count) == (begun, 0)
     offset, count = find_tail_offset(lambda at, n: log[at : at + n], len(log), 1, is_continued=True)
     assert (full(b"second") + begun, 1) == (log[offset:], count)
 

@@ -29,7 +29,7 @@ from skep.api.types.networks import PortBinding
     ],
 )
 def test_parse_port_defaults_to_tcp(text: str, expected: tuple[int, str]) -> None:
-    assert expected == parse_port(text)
+    assert parse_port(text) == expected
 
 
 @pytest.mark.parametrize(
@@ -54,12 +54,12 @@ def test_host_port_range_is_tried_in_order() -> None:
         {"80/tcp": [PortBinding("", "8000-8002")]}, [], publish_all=False
     )
 
-    assert [8000, 8001, 8002] == list(iter_candidate_ports(request, (1, 2), 1))
+    assert list(iter_candidate_ports(request, (1, 2), 1)) == [8000, 8001, 8002]
 
 
 def test_ephemeral_ports_wrap_around_once() -> None:
     """The search starts where the previous one ended."""
-    assert [12, 13, 10, 11] == list(iter_candidate_ports(PortRequest(80, "tcp"), (10, 13), 12))
+    assert list(iter_candidate_ports(PortRequest(80, "tcp"), (10, 13), 12)) == [12, 13, 10, 11]
 
 
 def test_publish_all_adds_ephemeral_ports_for_unbound_exposed_ports() -> None:
@@ -83,7 +83,7 @@ def test_fixed_host_ports_are_reserved_first() -> None:
          "3/tcp": [PortBinding("", "9000")]}, [], publish_all=False,
     )  # fmt: skip
 
-    assert [3, 2, 1] == [request.port for request in requests]
+    assert [request.port for request in requests] == [3, 2, 1]
 
 
 @pytest.mark.parametrize(
@@ -105,13 +105,13 @@ def test_port_is_published_on_both_host_families(
     """Exceptions are routed families, and protocols without a userland proxy."""
     request = PortRequest(80, protocol, host_ip)
 
-    assert expected == select_host_addresses(request, "", families, routed)
+    assert select_host_addresses(request, "", families, routed) == expected
 
 
 def test_default_host_ip_applies_without_an_explicit_one() -> None:
     """The default is the daemon's `ip` setting, or the network's option."""
-    assert ["10.0.0.1"] == select_host_addresses(PortRequest(80, "tcp"), "10.0.0.1", [4])
-    assert ["::1"] == select_host_addresses(PortRequest(80, "tcp", "::1"), "10.0.0.1", [4])
+    assert select_host_addresses(PortRequest(80, "tcp"), "10.0.0.1", [4]) == ["10.0.0.1"]
+    assert select_host_addresses(PortRequest(80, "tcp", "::1"), "10.0.0.1", [4]) == ["::1"]
 
 
 def test_sctp_across_ip_families_is_rejected() -> None:

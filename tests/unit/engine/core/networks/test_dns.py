@@ -159,7 +159,7 @@ def test_invalid_domain_is_omitted_from_ptr_answer(network: str, expected: str) 
     names = DnsDirectory()
     names.put("c1", {"n1": DnsEntry(("web",), "10.1.0.2")})
 
-    assert expected == names.reverse_lookup(DnsView(networks=(("n1", network),)), "10.1.0.2")
+    assert names.reverse_lookup(DnsView(networks=(("n1", network),)), "10.1.0.2") == expected
 
 
 def test_link_alias_is_known_only_on_its_network() -> None:

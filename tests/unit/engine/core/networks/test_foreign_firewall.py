@@ -130,4 +130,4 @@ def test_only_rules_of_the_removed_bridge_are_deleted() -> None:
 )
 def test_table_with_other_content_is_foreign(items: list[dict[str, Any]], expected: bool) -> None:
     """Debian's own configuration calls its table `inet filter`."""
-    assert expected == is_foreign_table({"nftables": items}, "filter")
+    assert is_foreign_table({"nftables": items}, "filter") == expected

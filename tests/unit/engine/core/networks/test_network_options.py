@@ -50,7 +50,7 @@ def test_gateway_modes_are_set_per_ip_family() -> None:
 
     parsed = parse_options("bridge", options, ID, 1500, internal=True)
 
-    assert ((4,), (6,), ()) == (parsed.unprotected, parsed.isolated, parsed.routed)
+    assert (parsed.unprotected, parsed.isolated, parsed.routed) == ((4,), (6,), ())
 
 
 def test_macvlan_and_ipvlan_have_mode_and_parent() -> None:
@@ -98,16 +98,16 @@ def test_unknown_options_with_docker_prefix_are_reported() -> None:
     """Options with other prefixes belong to the user."""
     options = {BRIDGE + "nmae": "x", "com.docker.network.driver.mtu": "1400", "mine": "1"}
 
-    assert [BRIDGE + "nmae"] == find_unknown_options("bridge", options)
-    assert [BRIDGE + "name"] == find_unknown_options("macvlan", {BRIDGE + "name": "x"})
+    assert find_unknown_options("bridge", options) == [BRIDGE + "nmae"]
+    assert find_unknown_options("macvlan", {BRIDGE + "name": "x"}) == [BRIDGE + "name"]
 
 
 def test_interfaces_get_requested_names_first() -> None:
     """The others are numbered by prefix, skipping used names."""
     endpoints = [("eth", {}), ("eth", {IFNAME: "eth0"}), ("lan", {}), ("eth", {IFNAME: "wan"})]
 
-    assert ["eth1", "eth0", "lan0", "wan"] == choose_interface_names(endpoints)
-    assert ["eth2"] == choose_interface_names([("eth", {})], ["eth0", "eth1"])
+    assert choose_interface_names(endpoints) == ["eth1", "eth0", "lan0", "wan"]
+    assert choose_interface_names([("eth", {})], ["eth0", "eth1"]) == ["eth2"]
 
 
 @pytest.mark.parametrize("name", ["lo", "all", "a/b", "..", "x" * 16, "eth0"])

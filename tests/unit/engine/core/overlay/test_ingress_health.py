@@ -14,7 +14,7 @@ def test_node_with_tasks_responds_200_with_the_count() -> None:
     )
 
     assert head.startswith(b"HTTP/1.1 200 OK\r\n")
-    assert {"service": {"name": "web"}, "localEndpoints": 2} == json.loads(body)
+    assert json.loads(body) == {"service": {"name": "web"}, "localEndpoints": 2}
 
 
 def test_node_without_tasks_responds_503() -> None:

@@ -13,7 +13,7 @@ def test_unanswered_syn_is_stuck_at_the_second_check() -> None:
         for now_s in (5.0, 6.0)
     ]
 
-    assert [False, True] == results
+    assert results == [False, True]
 
 
 def test_answered_syn_is_no_longer_suspected() -> None:
@@ -35,7 +35,7 @@ def test_unacknowledged_data_is_stuck_only_after_silence() -> None:
         for now_s, unacked_s in ((1.0, 0), (2.0, 2), (9.0, 1), (12.0, 3))
     ]
 
-    assert [False, False, False, True] == results
+    assert results == [False, False, False, True]
 
 
 def test_suspect_expires_after_a_minute() -> None:

@@ -17,8 +17,8 @@ def test_removed_device_limit_is_reset_to_zero() -> None:
 
     limits = with_removed_limits(before, after)
 
-    assert [{**DISK, "rate": 7}, {**OTHER, "rate": 0}] == limits["blockIO"]["throttleReadBpsDevice"]
-    assert {"cpu": {}} == with_removed_limits({}, {"cpu": {}})
+    assert limits["blockIO"]["throttleReadBpsDevice"] == [{**DISK, "rate": 7}, {**OTHER, "rate": 0}]
+    assert with_removed_limits({}, {"cpu": {}}) == {"cpu": {}}
 
 
 @pytest.mark.parametrize(

@@ -54,7 +54,7 @@ def test_device_is_selected_by_qualified_name() -> None:
 )
 def test_gpus_are_selected_by_count_or_name(request_: DeviceRequest, expected: list[str]) -> None:
     """`--gpus all`, `--gpus 2`, `--gpus device=1`."""
-    assert expected == names(request_)
+    assert names(request_) == expected
 
 
 @pytest.mark.parametrize(

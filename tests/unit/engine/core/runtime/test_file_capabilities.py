@@ -16,7 +16,7 @@ def test_capabilities_round_trip_between_revisions_2_and_3() -> None:
     owned = capability_to_host(EVERYWHERE, 100_000)
 
     assert struct.pack("<6I", 0x03000001, 128, 0, 3, 0, 100_000) == owned
-    assert EVERYWHERE == capability_to_container(owned, 100_000)
+    assert capability_to_container(owned, 100_000) == EVERYWHERE
 
 
 @pytest.mark.parametrize("value", [b"", b"short", bytes(20), bytes(24)])

@@ -18,9 +18,9 @@ MAPS = IdMaps(MAP, IdMap.from_subordinate_ranges([(700_000, 10)]))
 
 
 def test_subordinate_ranges_are_contiguous_in_the_container() -> None:
-    assert ((0, 100_000, 1000), (1000, 300_000, 500)) == MAP.ranges
-    assert "0 100000 1000\n1000 300000 500\n" == MAP.to_proc_format()
-    assert 1500 == MAP.count
+    assert MAP.ranges == ((0, 100_000, 1000), (1000, 300_000, 500))
+    assert MAP.to_proc_format() == "0 100000 1000\n1000 300000 500\n"
+    assert MAP.count == 1500
 
 
 @given(some.integers(0, 1499))
@@ -34,8 +34,8 @@ def test_unmapped_container_id_is_refused() -> None:
 
 
 def test_unmapped_host_id_becomes_the_overflow_id() -> None:
-    assert (OVERFLOW_ID, 0) == MAPS.to_container(5, 700_000)
-    assert (5, 0) == MAPS.with_keep_unmapped().to_container(5, 700_000)
+    assert MAPS.to_container(5, 700_000) == (OVERFLOW_ID, 0)
+    assert MAPS.with_keep_unmapped().to_container(5, 700_000) == (5, 0)
 
 
 @pytest.mark.parametrize("maps", [MAPS, MAPS.with_keep_unmapped()])
@@ -45,4 +45,4 @@ def test_maps_round_trip_through_text(maps: IdMaps) -> None:
 
 
 def test_root_is_the_first_of_each_map() -> None:
-    assert (100_000, 700_000) == MAPS.root
+    assert MAPS.root == (100_000, 700_000)

@@ -51,9 +51,9 @@ def test_binds_are_paths_or_volumes(
     """A source that starts with a slash is a host path; any other is a volume name."""
     mount = parse_bind(text)
 
-    assert ("/dst", kind, source, volume, read_only) == (
+    assert (
         mount.destination, mount.kind, mount.source, mount.volume, mount.read_only,
-    )  # fmt: skip
+    ) == ("/dst", kind, source, volume, read_only)  # fmt: skip
 
 
 @pytest.mark.parametrize(
@@ -151,7 +151,7 @@ def test_malformed_binds_are_refused_with_dockers_message(text: str, message: st
 def test_image_mount_is_always_read_only() -> None:
     mount = parse_mount(Mount(Type="image", Target="/i", Source="busybox", ReadOnly=False))
 
-    assert ("image", "busybox", True) == (mount.kind, mount.source, mount.read_only)
+    assert (mount.kind, mount.source, mount.read_only) == ("image", "busybox", True)
 
 
 def test_tmpfs_options_become_mount_options() -> None:
@@ -160,7 +160,7 @@ def test_tmpfs_options_become_mount_options() -> None:
         Mount(Type="tmpfs", Target="/t", TmpfsOptions=TmpfsOptions(SizeBytes=4096, Mode=0o1777))
     )
 
-    assert ["size=4096", "mode=1777"] == mount.options
+    assert mount.options == ["size=4096", "mode=1777"]
 
 
 @pytest.mark.parametrize(
@@ -179,14 +179,14 @@ def test_duplicate_destination_is_refused(host_config: HostConfig) -> None:
 def test_user_mount_overrides_an_image_volume() -> None:
     mounts = plan_mounts(HostConfig(Binds=["/a:/d"]), {"/d": {}, "/e": {}}, {})
 
-    assert [("bind", "/d"), ("volume", "/e")] == [(m.kind, m.destination) for m in mounts]
+    assert [(m.kind, m.destination) for m in mounts] == [("bind", "/d"), ("volume", "/e")]
 
 
 def test_outer_mounts_come_before_inner_ones() -> None:
     """Otherwise the outer mount would hide the inner one."""
     mounts = plan_mounts(HostConfig(Binds=["/a:/x/y/z", "/b:/x"]), {"/x/y": {}}, {})
 
-    assert ["/x", "/x/y", "/x/y/z"] == [m.destination for m in mounts]
+    assert [m.destination for m in mounts] == ["/x", "/x/y", "/x/y/z"]
 
 
 def _other(read_only: bool = False) -> MountRecord:
@@ -202,7 +202,7 @@ def test_volumes_from_cannot_make_a_mount_writable(
 ) -> None:
     mounts = plan_mounts(HostConfig(VolumesFrom=[text]), {}, {"o": [mount()]})
 
-    assert [read_only] == [m.read_only for m in mounts]
+    assert [m.read_only for m in mounts] == [read_only]
 
 
 def test_forced_recursive_read_only_goes_with_any_propagation() -> None:

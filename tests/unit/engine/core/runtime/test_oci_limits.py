@@ -90,7 +90,7 @@ def test_tiny_cpu_limit_is_clamped_to_the_kernel_range(cpus: int, quota: int, pe
     """The shortest quota is 1 ms, the longest period 1 s."""
     host, _ = check_limits(HostConfig(NanoCpus=cpus), FEATURES)
 
-    assert {"quota": quota, "period": period} == build_resources(host, FEATURES, {})["cpu"]
+    assert build_resources(host, FEATURES, {})["cpu"] == {"quota": quota, "period": period}
 
 
 @given(st.text(max_size=30))

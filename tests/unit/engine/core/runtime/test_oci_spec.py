@@ -105,7 +105,7 @@ def test_privileged_has_mapped_devices_beside_those_of_the_host() -> None:
 
     nodes = {device["path"]: device["major"] for device in spec["linux"]["devices"]}
 
-    assert {"/dev/null": 1, "/dev/foo": 1} == nodes
+    assert nodes == {"/dev/null": 1, "/dev/foo": 1}
 
 
 def test_devices_are_denied_before_any_is_allowed() -> None:

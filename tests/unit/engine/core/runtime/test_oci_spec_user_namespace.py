@@ -23,13 +23,13 @@ def test_spec_has_the_user_namespace_path_and_id_mappings() -> None:
     linux = spec_of()["linux"]
 
     assert {"type": "user", "path": "/run/userns/a"} in linux["namespaces"]
-    assert [{"containerID": 0, "hostID": 100_000, "size": 65_536}] == linux["uidMappings"]
-    assert [{"containerID": 0, "hostID": 200_000, "size": 1000}] == linux["gidMappings"]
+    assert linux["uidMappings"] == [{"containerID": 0, "hostID": 100_000, "size": 65_536}]
+    assert linux["gidMappings"] == [{"containerID": 0, "hostID": 200_000, "size": 1000}]
 
 
 def test_ping_group_range_is_limited_to_mapped_gids() -> None:
     """The kernel refuses a range with unmapped IDs."""
-    assert "0 999" == spec_of()["linux"]["sysctl"]["net.ipv4.ping_group_range"]
+    assert spec_of()["linux"]["sysctl"]["net.ipv4.ping_group_range"] == "0 999"
 
 
 def test_devpts_omits_an_unmapped_tty_gid() -> None:

@@ -32,7 +32,7 @@ def test_an_empty_part_is_refused(name: str) -> None:
 
 
 def test_cgroup_parent_path_is_used_unchanged() -> None:
-    assert "/x/a-b.slice/c1" == cgroups_path("/x/a-b.slice", "c1", systemd=False)
+    assert cgroups_path("/x/a-b.slice", "c1", systemd=False) == "/x/a-b.slice/c1"
 
 
 @pytest.mark.parametrize(

@@ -23,4 +23,4 @@ from engine.core.runtime.tool_version import parse_version
     ],
 )
 def test_version_and_revision_are_found(printed: str, expected: tuple[str, str]) -> None:
-    assert expected == parse_version(printed)
+    assert parse_version(printed) == expected

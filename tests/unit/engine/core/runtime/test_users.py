@@ -33,7 +33,7 @@ GROUP = b"root:x:0:\nwheel:x:10:root,app\napp:x:1002:\nbad:x:y:app\nextra:x:20:a
     ],
 )
 def test_name_and_number_are_looked_up(spec: str, expected: ProcessUser) -> None:
-    assert expected == resolve_user(spec, PASSWD, GROUP)
+    assert resolve_user(spec, PASSWD, GROUP) == expected
 
 
 def test_numeric_user_is_never_treated_as_a_name() -> None:

@@ -71,7 +71,7 @@ CA_FOR_A = ExternalCA(URL="https://a")
     ],
 )
 def test_plan_follows_the_spec(root: RootCA, config: CAConfig, expected: RotationPlan) -> None:
-    assert expected == plan_rotation(root, config)
+    assert plan_rotation(root, config) == expected
 
 
 @pytest.mark.parametrize(
@@ -98,16 +98,16 @@ def test_root_without_key_or_external_ca_is_rejected(
 def test_new_root_signs_immediately_and_old_root_stays_trusted() -> None:
     signer = get_signer(ROTATING)
 
-    assert ("B", "b", "B by A") == (signer.certificate, signer.key, signer.cross_signed)
-    assert ("A", "B") == trusted_roots(ROTATING)
-    assert ("wa", "ma") == (ROTATING.worker_token, ROTATING.manager_token)
+    assert (signer.certificate, signer.key, signer.cross_signed) == ("B", "b", "B by A")
+    assert trusted_roots(ROTATING) == ("A", "B")
+    assert (ROTATING.worker_token, ROTATING.manager_token) == ("wa", "ma")
 
 
 def test_second_rotation_replaces_the_pending_root() -> None:
     again = start_rotation(ROTATING, "C", "c", "C by A", 5)
 
-    assert ("A", "C") == trusted_roots(again)
-    assert "C by A" == get_signer(again).cross_signed
+    assert trusted_roots(again) == ("A", "C")
+    assert get_signer(again).cross_signed == "C by A"
 
 
 def test_rotation_can_be_cancelled() -> None:
@@ -117,14 +117,14 @@ def test_rotation_can_be_cancelled() -> None:
 
 
 def test_key_of_the_next_root_changes() -> None:
-    assert ("B", "b2") == (continue_rotation(ROTATING, "b2", 4).rotation.certificate, "b2")  # type: ignore[union-attr]
-    assert "b2" == get_signer(continue_rotation(ROTATING, "b2", 4)).key
+    assert (continue_rotation(ROTATING, "b2", 4).rotation.certificate, "b2") == ("B", "b2")  # type: ignore[union-attr]
+    assert get_signer(continue_rotation(ROTATING, "b2", 4)).key == "b2"
 
 
 def test_finished_rotation_leaves_the_new_root_and_no_old_token() -> None:
     after = finish_rotation(ROTATING, "db")
 
-    assert RootCA(certificate="B", key="b", digest="db", last_forced=4) == after
+    assert after == RootCA(certificate="B", key="b", digest="db", last_forced=4)
 
 
 def node(name: str, issuer_key: bytes, state: IssuanceState = IssuanceState.ISSUED) -> Node:
@@ -156,7 +156,7 @@ def test_progress_waits_until_nodes_report_the_new_issuer(
     """A node that was issued a certificate may have crashed before it stored it."""
     progress = compute_progress(nodes, b"B", lambda candidate: candidate.id == "issued")
 
-    assert expected == progress
+    assert progress == expected
 
 
 def test_renewal_request_keeps_the_node_certificate() -> None:

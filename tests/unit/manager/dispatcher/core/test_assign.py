@@ -63,7 +63,7 @@ def test_job_slots_are_shown_from_0() -> None:
 
     slots = [slotted.api_slot for slotted in (job, replace(job, job_iteration=None), task(2))]
 
-    assert [2, 3, 0] == slots
+    assert slots == [2, 3, 0]
 
 
 def view(*objects: StoredObject) -> View:
@@ -94,8 +94,8 @@ def test_complete_set_has_dependencies_before_tasks() -> None:
         view(task(1), task(2, S.RUNNING), task(3, node_id="n2"), task(4, S.PENDING))
     )
 
-    assert ["s1", "c1", "t1", "t2"] == ids(change.items)
-    assert [] == change.removed
+    assert ids(change.items) == ["s1", "c1", "t1", "t2"]
+    assert change.removed == []
 
 
 def test_assigned_secret_has_its_data_but_repr_hides_it() -> None:
@@ -103,7 +103,7 @@ def test_assigned_secret_has_its_data_but_repr_hides_it() -> None:
 
     secret = change.items[0]
     assert isinstance(secret, AssignedSecret)
-    assert b"hush" == secret.Data
+    assert secret.Data == b"hush"
     assert "hush" not in repr(change)
 
 
@@ -124,7 +124,7 @@ def test_image_is_pulled_with_the_credentials_of_the_tasks_own_spec() -> None:
     change = NodeAssignments("n1").compute_complete(view(service, *tasks))
 
     assigned = {item.ID: item for item in change.items if isinstance(item, AssignedTask)}
-    assert ("new", "old") == (assigned["t1"].RegistryAuth, assigned["t2"].RegistryAuth)
+    assert (assigned["t1"].RegistryAuth, assigned["t2"].RegistryAuth) == ("new", "old")
 
 
 def test_older_task_gets_no_credentials_of_another_registry() -> None:
@@ -148,8 +148,8 @@ def test_ended_task_stays_assigned_and_its_secrets_are_removed() -> None:
 
     change = assignments.compute_changes(["t1"], view(task(1, S.SHUTDOWN, desired=S.SHUTDOWN)))
 
-    assert ["t1"] == ids(change.items)
-    assert {(AssignedSecret, "s1"), (AssignedConfig, "c1")} == set(change.removed)
+    assert ids(change.items) == ["t1"]
+    assert set(change.removed) == {(AssignedSecret, "s1"), (AssignedConfig, "c1")}
 
 
 def test_secrets_stay_for_the_other_task_that_needs_them() -> None:
@@ -158,8 +158,8 @@ def test_secrets_stay_for_the_other_task_that_needs_them() -> None:
 
     change = assignments.compute_changes(["t1"], view(task(2)))
 
-    assert [(AssignedTask, "t1")] == change.removed
-    assert [] == change.items
+    assert change.removed == [(AssignedTask, "t1")]
+    assert change.items == []
 
 
 def test_replacement_in_one_change_keeps_the_secret() -> None:
@@ -168,8 +168,8 @@ def test_replacement_in_one_change_keeps_the_secret() -> None:
 
     change = assignments.compute_changes(["t1", "t2"], view(task(2)))
 
-    assert ["t2"] == ids(change.items)
-    assert [(AssignedTask, "t1")] == change.removed
+    assert ids(change.items) == ["t2"]
+    assert change.removed == [(AssignedTask, "t1")]
 
 
 def test_status_reports_are_not_sent_back_to_the_node() -> None:
@@ -189,7 +189,7 @@ def test_node_local_network_is_sent_with_its_task() -> None:
 
     network, _ = change.items
     assert isinstance(network, ClusterNetwork)
-    assert "true" == network.Spec.Labels["com.docker.swarm.predefined"]
+    assert network.Spec.Labels["com.docker.swarm.predefined"] == "true"
 
 
 def test_concerns_node_selects_changes_that_must_be_sent() -> None:

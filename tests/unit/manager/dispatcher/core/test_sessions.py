@@ -72,8 +72,8 @@ def test_node_is_down_after_three_missed_heartbeats() -> None:
     sessions.register("n", "s", 0)
     sessions.heartbeat("n", "s", 4)
 
-    assert [] == sessions.expire(18.9)
-    assert ["n"] == sessions.expire(19)
+    assert sessions.expire(18.9) == []
+    assert sessions.expire(19) == ["n"]
     assert not sessions.heartbeat("n", "s", 19)
 
 
@@ -82,8 +82,8 @@ def test_node_whose_connection_broke_is_down_after_the_grace() -> None:
     sessions.register("n", "s", 0)
     sessions.mark_disconnected("n", "s", 1)
 
-    assert 3 == sessions.next_expiry_s()
-    assert ["n"] == sessions.expire(3)
+    assert sessions.next_expiry_s() == 3
+    assert sessions.expire(3) == ["n"]
 
 
 def test_agent_that_restarts_within_the_grace_is_not_down() -> None:
@@ -92,7 +92,7 @@ def test_agent_that_restarts_within_the_grace_is_not_down() -> None:
     sessions.mark_disconnected("n", "old", 1)
     sessions.register("n", "new", 2)
 
-    assert [] == sessions.expire(5)
+    assert sessions.expire(5) == []
     assert sessions.is_current("n", "new")
 
 
@@ -102,7 +102,7 @@ def test_heartbeat_cancels_the_grace_timer_of_a_broken_stream() -> None:
     sessions.mark_disconnected("n", "s", 1)
     sessions.heartbeat("n", "s", 2)
 
-    assert [] == sessions.expire(10)
+    assert sessions.expire(10) == []
 
 
 def test_broken_connection_of_an_older_session_is_ignored() -> None:
@@ -112,7 +112,7 @@ def test_broken_connection_of_an_older_session_is_ignored() -> None:
     sessions.register("n", "new", 1)
     sessions.mark_disconnected("n", "old", 2)
 
-    assert [] == sessions.expire(10)
+    assert sessions.expire(10) == []
 
 
 def test_paused_agent_expires_only_after_missed_heartbeats() -> None:
@@ -123,8 +123,8 @@ def test_paused_agent_expires_only_after_missed_heartbeats() -> None:
     assert sessions.pause("n", "s", 4)
     sessions.mark_disconnected("n", "s", 4.1)
 
-    assert [] == sessions.expire(19)
-    assert ["n"] == sessions.expire(19.1)
+    assert sessions.expire(19) == []
+    assert sessions.expire(19.1) == ["n"]
     assert not sessions.pause("n", "s", 19)
 
 
@@ -135,10 +135,10 @@ def test_shorter_period_does_not_expire_nodes_still_on_the_old_one() -> None:
     sessions.register("n", "s", 0)
     sessions.change_period(5)
 
-    assert [] == sessions.expire(60)
+    assert sessions.expire(60) == []
     assert sessions.heartbeat("n", "s", 60)
-    assert [] == sessions.expire(74.9)
-    assert ["n"] == sessions.expire(75.1)
+    assert sessions.expire(74.9) == []
+    assert sessions.expire(75.1) == ["n"]
 
 
 def test_pause_ends_with_the_session() -> None:
@@ -148,7 +148,7 @@ def test_pause_ends_with_the_session() -> None:
     sessions.register("n", "new", 2)
     sessions.mark_disconnected("n", "new", 3)
 
-    assert ["n"] == sessions.expire(5)
+    assert sessions.expire(5) == ["n"]
 
 
 def test_mass_disconnect_does_not_mark_nodes_down() -> None:
@@ -160,12 +160,12 @@ def test_mass_disconnect_does_not_mark_nodes_down() -> None:
     for node in nodes[:5]:
         sessions.mark_disconnected(node, "s", 1)
 
-    assert [] == sessions.expire(5)
+    assert sessions.expire(5) == []
     for node in nodes[1:]:
         sessions.register(node, "t", 6)
 
-    assert [] == sessions.expire(6.9)
-    assert ["n00"] == sessions.expire(7)
+    assert sessions.expire(6.9) == []
+    assert sessions.expire(7) == ["n00"]
 
 
 def test_mass_heartbeat_timeout_on_open_connections_does_not_mark_nodes_down() -> None:
@@ -176,12 +176,12 @@ def test_mass_heartbeat_timeout_on_open_connections_does_not_mark_nodes_down() -
         sessions.register(node, "s", 0)
 
     for at_s in (11, 22, 33):
-        assert [] == sessions.expire(at_s)
+        assert sessions.expire(at_s) == []
     for at_s in (34, 39, 44):
         for node in nodes[3:]:
             sessions.heartbeat(node, "s", at_s)
 
-    assert [] == sessions.expire(47.9)
+    assert sessions.expire(47.9) == []
     assert nodes[:3] == sessions.expire(48)
 
 
@@ -192,7 +192,7 @@ def test_mass_disconnect_still_expires_after_missed_heartbeats() -> None:
         sessions.register(node, "s", 0)
         sessions.mark_disconnected(node, "s", 1)
     for at_s in range(2, 16):
-        assert [] == sessions.expire(at_s)
+        assert sessions.expire(at_s) == []
 
     assert nodes == sorted(sessions.expire(16))
 
@@ -222,7 +222,7 @@ def test_awaited_node_that_never_registers_is_down() -> None:
     sessions.wait_for("back", 0)
     sessions.register("back", "s", 14)
 
-    assert ["gone"] == sessions.expire(15)
+    assert sessions.expire(15) == ["gone"]
 
 
 def test_suspected_node_expires_after_the_grace_time() -> None:
@@ -233,8 +233,8 @@ def test_suspected_node_expires_after_the_grace_time() -> None:
     sessions.suspect({"dead", "slow"}, 1)
     sessions.suspect({"dead"}, 2)
 
-    assert 4 == sessions.next_expiry_s()
-    assert ["dead"] == sessions.expire(4)
+    assert sessions.next_expiry_s() == 4
+    assert sessions.expire(4) == ["dead"]
 
 
 def test_paused_node_is_not_suspected() -> None:
@@ -243,8 +243,8 @@ def test_paused_node_is_not_suspected() -> None:
     sessions.wait_for("n", 0, is_paused=True)
     sessions.suspect({"n"}, 1)
 
-    assert [] == sessions.expire(14.9)
-    assert ["n"] == sessions.expire(15.1)
+    assert sessions.expire(14.9) == []
+    assert sessions.expire(15.1) == ["n"]
 
 
 def test_registered_node_is_not_suspected() -> None:
@@ -252,7 +252,7 @@ def test_registered_node_is_not_suspected() -> None:
     sessions.register("n", "s", 0)
     sessions.suspect({"n"}, 1)
 
-    assert [] == sessions.expire(10)
+    assert sessions.expire(10) == []
 
 
 def test_nothing_expires_in_an_empty_table() -> None:

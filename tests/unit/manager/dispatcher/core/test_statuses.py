@@ -55,7 +55,7 @@ def test_running_time_comes_from_the_manager_clock() -> None:
     running = apply_report(task(S.STARTING), "n1", status(S.RUNNING, NOW_NS - 3600 * 10**9), NOW_NS)
     again = apply_report(running, "n1", status(S.RUNNING, message="healthy"), NOW_NS + 7)
 
-    assert (NOW_NS, NOW_NS) == (running.running_ns, again.running_ns)
+    assert (running.running_ns, again.running_ns) == (NOW_NS, NOW_NS)
 
 
 def test_timestamp_is_clamped_between_last_report_and_now() -> None:
@@ -83,4 +83,4 @@ def test_end_time_comes_from_the_manager_clock() -> None:
     """Otherwise every crash would look like a quick exit, and restarts would back off."""
     ended = apply_report(task(S.RUNNING), "n1", TaskStatus(State=S.FAILED), NOW_NS)
 
-    assert NOW_NS == ended.ended_ns
+    assert ended.ended_ns == NOW_NS

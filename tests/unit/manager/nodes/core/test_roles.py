@@ -30,7 +30,7 @@ def _three_managers() -> tuple[list[Node], list[RaftMember]]:
 def test_plan_is_empty_when_roles_match() -> None:
     nodes, members = _three_managers()
 
-    assert [] == plan([*nodes, worker_node(1)], members, "m1")
+    assert plan([*nodes, worker_node(1)], members, "m1") == []
 
 
 def test_promoted_node_gets_the_manager_role_immediately() -> None:
@@ -38,7 +38,7 @@ def test_promoted_node_gets_the_manager_role_immediately() -> None:
     node = _with_desired_role(worker_node(1), "manager")
     nodes, members = _three_managers()
 
-    assert [UpdateNode("w1")] == plan([*nodes, node], members, "m1")
+    assert plan([*nodes, node], members, "m1") == [UpdateNode("w1")]
     assert NodeRole.MANAGER is reconcile_role(node, None).role
 
 
@@ -60,18 +60,18 @@ def test_demoted_manager_leaves_raft_before_its_role_changes() -> None:
     nodes, members = _three_managers()
     nodes[1] = _with_desired_role(nodes[1], "worker")
 
-    assert [RemoveMember(2, "m2")] == plan(nodes, members, "m1")
+    assert plan(nodes, members, "m1") == [RemoveMember(2, "m2")]
     assert NodeRole.MANAGER is reconcile_role(nodes[1], members[1]).role
-    assert [UpdateNode("m2")] == plan(nodes, [members[0], members[2]], "m1")
+    assert plan(nodes, [members[0], members[2]], "m1") == [UpdateNode("m2")]
     after = reconcile_role(nodes[1], None)
-    assert (NodeRole.WORKER, None) == (after.role, after.manager)
+    assert (after.role, after.manager) == (NodeRole.WORKER, None)
 
 
 def test_demoted_leader_transfers_leadership_first() -> None:
     nodes, members = _three_managers()
     nodes[0] = _with_desired_role(nodes[0], "worker")
 
-    assert [TransferLeadership()] == plan(nodes, members, "m1")
+    assert plan(nodes, members, "m1") == [TransferLeadership()]
 
 
 def test_members_are_removed_one_at_a_time_and_the_leader_last() -> None:
@@ -82,7 +82,7 @@ def test_members_are_removed_one_at_a_time_and_the_leader_last() -> None:
         nodes[2],
     ]
 
-    assert [RemoveMember(2, "m2")] == plan(nodes, members, "m1")
+    assert plan(nodes, members, "m1") == [RemoveMember(2, "m2")]
 
 
 def test_member_is_not_removed_if_that_would_lose_the_quorum() -> None:
@@ -90,22 +90,22 @@ def test_member_is_not_removed_if_that_would_lose_the_quorum() -> None:
     nodes[1] = _with_desired_role(nodes[1], "worker")
     members[2] = replace(members[2], is_reachable=False)
 
-    assert [] == plan(nodes, members, "m1")
+    assert plan(nodes, members, "m1") == []
 
 
 def test_member_without_a_node_is_removed() -> None:
     """Its node was removed while it joined."""
     nodes, members = _three_managers()
 
-    assert [RemoveMember(4, "ghost")] == plan(nodes, [*members, member(4, "ghost")], "m1")
+    assert plan(nodes, [*members, member(4, "ghost")], "m1") == [RemoveMember(4, "ghost")]
 
 
 def test_first_manager_is_kept_before_any_node_exists() -> None:
     """Right after the first election, the leader's own node object does not exist yet."""
-    assert [] == plan([], [member(1, "m1")], "m1")
+    assert plan([], [member(1, "m1")], "m1") == []
 
 
 def test_raft_membership_is_recorded_on_the_node() -> None:
     node = replace(manager_node(1), manager=None)
 
-    assert [UpdateNode("m1")] == plan([node], [member(1, "m1")], "m1")
+    assert plan([node], [member(1, "m1")], "m1") == [UpdateNode("m1")]

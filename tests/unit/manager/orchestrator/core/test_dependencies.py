@@ -43,7 +43,7 @@ async def test_task_waits_until_job_dependency_completes() -> None:
         for agent in cluster.agents.values():
             agent.outcome = lambda task: S.COMPLETE if task.ServiceName == "migrate" else S.RUNNING
         web = await cluster.create(named_spec("web", "migrate:complete"))
-        await cluster.settle(lambda: [S.READY] == [state for state, _ in states(cluster, web)])
+        await cluster.settle(lambda: [state for state, _ in states(cluster, web)] == [S.READY])
 
         await cluster.create(named_spec("migrate", Mode=job(1)))
 

@@ -20,7 +20,7 @@ def test_replaced_task_is_stopped_when_its_node_returns() -> None:
     world.set_node("a")
     world.settle()
 
-    assert [1, 2, 3] == world.slots()
+    assert world.slots() == [1, 2, 3]
     assert not [
         task
         for task in world.tasks.values()
@@ -35,4 +35,4 @@ def test_duplicate_task_in_a_slot_is_stopped() -> None:
     later = replace(first.meta, created_ns=first.meta.created_ns + 1)
     world.tasks["double"] = replace(first, id="double", meta=later)
 
-    assert [SetDesiredState("double", S.SHUTDOWN)] == world.orchestrate()
+    assert world.orchestrate() == [SetDesiredState("double", S.SHUTDOWN)]

@@ -29,9 +29,9 @@ def test_tasks_are_rejected_when_node_fails_constraints_or_reservations() -> Non
     world.set_node("a", labels={"disk": "hdd"})
     unfit = enforce_constraints(world.nodes["a"], tasks, service_getter(world))
 
-    assert [tasks[1].id] == [action.task_id for action in smaller]
-    assert {CONSTRAINTS_NOT_MET} == {action.reason for action in unfit}
-    assert 2 == len(unfit)
+    assert [action.task_id for action in smaller] == [tasks[1].id]
+    assert {action.reason for action in unfit} == {CONSTRAINTS_NOT_MET}
+    assert len(unfit) == 2
 
 
 def service_getter(world: World) -> Callable[[str], Service | None]:
@@ -52,7 +52,7 @@ def test_removed_constraints_are_not_enforced() -> None:
     world.set_node("n", labels={"b": "1"})
 
     assert tasks == world.running()
-    assert [] == enforce_constraints(world.nodes["n"], tasks, service_getter(world))
+    assert enforce_constraints(world.nodes["n"], tasks, service_getter(world)) == []
 
 
 def test_a_paused_node_that_no_longer_fits_keeps_its_tasks_until_it_is_active() -> None:
@@ -65,7 +65,7 @@ def test_a_paused_node_that_no_longer_fits_keeps_its_tasks_until_it_is_active() 
     paused = enforce_constraints(world.nodes["n"], tasks, service_getter(world))
     world.set_node("n")
 
-    assert [] == paused
+    assert paused == []
     assert [tasks[0].id] == [
         action.task_id
         for action in enforce_constraints(world.nodes["n"], tasks, service_getter(world))

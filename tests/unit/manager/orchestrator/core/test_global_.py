@@ -14,10 +14,10 @@ def test_a_global_service_is_on_every_node_that_fits() -> None:
 
     world.settle()
 
-    assert ["a", "b"] == sorted(task.node_id for task in world.running())
+    assert sorted(task.node_id for task in world.running()) == ["a", "b"]
     world.set_node("e")
     world.settle()
-    assert ["a", "b", "e"] == sorted(task.node_id for task in world.running())
+    assert sorted(task.node_id for task in world.running()) == ["a", "b", "e"]
 
 
 def test_a_global_service_leaves_nodes_that_no_longer_fit() -> None:
@@ -34,8 +34,8 @@ def test_a_global_service_leaves_nodes_that_no_longer_fit() -> None:
     world.set_node("b")
     world.settle()
 
-    assert [] == running_before
-    assert ["a", "b"] == sorted(task.node_id for task in world.running())
+    assert running_before == []
+    assert sorted(task.node_id for task in world.running()) == ["a", "b"]
 
 
 def test_a_failed_task_of_a_global_service_is_replaced_on_its_node() -> None:
@@ -45,5 +45,5 @@ def test_a_failed_task_of_a_global_service_is_replaced_on_its_node() -> None:
     task = end_task(world)
     world.settle()
 
-    assert ["a", "b", "c"] == sorted(running.node_id for running in world.running())
+    assert sorted(running.node_id for running in world.running()) == ["a", "b", "c"]
     assert task.id not in {running.id for running in world.running()}

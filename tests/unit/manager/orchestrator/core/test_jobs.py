@@ -20,12 +20,12 @@ def test_job_respects_max_concurrent_and_total_completions() -> None:
         world.round()
         peak = max(peak, sum(S.NEW <= t.status.State <= S.RUNNING for t in world.tasks.values()))
 
-    assert (2, 5) == (peak, completed(world))
-    assert [] == world.orchestrate()
+    assert (peak, completed(world)) == (2, 5)
+    assert world.orchestrate() == []
 
 
 def test_total_completions_defaults_to_max_concurrent_or_one() -> None:
-    assert [1, 3] == [completed(_settled(mode)) for mode in (job(None), job(3))]
+    assert [completed(_settled(mode)) for mode in (job(None), job(3))] == [1, 3]
 
 
 def test_job_with_max_concurrent_zero_starts_no_task() -> None:
@@ -37,7 +37,7 @@ def test_job_with_max_concurrent_zero_starts_no_task() -> None:
     world.update(spec(job(2, 3)))
     world.settle()
 
-    assert 3 == completed(world)
+    assert completed(world) == 3
 
 
 def _settled(mode: object) -> World:
@@ -52,7 +52,7 @@ def test_failed_job_tasks_are_retried_by_the_restart_policy() -> None:
 
     world.settle()
 
-    assert 1 == completed(world)
+    assert completed(world) == 1
 
 
 def test_failing_job_stops_after_max_attempts() -> None:
@@ -61,9 +61,9 @@ def test_failing_job_stops_after_max_attempts() -> None:
 
     world.settle()
 
-    assert {1: 2, 2: 2, 3: 2} == {
+    assert {
         slot: sum(task.slot == slot for task in world.tasks.values()) for slot in (1, 2, 3)
-    }
+    } == {1: 2, 2: 2, 3: 2}
 
 
 def test_updated_job_runs_again_and_keeps_earlier_tasks() -> None:
@@ -74,8 +74,8 @@ def test_updated_job_runs_again_and_keeps_earlier_tasks() -> None:
     world.update(spec(job(2, 2), "b"))
     world.settle()
 
-    assert ["a", "a", "b", "b"] == sorted(world.image(task) for task in world.tasks.values())
-    assert 4 == completed(world)
+    assert sorted(world.image(task) for task in world.tasks.values()) == ["a", "a", "b", "b"]
+    assert completed(world) == 4
 
 
 def test_earlier_runs_are_kept_up_to_the_history_limit() -> None:
@@ -85,7 +85,7 @@ def test_earlier_runs_are_kept_up_to_the_history_limit() -> None:
         world.update(spec(job(1, 1), image))
     world.settle()
 
-    assert ["d", "e", "f"] == sorted(world.image(task) for task in world.tasks.values())
+    assert sorted(world.image(task) for task in world.tasks.values()) == ["d", "e", "f"]
 
 
 def test_updated_job_removes_running_tasks_of_the_previous_run() -> None:
@@ -99,7 +99,7 @@ def test_updated_job_removes_running_tasks_of_the_previous_run() -> None:
     world.settle()
 
     assert old not in world.tasks
-    assert ["b"] == [world.image(task) for task in world.tasks.values()]
+    assert [world.image(task) for task in world.tasks.values()] == ["b"]
 
 
 def test_a_global_job_runs_once_on_every_node() -> None:
@@ -110,9 +110,9 @@ def test_a_global_job_runs_once_on_every_node() -> None:
 
     world.settle()
 
-    assert ["a", "b", "c", "d"] == sorted(
+    assert sorted(
         task.node_id for task in world.tasks.values() if task.status.State is S.COMPLETE
-    )
+    ) == ["a", "b", "c", "d"]
 
 
 def test_global_job_starts_again_on_a_node_that_was_down() -> None:
@@ -123,11 +123,11 @@ def test_global_job_starts_again_on_a_node_that_was_down() -> None:
 
     world.set_node("a", state="down")
     world.settle()
-    assert {"b", "c"} == _completed_on(world)
+    assert _completed_on(world) == {"b", "c"}
     world.set_node("a")
     world.settle()
 
-    assert {"a", "b", "c"} == _completed_on(world)
+    assert _completed_on(world) == {"a", "b", "c"}
 
 
 def test_global_job_retries_a_failed_task_once_its_drained_node_is_active() -> None:

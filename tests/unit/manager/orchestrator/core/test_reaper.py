@@ -17,7 +17,7 @@ def test_removed_service_is_deleted_after_its_last_task() -> None:
     existed = world.service is not None
     world.settle()
 
-    assert (True, None, {}) == (existed, world.service, world.tasks)
+    assert (existed, world.service, world.tasks) == (True, None, {})
 
 
 def test_history_is_kept_up_to_its_limit() -> None:
@@ -27,7 +27,7 @@ def test_history_is_kept_up_to_its_limit() -> None:
         end_task(world)
         world.settle()
 
-    assert (3, 1) == (len(world.tasks), len(world.running()))
+    assert (len(world.tasks), len(world.running())) == (3, 1)
 
 
 def test_negative_limit_keeps_all_history() -> None:
@@ -37,7 +37,7 @@ def test_negative_limit_keeps_all_history() -> None:
         end_task(world)
         world.settle()
 
-    assert 8 == len(world.tasks)
+    assert len(world.tasks) == 8
 
 
 def test_all_attempts_are_kept_when_max_attempts_is_set() -> None:
@@ -48,4 +48,4 @@ def test_all_attempts_are_kept_when_max_attempts_is_set() -> None:
 
     world.settle()
 
-    assert [*range(9)] == sorted(task.attempt for task in world.tasks.values())
+    assert sorted(task.attempt for task in world.tasks.values()) == [*range(9)]

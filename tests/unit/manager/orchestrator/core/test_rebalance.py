@@ -42,8 +42,8 @@ def test_a_new_node_gets_its_share() -> None:
 
     world.settle()
 
-    assert {"a": 2, "b": 2, "c": 2} == tasks_per_node(world)
-    assert [1, 2, 3, 4, 5, 6] == world.slots()
+    assert tasks_per_node(world) == {"a": 2, "b": 2, "c": 2}
+    assert world.slots() == [1, 2, 3, 4, 5, 6]
 
 
 def test_nothing_moves_without_the_rebalance_label() -> None:
@@ -52,7 +52,7 @@ def test_nothing_moves_without_the_rebalance_label() -> None:
 
     world.settle()
 
-    assert {"a": 3, "b": 3} == tasks_per_node(world)
+    assert tasks_per_node(world) == {"a": 3, "b": 3}
 
 
 def test_tasks_move_one_at_a_time_without_losing_a_replica() -> None:
@@ -66,7 +66,7 @@ def test_tasks_move_one_at_a_time_without_losing_a_replica() -> None:
             assert 6 <= len(world.running()) <= 7
         moves.append(tasks_per_node(world).get("c", 0))
 
-    assert {1, 2} == set(moves)
+    assert set(moves) == {1, 2}
     assert moves.count(1) >= 10
 
 
@@ -76,8 +76,8 @@ def test_failed_move_keeps_the_old_task_and_avoids_the_node() -> None:
 
     world.settle_for(FAILED_NODE_COOLDOWN_NS // 2)
 
-    assert {"a": 3, "b": 3} == tasks_per_node(world)
-    assert 1 == sum(task.node_id == "c" for task in world.tasks.values())
+    assert tasks_per_node(world) == {"a": 3, "b": 3}
+    assert sum(task.node_id == "c" for task in world.tasks.values()) == 1
 
 
 def test_move_is_cancelled_after_its_timeout() -> None:
@@ -88,7 +88,7 @@ def test_move_is_cancelled_after_its_timeout() -> None:
     world.orchestrate()
 
     assert S.SHUTDOWN is world.tasks[moved].desired_state
-    assert {"a": 3, "b": 3} == tasks_per_node(world)
+    assert tasks_per_node(world) == {"a": 3, "b": 3}
 
 
 def test_update_cancels_a_move() -> None:
@@ -99,7 +99,7 @@ def test_update_cancels_a_move() -> None:
     world.orchestrate()
 
     assert S.SHUTDOWN is world.tasks[moved].desired_state
-    assert [] == reconcile(world.view(), world.now_ns, lambda: "new").actions
+    assert reconcile(world.view(), world.now_ns, lambda: "new").actions == []
 
 
 def test_an_old_task_that_ends_during_its_move_is_not_replaced_twice() -> None:
@@ -111,7 +111,7 @@ def test_an_old_task_that_ends_during_its_move_is_not_replaced_twice() -> None:
     world.orchestrate()
 
     alive = [task.id for task in world.tasks.values() if task.desired_state is S.RUNNING]
-    assert 6 == len(alive)
+    assert len(alive) == 6
     assert moved in alive
 
 
@@ -129,4 +129,4 @@ def test_spread_preferences_take_precedence_over_balance() -> None:
 
     world.settle()
 
-    assert {"a": 6} == tasks_per_node(world)
+    assert tasks_per_node(world) == {"a": 6}

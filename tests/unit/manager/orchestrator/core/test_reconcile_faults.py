@@ -124,7 +124,7 @@ class Faults(RuleBasedStateMachine):
             if any(isinstance(action, RollBack) for action in self.world.orchestrate()):
                 self.world.orchestrate()
             again = reconcile(self.world.view(), self.world.now_ns, lambda: "new")
-            assert [] == again.actions
+            assert again.actions == []
 
     def teardown(self) -> None:
         if not hasattr(self, "world"):

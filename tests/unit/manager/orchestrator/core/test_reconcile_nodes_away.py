@@ -47,8 +47,8 @@ def test_task_without_another_suitable_node_survives_node_downtime() -> None:
     world.set_node("a", labels={"disk": "ssd"})
     world.settle()
 
-    assert [before.id] == [*world.tasks]
-    assert [before.id] == [task.id for task in world.running()]
+    assert [*world.tasks] == [before.id]
+    assert [task.id for task in world.running()] == [before.id]
 
 
 def test_a_task_that_waits_for_its_node_moves_once_another_fits() -> None:
@@ -61,7 +61,7 @@ def test_a_task_that_waits_for_its_node_moves_once_another_fits() -> None:
     world.set_node("c", availability="drain")
     world.settle()
 
-    assert ["b"] == [task.node_id for task in world.running() if task.node_id != "a"]
+    assert [task.node_id for task in world.running() if task.node_id != "a"] == ["b"]
 
 
 @pytest.mark.parametrize("away_s", [5, 3600])
@@ -81,13 +81,13 @@ def test_new_task_on_a_returned_node_waits_until_the_old_one_has_stopped(away_s:
             world.step_agent(task_id)
     (new,) = (task for task in world.tasks.values() if task.id != old.id)
 
-    assert (S.RUNNING, S.SHUTDOWN) == (
+    assert (
         world.tasks[old.id].status.State,
         world.tasks[old.id].desired_state,
-    )
-    assert ("a", S.READY, S.READY) == (new.node_id, new.status.State, new.desired_state)
+    ) == (S.RUNNING, S.SHUTDOWN)
+    assert (new.node_id, new.status.State, new.desired_state) == ("a", S.READY, S.READY)
     world.settle()
-    assert [new.id] == [task.id for task in world.running()]
+    assert [task.id for task in world.running()] == [new.id]
 
 
 def test_new_task_also_waits_for_a_task_removed_while_its_node_was_down() -> None:
@@ -104,7 +104,7 @@ def test_new_task_also_waits_for_a_task_removed_while_its_node_was_down() -> Non
         world.schedule()
     (new,) = (task for task in world.tasks.values() if task.id != old.id)
 
-    assert ("a", S.READY) == (new.node_id, new.desired_state)
+    assert (new.node_id, new.desired_state) == ("a", S.READY)
 
 
 def test_stop_timeout_covers_the_stop_grace_period() -> None:
@@ -124,7 +124,7 @@ def test_stop_timeout_covers_the_stop_grace_period() -> None:
     world.orchestrate()
 
     assert world.tasks[old.id].desired_state is S.SHUTDOWN
-    assert world.now_ns + 330 * SECOND_NS == world.wake_ns
+    assert world.wake_ns == world.now_ns + 330 * SECOND_NS
 
 
 def test_global_service_keeps_its_task_on_a_node_that_returns() -> None:
@@ -151,9 +151,9 @@ def test_update_completes_without_a_down_node_and_updates_it_on_return() -> None
     world.set_node("a")
     world.settle()
 
-    assert ("completed", {"b", "c"}) == without
-    assert ("completed", 3) == (world.status, len(world.running("b")))
-    assert 3 == len(world.running())
+    assert without == ("completed", {"b", "c"})
+    assert (world.status, len(world.running("b"))) == ("completed", 3)
+    assert len(world.running()) == 3
 
 
 def test_an_update_does_not_wait_for_a_task_that_went_down_with_its_node() -> None:
@@ -167,4 +167,4 @@ def test_an_update_does_not_wait_for_a_task_that_went_down_with_its_node() -> No
     world.set_node(new.node_id, state="down")
     world.settle()
 
-    assert "completed" == world.status
+    assert world.status == "completed"

@@ -16,8 +16,8 @@ def test_a_service_gets_its_replicas_in_the_lowest_slots() -> None:
 
     world.settle()
 
-    assert [1, 2, 3] == world.slots()
-    assert [] == world.orchestrate()
+    assert world.slots() == [1, 2, 3]
+    assert world.orchestrate() == []
 
 
 def test_scale_up_fills_the_lowest_free_slots() -> None:
@@ -27,7 +27,7 @@ def test_scale_up_fills_the_lowest_free_slots() -> None:
 
     created = [action.task.slot for action in world.orchestrate() if isinstance(action, CreateTask)]
 
-    assert [3, 4] == created
+    assert created == [3, 4]
 
 
 def test_scale_down_removes_tasks_from_the_fullest_nodes() -> None:
@@ -39,11 +39,11 @@ def test_scale_down_removes_tasks_from_the_fullest_nodes() -> None:
 
     removed = [action for action in world.orchestrate() if isinstance(action, SetDesiredState)]
 
-    assert [S.REMOVE] == [action.state for action in removed]
+    assert [action.state for action in removed] == [S.REMOVE]
     world.settle()
-    assert 3 == len(world.running())
-    assert {"a", "b"} == {task.node_id for task in world.running()}
-    assert 2 == len(on_a)
+    assert len(world.running()) == 3
+    assert {task.node_id for task in world.running()} == {"a", "b"}
+    assert len(on_a) == 2
 
 
 def test_scale_down_removes_tasks_that_are_not_running_first() -> None:
@@ -53,7 +53,7 @@ def test_scale_down_removes_tasks_that_are_not_running_first() -> None:
     world.tasks[stuck.id] = replace(stuck, status=TaskStatus(State=S.PREPARING))
     world.update(spec(replicas(2)))
 
-    assert [SetDesiredState(stuck.id, S.REMOVE)] == world.orchestrate()
+    assert world.orchestrate() == [SetDesiredState(stuck.id, S.REMOVE)]
 
 
 def test_scale_to_zero_deletes_all_tasks() -> None:
@@ -63,7 +63,7 @@ def test_scale_to_zero_deletes_all_tasks() -> None:
     world.update(spec(replicas(0)))
     world.settle()
 
-    assert {} == world.tasks
+    assert world.tasks == {}
 
 
 def test_tasks_of_a_down_node_are_rescheduled_without_delay() -> None:
@@ -76,7 +76,7 @@ def test_tasks_of_a_down_node_are_rescheduled_without_delay() -> None:
         world.round()
 
     assert before_ns == world.now_ns
-    assert [1, 2, 3] == sorted(task.slot for task in world.running() if task.node_id in "bc")
+    assert sorted(task.slot for task in world.running() if task.node_id in "bc") == [1, 2, 3]
 
 
 def test_a_drained_node_is_emptied_and_a_paused_one_is_not() -> None:
@@ -87,6 +87,7 @@ def test_a_drained_node_is_emptied_and_a_paused_one_is_not() -> None:
     world.set_node("b", availability="pause")
     world.settle()
 
-    assert {"b": 1, "c": 2} == {
-        name: sum(task.node_id == name for task in world.running()) for name in "bc"
+    assert {name: sum(task.node_id == name for task in world.running()) for name in "bc"} == {
+        "b": 1,
+        "c": 2,
     }

@@ -20,7 +20,7 @@ def test_a_failed_task_is_replaced_after_its_delay() -> None:
     world.round()
     (new,) = (task for task in world.tasks.values() if task.id != old.id)
 
-    assert (S.READY, old.slot, 1) == (new.desired_state, new.slot, new.attempt)
+    assert (new.desired_state, new.slot, new.attempt) == (S.READY, old.slot, 1)
     assert world.now_ns + 3 * SECOND_NS == new.start_ns == world.wake_ns
     world.pass_time(2.9)
     for _ in range(10):
@@ -28,7 +28,7 @@ def test_a_failed_task_is_replaced_after_its_delay() -> None:
     assert S.READY is world.tasks[new.id].status.State
     world.pass_time(0.1)
     world.settle()
-    assert [new.id] == [task.id for task in world.running()]
+    assert [task.id for task in world.running()] == [new.id]
 
 
 def test_rejected_task_is_replaced_once_per_delay() -> None:
@@ -42,12 +42,12 @@ def test_rejected_task_is_replaced_once_per_delay() -> None:
     world.set_state(waiting.id, S.REJECTED)
     world.orchestrate()
 
-    assert [waiting.id] == [task.id for task in world.tasks.values() if task.attempt == 1]
+    assert [task.id for task in world.tasks.values() if task.attempt == 1] == [waiting.id]
     assert waiting.start_ns == world.wake_ns
     world.pass_time(3)
     world.orchestrate()
     (next_,) = (task for task in world.tasks.values() if task.desired_state is S.READY)
-    assert (2, world.now_ns + 3 * SECOND_NS) == (next_.attempt, next_.start_ns)
+    assert (next_.attempt, next_.start_ns) == (2, world.now_ns + 3 * SECOND_NS)
 
 
 def test_the_default_delay_is_five_seconds() -> None:
@@ -57,7 +57,7 @@ def test_the_default_delay_is_five_seconds() -> None:
 
     world.orchestrate()
 
-    assert world.now_ns + 5 * SECOND_NS == world.wake_ns
+    assert world.wake_ns == world.now_ns + 5 * SECOND_NS
 
 
 def test_crash_loop_backs_off_even_with_zero_delay() -> None:
@@ -89,7 +89,7 @@ def test_backoff_resets_after_a_task_has_run_for_a_while() -> None:
     world.orchestrate()
     newest = max(world.tasks.values(), key=lambda task: int(task.id.removeprefix("t")))
 
-    assert 1 == newest.consecutive_early_exits
+    assert newest.consecutive_early_exits == 1
     assert world.now_ns == newest.start_ns
 
 
@@ -100,8 +100,8 @@ def test_restart_condition_none_leaves_the_slot_finished() -> None:
     end_task(world, S.COMPLETE)
     world.settle()
 
-    assert 1 == len(world.running())
-    assert 2 == len(world.tasks)
+    assert len(world.running()) == 1
+    assert len(world.tasks) == 2
 
 
 def test_on_failure_does_not_restart_a_completed_task() -> None:
@@ -112,7 +112,7 @@ def test_on_failure_does_not_restart_a_completed_task() -> None:
     end_task(world, S.FAILED)
     world.settle()
 
-    assert 1 == len(world.running())
+    assert len(world.running()) == 1
 
 
 def test_restarts_stop_after_max_attempts() -> None:
@@ -123,7 +123,7 @@ def test_restarts_stop_after_max_attempts() -> None:
 
     world.settle()
 
-    assert [3] == [task.attempt for task in world.tasks.values()] or not world.tasks
+    assert [task.attempt for task in world.tasks.values()] == [3] or not world.tasks
     assert not world.running()
 
 
@@ -136,14 +136,14 @@ def test_attempts_outside_the_window_do_not_count() -> None:
         world.settle()
         world.pass_time(61)
 
-    assert 1 == len(world.running())
+    assert len(world.running()) == 1
     end_task(world)
     world.settle()
     end_task(world)
     world.settle()
     end_task(world)
     world.settle()
-    assert [] == world.running()
+    assert world.running() == []
 
 
 def test_new_spec_resets_the_attempt_count() -> None:
@@ -155,7 +155,7 @@ def test_new_spec_resets_the_attempt_count() -> None:
     world.update(spec(replicas(1), "b", restart=policy))
     world.settle()
 
-    assert ["b"] == [world.image(task) for task in world.running()]
+    assert [world.image(task) for task in world.running()] == ["b"]
 
 
 def test_replacement_waits_for_the_old_task_until_the_stop_timeout() -> None:
@@ -174,7 +174,7 @@ def test_replacement_waits_for_the_old_task_until_the_stop_timeout() -> None:
     world.now_ns = world.wake_ns
     world.orchestrate()
 
-    assert (S.READY, S.RUNNING) == (waiting, world.tasks[new.id].desired_state)
+    assert (waiting, world.tasks[new.id].desired_state) == (S.READY, S.RUNNING)
 
 
 def test_replacement_waits_for_the_whole_stop_delay_of_the_old_task() -> None:

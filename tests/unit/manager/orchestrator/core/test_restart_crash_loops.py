@@ -101,4 +101,4 @@ def test_service_recovers_when_the_crashes_stop() -> None:
     crashes.world.fails = lambda _: False
     crashes.world.settle()
 
-    assert [1, 2] == crashes.world.slots()
+    assert crashes.world.slots() == [1, 2]

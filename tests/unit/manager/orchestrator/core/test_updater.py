@@ -47,7 +47,7 @@ def test_update_respects_parallelism(parallelism: int, expected: int) -> None:
         world.round()
         peak = max(peak, count_starting(world))
 
-    assert (expected, 4) == (peak, len(world.running("b")))
+    assert (peak, len(world.running("b"))) == (expected, 4)
 
 
 def test_update_status_reports_start_and_completion() -> None:
@@ -59,8 +59,8 @@ def test_update_status_reports_start_and_completion() -> None:
     started = (world.status, world.message)
     world.settle()
 
-    assert ("", ("updating", "update in progress")) == (before, started)
-    assert ("completed", "update completed") == (world.status, world.message)
+    assert (before, started) == ("", ("updating", "update in progress"))
+    assert (world.status, world.message) == ("completed", "update completed")
     assert world.service is not None
     assert world.service.update_status is not None
     assert world.service.update_status.StartedAt
@@ -72,11 +72,11 @@ def test_last_task_is_monitored_before_the_update_completes() -> None:
     for _ in range(20):
         world.round()
 
-    assert ("updating", 4) == (world.status, len(world.running("b")))
-    assert world.now_ns + 20 * SECOND_NS == world.wake_ns
+    assert (world.status, len(world.running("b"))) == ("updating", 4)
+    assert world.wake_ns == world.now_ns + 20 * SECOND_NS
     world.pass_time(20)
     world.round()
-    assert "completed" == world.status
+    assert world.status == "completed"
 
 
 def test_update_delay_separates_batches() -> None:
@@ -84,15 +84,15 @@ def test_update_delay_separates_batches() -> None:
     for _ in range(20):
         world.round()
 
-    assert 1 == len(world.running("b"))
+    assert len(world.running("b")) == 1
     world.pass_time(9.9)
     for _ in range(20):
         world.round()
-    assert 1 == len(world.running("b"))
+    assert len(world.running("b")) == 1
     world.pass_time(0.1)
     for _ in range(20):
         world.round()
-    assert 2 == len(world.running("b"))
+    assert len(world.running("b")) == 2
 
 
 def test_stop_first_stops_before_it_starts() -> None:
@@ -102,7 +102,7 @@ def test_stop_first_stops_before_it_starts() -> None:
         world.round()
         active = [t for t in world.tasks.values() if S.STARTING <= t.status.State <= S.RUNNING]
         assert len(active) <= 1
-    assert 1 == len(world.running("b"))
+    assert len(world.running("b")) == 1
 
 
 def test_start_first_never_drops_below_the_replica_count() -> None:
@@ -110,7 +110,7 @@ def test_start_first_never_drops_below_the_replica_count() -> None:
 
     for _ in range(60):
         world.round()
-        assert 2 <= len(world.running())
+        assert len(world.running()) >= 2
     assert 2 == len(world.running("b")) == len(world.running())
 
 
@@ -121,7 +121,7 @@ def test_a_start_first_update_that_fails_keeps_the_old_tasks() -> None:
     for _ in range(60):
         world.round()
 
-    assert ("paused", 2) == (world.status, len(world.running("a")))
+    assert (world.status, len(world.running("a"))) == ("paused", 2)
 
 
 def test_a_failing_update_is_paused() -> None:
@@ -131,9 +131,9 @@ def test_a_failing_update_is_paused() -> None:
     for _ in range(60):
         world.round()
 
-    assert "paused" == world.status
+    assert world.status == "paused"
     assert world.message.startswith("update paused due to failure or early termination of task ")
-    assert 3 == len(world.running("a"))
+    assert len(world.running("a")) == 3
 
 
 def test_a_paused_update_stays_until_the_spec_changes() -> None:
@@ -144,12 +144,12 @@ def test_a_paused_update_stays_until_the_spec_changes() -> None:
     world.fails = lambda _: False
     for _ in range(60):
         world.round()
-    assert 3 == len(world.running("a"))
+    assert len(world.running("a")) == 3
 
     world.update(spec(replicas(4), "c", restart=NO_DELAY))
     world.settle()
 
-    assert ("completed", 4) == (world.status, len(world.running("c")))
+    assert (world.status, len(world.running("c"))) == ("completed", 4)
 
 
 def test_failure_action_continue_completes_the_update() -> None:
@@ -158,7 +158,7 @@ def test_failure_action_continue_completes_the_update() -> None:
 
     world.settle()
 
-    assert ("completed", 4) == (world.status, len(world.running("b")))
+    assert (world.status, len(world.running("b"))) == ("completed", 4)
 
 
 def test_failure_action_rollback_restores_the_previous_spec() -> None:
@@ -173,7 +173,7 @@ def test_failure_action_rollback_restores_the_previous_spec() -> None:
     world.settle()
 
     assert message.startswith("update rolled back due to failure or early termination of task ")
-    assert ("rollback_completed", f"rollback completed: {message}") == (world.status, world.message)
+    assert (world.status, world.message) == ("rollback_completed", f"rollback completed: {message}")
     assert 4 == len(world.running("a")) == len(world.running())
 
 
@@ -185,7 +185,7 @@ def test_a_rollback_that_fails_is_paused() -> None:
     for _ in range(100):
         world.round()
 
-    assert "rollback_paused" == world.status
+    assert world.status == "rollback_paused"
     assert world.message.startswith("rollback paused due to failure")
 
 
@@ -196,7 +196,7 @@ def test_failures_up_to_max_failure_ratio_are_tolerated() -> None:
 
     world.settle()
 
-    assert ("completed", 4) == (world.status, len(world.running("b")))
+    assert (world.status, len(world.running("b"))) == ("completed", 4)
 
 
 def test_failure_after_the_monitor_period_does_not_fail_the_update() -> None:
@@ -209,7 +209,7 @@ def test_failure_after_the_monitor_period_does_not_fail_the_update() -> None:
 
     world.settle()
 
-    assert ("completed", 4) == (world.status, len(world.running("b")))
+    assert (world.status, len(world.running("b"))) == ("completed", 4)
 
 
 def test_labels_and_scale_replace_no_task() -> None:
@@ -221,7 +221,7 @@ def test_labels_and_scale_replace_no_task() -> None:
     world.settle()
 
     assert before < {task.id for task in world.running()}
-    assert "" == world.status
+    assert world.status == ""
 
 
 def test_constraints_that_the_node_meets_replace_no_task() -> None:
@@ -285,7 +285,7 @@ def test_second_update_supersedes_a_running_one() -> None:
     world.update(spec(replicas(4), "c", restart=NO_DELAY))
     world.settle()
 
-    assert ("completed", 4) == (world.status, len(world.running("c")))
+    assert (world.status, len(world.running("c"))) == ("completed", 4)
 
 
 def test_scaling_during_an_update_uses_the_new_spec() -> None:
@@ -308,8 +308,8 @@ def test_global_services_are_updated_node_by_node() -> None:
         peak = max(peak, count_starting(world))
     world.settle()
 
-    assert (1, "completed") == (peak, world.status)
-    assert ["a", "b", "c"] == sorted(task.node_id for task in world.running("b"))
+    assert (peak, world.status) == (1, "completed")
+    assert sorted(task.node_id for task in world.running("b")) == ["a", "b", "c"]
 
 
 def test_paused_node_keeps_its_global_task_until_it_is_active() -> None:
@@ -320,12 +320,12 @@ def test_paused_node_keeps_its_global_task_until_it_is_active() -> None:
 
     world.update(spec(GLOBAL, "b"))
     world.settle()
-    assert (1, 2) == (len(world.running("a")), len(world.running("b")))
-    assert "completed" == world.status
+    assert (len(world.running("a")), len(world.running("b"))) == (1, 2)
+    assert world.status == "completed"
     world.set_node("a")
     world.settle()
 
-    assert 3 == len(world.running("b"))
+    assert len(world.running("b")) == 3
 
 
 def test_update_continues_when_a_node_is_drained() -> None:
@@ -335,7 +335,7 @@ def test_update_continues_when_a_node_is_drained() -> None:
 
     world.settle()
 
-    assert ("completed", 4) == (world.status, len(world.running("b")))
+    assert (world.status, len(world.running("b"))) == ("completed", 4)
     assert "a" not in {task.node_id for task in world.running()}
 
 
@@ -349,7 +349,7 @@ def test_finished_slots_are_updated_too() -> None:
     world.update(spec(replicas(1), "b", restart=never))
     world.settle()
 
-    assert 1 == len(world.running("b"))
+    assert len(world.running("b")) == 1
 
 
 def test_update_waits_for_the_replacement_of_a_lost_task() -> None:
@@ -366,6 +366,6 @@ def test_update_waits_for_the_replacement_of_a_lost_task() -> None:
     for _ in range(3):
         world.orchestrate()
 
-    assert "updating" == world.status
+    assert world.status == "updating"
     world.settle()
-    assert ("completed", 1) == (world.status, len(world.running("b")))
+    assert (world.status, len(world.running("b"))) == ("completed", 1)

@@ -27,10 +27,10 @@ def test_first_voters_learn_the_configuration_by_applying_their_entries() -> Non
     lone.raft.advance()
     lone.raft.campaign()
 
-    assert [b"a", b"b"] == [decode_conf_change(entry.data).context for entry in entries]
-    assert (1, 2) == lone.status().conf.voters
-    assert (RaftRole.FOLLOWER, RaftRole.CANDIDATE) == (role_before, lone.status().soft_state.role)
-    assert 2 == lone.status().hard_state.term
+    assert [decode_conf_change(entry.data).context for entry in entries] == [b"a", b"b"]
+    assert lone.status().conf.voters == (1, 2)
+    assert (role_before, lone.status().soft_state.role) == (RaftRole.FOLLOWER, RaftRole.CANDIDATE)
+    assert lone.status().hard_state.term == 2
 
 
 def test_member_that_joins_later_gets_the_first_entries() -> None:
@@ -45,5 +45,5 @@ def test_member_that_joins_later_gets_the_first_entries() -> None:
     cluster[1].propose_conf_change(ConfChange((ConfChangeSingle(ConfChangeKind.ADD_VOTER, 2),)))
     cluster.settle()
 
-    assert (1, 2) == cluster[2].status().conf.voters
-    assert 0 == cluster.logs[2].snapshot().meta.index
+    assert cluster[2].status().conf.voters == (1, 2)
+    assert cluster.logs[2].snapshot().meta.index == 0

@@ -36,7 +36,7 @@ def test_one_candidate_replaces_a_dead_leader_in_half_an_election_time(voters):
 
     pass_ticks(members, 7, reporting=range(2, voters + 1))
 
-    assert ({2}, 2) == (candidates(members), members[3].status().soft_state.leader)
+    assert (candidates(members), members[3].status().soft_state.leader) == ({2}, 2)
 
 
 def test_the_next_follower_wins_if_the_first_is_dead_too():
@@ -45,7 +45,7 @@ def test_the_next_follower_wins_if_the_first_is_dead_too():
 
     pass_ticks(members, 11, reporting=[3, 4, 5])
 
-    assert 3 == members[5].status().soft_state.leader
+    assert members[5].status().soft_state.leader == 3
 
 
 def test_leader_stays_while_its_heartbeats_arrive():
@@ -53,7 +53,7 @@ def test_leader_stays_while_its_heartbeats_arrive():
 
     pass_ticks(members, 100, reporting=[2, 3])
 
-    assert (set(), [1]) == (candidates(members), members.leaders())
+    assert (candidates(members), members.leaders()) == (set(), [1])
 
 
 def test_a_single_follower_deposes_no_leader():
@@ -62,7 +62,7 @@ def test_a_single_follower_deposes_no_leader():
 
     pass_ticks(members, 100, reporting=[2])
 
-    assert ([1], 2) == (members.leaders(), members[2].status().hard_state.term)
+    assert (members.leaders(), members[2].status().hard_state.term) == ([1], 2)
 
 
 @pytest.mark.parametrize(
@@ -74,7 +74,7 @@ def test_the_full_timeout_holds_for_other_peers_with_leases_and_without_pre_vote
 
     pass_ticks(members, 13, reporting=[2], peer=peer)
 
-    assert set() == candidates(members)
+    assert candidates(members) == set()
 
 
 def test_partitioned_learner_forgets_its_leader_until_it_hears_from_it_again():

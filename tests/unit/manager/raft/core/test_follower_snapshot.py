@@ -48,11 +48,11 @@ def test_member_far_behind_gets_the_snapshot_and_then_entries() -> None:
     cluster.tick(1, 3)
 
     snapshots = [outgoing for outgoing in cluster.sent if outgoing.kind is MessageKind.SNAPSHOT]
-    assert [(3, 7)] == [
+    assert [
         (outgoing.to, outgoing.snapshot.meta.index) for outgoing in snapshots if outgoing.snapshot
-    ]
-    assert (7, b"state") == (cluster.logs[3].snapshot().meta.index, cluster.logs[3].snapshot().data)
-    assert [b"y"] == cluster.data(3)
+    ] == [(3, 7)]
+    assert (cluster.logs[3].snapshot().meta.index, cluster.logs[3].snapshot().data) == (7, b"state")
+    assert cluster.data(3) == [b"y"]
     assert ProgressState.REPLICATE is cluster[1].status().peers[3].state
 
 
@@ -86,7 +86,7 @@ def test_unavailable_snapshot_is_retried(
     cluster.tick(1, 3)
 
     assert MessageKind.SNAPSHOT not in kinds_before
-    assert 7 == cluster.logs[3].snapshot().meta.index
+    assert cluster.logs[3].snapshot().meta.index == 7
 
 
 def test_failed_snapshot_is_sent_again_after_a_heartbeat() -> None:
@@ -102,8 +102,8 @@ def test_failed_snapshot_is_sent_again_after_a_heartbeat() -> None:
     peer = cluster[1].status().peers[3]
     cluster.tick(1, 2)
 
-    assert (1, peer.match + 1) == (count, peer.next)
-    assert 7 == cluster.logs[3].snapshot().meta.index
+    assert (count, peer.next) == (1, peer.match + 1)
+    assert cluster.logs[3].snapshot().meta.index == 7
 
 
 def test_replication_pauses_after_a_snapshot_until_the_reply() -> None:
@@ -115,7 +115,7 @@ def test_replication_pauses_after_a_snapshot_until_the_reply() -> None:
     cluster[1].report_snapshot(3, is_ok=True)
 
     peer = cluster[1].status().peers[3]
-    assert (ProgressState.PROBE, 8, True) == (peer.state, peer.next, peer.is_paused)
+    assert (peer.state, peer.next, peer.is_paused) == (ProgressState.PROBE, 8, True)
 
 
 def test_snapshot_is_stored_before_it_is_acknowledged() -> None:
@@ -126,11 +126,11 @@ def test_snapshot_is_stored_before_it_is_acknowledged() -> None:
     ready = lone.raft.ready()
 
     assert _snapshot(9) == ready.snapshot
-    assert HardState(term=2, commit=9) == ready.hard_state
-    assert [(MessageKind.APPEND_REPLY, 9)] == [
-        (outgoing.kind, outgoing.index) for outgoing in ready.messages
+    assert ready.hard_state == HardState(term=2, commit=9)
+    assert [(outgoing.kind, outgoing.index) for outgoing in ready.messages] == [
+        (MessageKind.APPEND_REPLY, 9)
     ]
-    assert () == ready.entries
+    assert ready.entries == ()
 
 
 def test_snapshot_replaces_the_configuration() -> None:
@@ -140,12 +140,12 @@ def test_snapshot_replaces_the_configuration() -> None:
         message(MessageKind.SNAPSHOT, snapshot=_snapshot(9, conf=ConfState(voters=(1, 2, 4))))
     )
 
-    assert (1, 2, 4) == lone.status().conf.voters
-    assert (9, 9, 10) == (
+    assert lone.status().conf.voters == (1, 2, 4)
+    assert (
         lone.status().hard_state.commit,
         lone.status().applied,
         lone.status().first_index,
-    )
+    ) == (9, 9, 10)
 
 
 def test_snapshot_below_the_commit_index_is_ignored() -> None:
@@ -155,9 +155,9 @@ def test_snapshot_below_the_commit_index_is_ignored() -> None:
 
     sent = lone.step(message(MessageKind.SNAPSHOT, snapshot=_snapshot(3)))
 
-    assert [(MessageKind.APPEND_REPLY, 4)] == [(outgoing.kind, outgoing.index) for outgoing in sent]
-    assert (4, 4) == (lone.status().last_index, lone.status().hard_state.commit)
-    assert 1 == lone.log.snapshot().meta.index
+    assert [(outgoing.kind, outgoing.index) for outgoing in sent] == [(MessageKind.APPEND_REPLY, 4)]
+    assert (lone.status().last_index, lone.status().hard_state.commit) == (4, 4)
+    assert lone.log.snapshot().meta.index == 1
 
 
 def test_snapshot_that_matches_the_log_only_advances_commit() -> None:
@@ -167,9 +167,9 @@ def test_snapshot_that_matches_the_log_only_advances_commit() -> None:
 
     sent = lone.step(message(MessageKind.SNAPSHOT, snapshot=_snapshot(3)))
 
-    assert [3] == [outgoing.index for outgoing in sent]
-    assert (4, 3) == (lone.status().last_index, lone.status().hard_state.commit)
-    assert 1 == lone.log.snapshot().meta.index
+    assert [outgoing.index for outgoing in sent] == [3]
+    assert (lone.status().last_index, lone.status().hard_state.commit) == (4, 3)
+    assert lone.log.snapshot().meta.index == 1
 
 
 def test_snapshot_that_conflicts_with_the_log_replaces_it() -> None:
@@ -179,8 +179,8 @@ def test_snapshot_that_conflicts_with_the_log_replaces_it() -> None:
 
     lone.step(message(MessageKind.SNAPSHOT, term=3, snapshot=_snapshot(3, term=3)))
 
-    assert (3, 3) == (lone.status().last_index, lone.status().hard_state.commit)
-    assert 3 == lone.log.snapshot().meta.index
+    assert (lone.status().last_index, lone.status().hard_state.commit) == (3, 3)
+    assert lone.log.snapshot().meta.index == 3
 
 
 def test_snapshot_without_this_member_is_ignored() -> None:
@@ -189,7 +189,7 @@ def test_snapshot_without_this_member_is_ignored() -> None:
 
     lone.step(message(MessageKind.SNAPSHOT, snapshot=_snapshot(9, conf=ConfState(voters=(2, 3)))))
 
-    assert 1 == lone.status().last_index
+    assert lone.status().last_index == 1
 
 
 def test_no_campaign_before_the_snapshot_is_restored() -> None:
@@ -202,7 +202,7 @@ def test_no_campaign_before_the_snapshot_is_restored() -> None:
     lone.drain()
     lone.raft.campaign()
 
-    assert (RaftRole.FOLLOWER, RaftRole.CANDIDATE) == (role_before, lone.status().soft_state.role)
+    assert (role_before, lone.status().soft_state.role) == (RaftRole.FOLLOWER, RaftRole.CANDIDATE)
 
 
 def test_entries_may_follow_a_snapshot_before_it_is_restored() -> None:
@@ -212,12 +212,12 @@ def test_entries_may_follow_a_snapshot_before_it_is_restored() -> None:
     ready = lone.raft.ready()
     lone.raft.step(append((2, 9), 2, 2, commit=11))
 
-    assert () == ready.committed
+    assert ready.committed == ()
     lone.log.apply_snapshot(_snapshot(9))
     lone.raft.advance()
     after = lone.raft.ready()
-    assert [10, 11] == [entry.index for entry in after.entries]
-    assert [10, 11] == [entry.index for entry in after.committed]
+    assert [entry.index for entry in after.entries] == [10, 11]
+    assert [entry.index for entry in after.committed] == [10, 11]
 
 
 def test_snapshot_from_before_a_member_was_added_is_not_sent_there() -> None:
@@ -236,7 +236,7 @@ def test_snapshot_from_before_a_member_was_added_is_not_sent_there() -> None:
     cluster.tick(1, 3)
 
     assert MessageKind.SNAPSHOT not in kinds_before
-    assert (4,) == cluster[4].status().conf.learners
+    assert cluster[4].status().conf.learners == (4,)
     assert ProgressState.REPLICATE is cluster[1].status().peers[4].state
 
 
@@ -252,8 +252,8 @@ def test_acknowledgement_of_a_compacted_index_keeps_the_snapshot_state() -> None
     cluster.settle()
 
     peer = cluster[1].status().peers[3]
-    assert (ProgressState.SNAPSHOT, 4) == (peer.state, peer.match)
-    assert 1 == sum(outgoing.kind is MessageKind.SNAPSHOT for outgoing in cluster.sent)
+    assert (peer.state, peer.match) == (ProgressState.SNAPSHOT, 4)
+    assert sum(outgoing.kind is MessageKind.SNAPSHOT for outgoing in cluster.sent) == 1
 
 
 def test_snapshot_older_than_the_log_changes_nothing() -> None:
@@ -265,5 +265,5 @@ def test_snapshot_older_than_the_log_changes_nothing() -> None:
 
     sent = lone.step(message(MessageKind.SNAPSHOT, snapshot=_snapshot(2)))
 
-    assert [4] == [outgoing.index for outgoing in sent]
-    assert (4, 4) == (lone.status().last_index, lone.status().hard_state.commit)
+    assert [outgoing.index for outgoing in sent] == [4]
+    assert (lone.status().last_index, lone.status().hard_state.commit) == (4, 4)

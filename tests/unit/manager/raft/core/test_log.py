@@ -40,9 +40,9 @@ def _terms(log: RaftLog) -> list[int]:
 def test_reading_spans_stored_and_unstable() -> None:
     log = _log((1, 1), (2, 2))
 
-    assert [3, 4, 5, 6] == [entry.index for entry in log.entries(3, NO_LIMIT)]
-    assert EntryId(2, 6) == log.last_id()
-    assert [] == log.entries(7, NO_LIMIT)
+    assert [entry.index for entry in log.entries(3, NO_LIMIT)] == [3, 4, 5, 6]
+    assert log.last_id() == EntryId(2, 6)
+    assert log.entries(7, NO_LIMIT) == []
 
 
 @pytest.mark.parametrize(("budget", "count"), [(0, 1), (2, 2), (3, 3), (4, 4)])
@@ -68,8 +68,8 @@ def test_matching_append_truncates_nothing() -> None:
 
     matched = log.maybe_append(1, 2, tuple(_entries(3, 1, 1)), commit=0)
 
-    assert 4 == matched
-    assert [1, 1, 2, 2] == _terms(log)
+    assert matched == 4
+    assert _terms(log) == [1, 1, 2, 2]
     assert not log.unstable.next_entries()[2:]
 
 
@@ -79,8 +79,8 @@ def test_append_replaces_from_the_first_conflict_on() -> None:
 
     matched = log.maybe_append(1, 3, tuple(_entries(4, 1, 3)), commit=0)
 
-    assert 5 == matched
-    assert [1, 1, 3] == _terms(log)
+    assert matched == 5
+    assert _terms(log) == [1, 1, 3]
 
 
 def test_append_with_mismatched_previous_entry_changes_nothing() -> None:
@@ -88,8 +88,8 @@ def test_append_with_mismatched_previous_entry_changes_nothing() -> None:
 
     assert log.maybe_append(2, 4, tuple(_entries(5, 2)), commit=5) is None
     assert log.maybe_append(1, 9, tuple(_entries(10, 2)), commit=5) is None
-    assert [1, 1] == _terms(log)
-    assert 2 == log.committed
+    assert _terms(log) == [1, 1]
+    assert log.committed == 2
 
 
 def test_commit_is_limited_to_the_last_appended_entry() -> None:
@@ -98,7 +98,7 @@ def test_commit_is_limited_to_the_last_appended_entry() -> None:
 
     log.maybe_append(1, 3, tuple(_entries(4, 1)), commit=6)
 
-    assert 4 == log.committed
+    assert log.committed == 4
 
 
 def test_commit_index_never_decreases() -> None:
@@ -108,7 +108,7 @@ def test_commit_index_never_decreases() -> None:
 
     log.maybe_append(1, 5, (), commit=3)
 
-    assert 4 == log.committed
+    assert log.committed == 4
 
 
 def test_commit_beyond_the_last_index_is_an_assertion_error() -> None:
@@ -136,9 +136,9 @@ def test_committed_entries_are_returned_once_and_within_max_apply_bytes() -> Non
     log.applied_to(4, 2 * _SIZE)
     second = log.next_committed(allow_unstable=False)
 
-    assert [3, 4] == [entry.index for entry in first]
+    assert [entry.index for entry in first] == [3, 4]
     assert not while_applying
-    assert [5, 6] == [entry.index for entry in second]
+    assert [entry.index for entry in second] == [5, 6]
 
 
 def test_applying_pauses_when_the_next_entry_would_exceed_the_limit() -> None:
@@ -149,7 +149,7 @@ def test_applying_pauses_when_the_next_entry_would_exceed_the_limit() -> None:
     first = tuple(log.next_committed(allow_unstable=False))
     log.accept_committed(first, allow_unstable=False)
 
-    assert 1 == len(first)
+    assert len(first) == 1
     assert not log.has_next_committed(allow_unstable=False)
 
 
@@ -158,8 +158,8 @@ def test_unstable_entries_are_applied_only_if_allowed() -> None:
     log = _log((1,), (1,))
     log.commit_to(4)
 
-    assert 1 == len(log.next_committed(allow_unstable=False))
-    assert 2 == len(log.next_committed(allow_unstable=True))
+    assert len(log.next_committed(allow_unstable=False)) == 1
+    assert len(log.next_committed(allow_unstable=True)) == 2
 
 
 def test_nothing_is_applied_while_a_snapshot_is_pending() -> None:
@@ -170,7 +170,7 @@ def test_nothing_is_applied_while_a_snapshot_is_pending() -> None:
     log.commit_to(10)
 
     assert not log.has_next_committed(allow_unstable=True)
-    assert (10, 10) == (log.first_index(), log.last_index())
+    assert (log.first_index(), log.last_index()) == (10, 10)
 
 
 @pytest.mark.parametrize(
@@ -197,4 +197,4 @@ def test_find_conflict_by_term_matches_a_linear_scan(
         position -= 1
     expected = EntryId(term_at(position) or 0, position)
 
-    assert expected == log.find_conflict_by_term(index, term)
+    assert log.find_conflict_by_term(index, term) == expected

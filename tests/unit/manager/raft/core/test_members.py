@@ -76,8 +76,8 @@ def test_demoted_voter_votes_until_the_joint_configuration_ends() -> None:
     joint = apply_change(before, demote)
     after = apply_change(joint, ConfChange())
 
-    assert (frozenset({3}), frozenset()) == (joint.learners_next, joint.learners)
-    assert Configuration(voters=frozenset({1, 2}), learners=frozenset({3})) == after
+    assert (joint.learners_next, joint.learners) == (frozenset({3}), frozenset())
+    assert after == Configuration(voters=frozenset({1, 2}), learners=frozenset({3}))
 
 
 @pytest.mark.parametrize(
@@ -108,5 +108,5 @@ def test_conf_change_round_trips_through_encoding(conf_change: ConfChange) -> No
 
 def test_leave_joint_change_encodes_as_empty_data() -> None:
     """So the size limits never reject it."""
-    assert b"" == encode_conf_change(ConfChange())
+    assert encode_conf_change(ConfChange()) == b""
     assert decode_conf_change(b"").is_leave()

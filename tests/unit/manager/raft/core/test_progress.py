@@ -39,7 +39,7 @@ def test_replicate_pipelines_appends_until_the_window_is_full() -> None:
 
     assert not is_paused_by_one
     assert progress.is_paused()
-    assert (8, 2) == (progress.next, progress.status().inflight)
+    assert (progress.next, progress.status().inflight) == (8, 2)
 
 
 def test_acknowledgement_frees_all_inflight_appends_up_to_its_index() -> None:
@@ -49,7 +49,7 @@ def test_acknowledgement_frees_all_inflight_appends_up_to_its_index() -> None:
 
     inflights.free_to(8)
 
-    assert 1 == len(inflights)
+    assert len(inflights) == 1
     assert not inflights.is_full()
 
 
@@ -98,7 +98,7 @@ def test_stale_rejection_is_ignored_while_replicating() -> None:
 
     assert not progress.maybe_decrement_to(5, 3)
     assert progress.maybe_decrement_to(7, 3)
-    assert 7 == progress.next
+    assert progress.next == 7
 
 
 def test_commit_index_is_sent_once() -> None:
@@ -112,7 +112,7 @@ def test_commit_index_is_sent_once() -> None:
     is_new_after = progress.can_bump_commit(6)
     progress.maybe_decrement_to(7, 4)
 
-    assert (True, False) == (is_new_before, is_new_after)
+    assert (is_new_before, is_new_after) == (True, False)
     assert not progress.can_bump_commit(6)
     progress.maybe_update(6)
     assert progress.can_bump_commit(6)
@@ -137,7 +137,7 @@ def test_probing_resumes_after_the_snapshot_only_if_it_was_sent() -> None:
     sent.become_probe()
     failed.become_probe()
 
-    assert (9, 2) == (sent.next, failed.next)
+    assert (sent.next, failed.next) == (9, 2)
     assert ProgressState.PROBE is sent.state
 
 

@@ -16,16 +16,16 @@ def _tracker_with(*entry_ids: tuple[int, int]) -> ProposalTracker[str]:
 def test_entry_with_the_same_id_commits_the_proposal_once() -> None:
     proposals = _tracker_with((2, 5))
 
-    assert [("2/5", ProposalOutcome.COMMITTED)] == proposals.on_committed(Entry(term=2, index=5))
-    assert [] == proposals.on_committed(Entry(term=2, index=5))
-    assert 0 == len(proposals)
+    assert proposals.on_committed(Entry(term=2, index=5)) == [("2/5", ProposalOutcome.COMMITTED)]
+    assert proposals.on_committed(Entry(term=2, index=5)) == []
+    assert len(proposals) == 0
 
 
 def test_other_term_at_the_same_index_fails_the_proposal() -> None:
     """Only one entry is ever committed at an index."""
-    assert [("2/5", ProposalOutcome.NOT_COMMITTED)] == _tracker_with((2, 5)).on_committed(
-        Entry(term=3, index=5)
-    )
+    assert _tracker_with((2, 5)).on_committed(Entry(term=3, index=5)) == [
+        ("2/5", ProposalOutcome.NOT_COMMITTED)
+    ]
 
 
 def test_newer_term_at_an_earlier_index_fails_the_proposal() -> None:
@@ -34,18 +34,18 @@ def test_newer_term_at_an_earlier_index_fails_the_proposal() -> None:
 
     settled = proposals.on_committed(Entry(term=3, index=4))
 
-    assert [
+    assert settled == [
         ("2/5", ProposalOutcome.NOT_COMMITTED),
         ("2/6", ProposalOutcome.NOT_COMMITTED),
-    ] == settled
-    assert 1 == len(proposals)
+    ]
+    assert len(proposals) == 1
 
 
 def test_same_term_at_an_earlier_index_leaves_the_proposal_pending() -> None:
     proposals = _tracker_with((2, 5))
 
-    assert [] == proposals.on_committed(Entry(term=2, index=4))
-    assert 1 == len(proposals)
+    assert proposals.on_committed(Entry(term=2, index=4)) == []
+    assert len(proposals) == 1
 
 
 def test_two_proposals_may_have_waited_for_one_index() -> None:
@@ -54,7 +54,7 @@ def test_two_proposals_may_have_waited_for_one_index() -> None:
 
     settled = proposals.on_committed(Entry(term=4, index=5))
 
-    assert [("2/5", ProposalOutcome.NOT_COMMITTED), ("4/5", ProposalOutcome.COMMITTED)] == settled
+    assert settled == [("2/5", ProposalOutcome.NOT_COMMITTED), ("4/5", ProposalOutcome.COMMITTED)]
 
 
 def test_snapshot_makes_covered_proposals_unknown() -> None:
@@ -63,26 +63,26 @@ def test_snapshot_makes_covered_proposals_unknown() -> None:
 
     settled = dict(proposals.on_snapshot(SnapshotMeta(index=5, term=3)))
 
-    assert {
+    assert settled == {
         "2/4": ProposalOutcome.UNKNOWN,
         "2/5": ProposalOutcome.NOT_COMMITTED,
         "2/7": ProposalOutcome.NOT_COMMITTED,
-    } == settled
-    assert 2 == len(proposals)
+    }
+    assert len(proposals) == 2
 
 
 def test_last_entry_of_a_snapshot_is_known() -> None:
     """Its term is in the snapshot's metadata."""
     settled = _tracker_with((3, 5)).on_snapshot(SnapshotMeta(index=5, term=3))
 
-    assert [("3/5", ProposalOutcome.COMMITTED)] == settled
+    assert settled == [("3/5", ProposalOutcome.COMMITTED)]
 
 
 def test_abandoned_proposals_are_unknown() -> None:
     proposals = _tracker_with((2, 5), (2, 6))
 
-    assert [("2/5", ProposalOutcome.UNKNOWN)] == proposals.abandon("2/5")
-    assert [] == proposals.abandon("2/5")
-    assert [("2/6", ProposalOutcome.UNKNOWN)] == proposals.abandon_all()
-    assert 0 == len(proposals)
-    assert [] == proposals.on_committed(Entry(term=2, index=5))
+    assert proposals.abandon("2/5") == [("2/5", ProposalOutcome.UNKNOWN)]
+    assert proposals.abandon("2/5") == []
+    assert proposals.abandon_all() == [("2/6", ProposalOutcome.UNKNOWN)]
+    assert len(proposals) == 0
+    assert proposals.on_committed(Entry(term=2, index=5)) == []

@@ -32,10 +32,10 @@ def test_vote_is_stored_before_it_is_sent() -> None:
 
     ready = lone.raft.ready()
 
-    assert HardState(term=2, vote=2, commit=1) == ready.hard_state
+    assert ready.hard_state == HardState(term=2, vote=2, commit=1)
     assert ready.must_sync
-    assert [(MessageKind.VOTE_REPLY, 2, False)] == [
-        (reply.kind, reply.to, reply.reject) for reply in ready.messages
+    assert [(reply.kind, reply.to, reply.reject) for reply in ready.messages] == [
+        (MessageKind.VOTE_REPLY, 2, False)
     ]
 
 
@@ -48,8 +48,8 @@ def test_one_vote_for_each_term_even_after_a_restart() -> None:
     other = lone.step(message(MessageKind.VOTE, sender=3, **_VOTE))
     same = lone.step(message(MessageKind.VOTE, **_VOTE))
 
-    assert [True] == [reply.reject for reply in other]
-    assert [False] == [reply.reject for reply in same]
+    assert [reply.reject for reply in other] == [True]
+    assert [reply.reject for reply in same] == [False]
 
 
 def test_no_vote_is_granted_once_the_term_has_a_leader() -> None:
@@ -59,7 +59,7 @@ def test_no_vote_is_granted_once_the_term_has_a_leader() -> None:
 
     sent = lone.step(message(MessageKind.VOTE, sender=3, log_term=2, index=9))
 
-    assert [True] == [reply.reject for reply in sent]
+    assert [reply.reject for reply in sent] == [True]
 
 
 @pytest.mark.parametrize(("log_term", "index"), [(1, 2), (1, 9), (2, 1)])
@@ -79,7 +79,7 @@ def test_no_vote_for_a_candidate_whose_log_is_behind(log_term: int, index: int) 
         )
     )
 
-    assert [(True, 3)] == [(reply.reject, reply.term) for reply in sent]
+    assert [(reply.reject, reply.term) for reply in sent] == [(True, 3)]
 
 
 def test_vote_requests_are_ignored_within_the_leader_lease() -> None:
@@ -88,15 +88,15 @@ def test_vote_requests_are_ignored_within_the_leader_lease() -> None:
     lone.step(append((1, 1), 2))
     vote = message(MessageKind.VOTE, sender=3, term=5, log_term=2, index=9)
 
-    assert [] == lone.step(vote)
-    assert 2 == lone.status().hard_state.term
+    assert lone.step(vote) == []
+    assert lone.status().hard_state.term == 2
     for _ in range(2):
         lone.raft.tick()
-    assert [] == lone.step(vote)
+    assert lone.step(vote) == []
     lone.raft.tick()
     lone.raft.campaign()
     lone.drain()
-    assert [False] == [reply.reject for reply in lone.step(vote)]
+    assert [reply.reject for reply in lone.step(vote)] == [False]
 
 
 def test_leadership_transfer_bypasses_the_lease() -> None:
@@ -108,7 +108,7 @@ def test_leadership_transfer_bypasses_the_lease() -> None:
         message(MessageKind.VOTE, sender=3, term=3, log_term=2, index=2, context=CAMPAIGN_TRANSFER)
     )
 
-    assert [False] == [reply.reject for reply in sent]
+    assert [reply.reject for reply in sent] == [False]
 
 
 def test_election_starts_after_the_randomized_timeout() -> None:
@@ -120,7 +120,7 @@ def test_election_starts_after_the_randomized_timeout() -> None:
     role_before = lone.status().soft_state.role
     lone.raft.tick()
 
-    assert (RaftRole.FOLLOWER, RaftRole.CANDIDATE) == (role_before, lone.status().soft_state.role)
+    assert (role_before, lone.status().soft_state.role) == (RaftRole.FOLLOWER, RaftRole.CANDIDATE)
 
 
 def test_heartbeat_resets_the_election_timer() -> None:
@@ -142,8 +142,8 @@ def test_own_vote_counts_once_it_is_stored() -> None:
     role_before = lone.status().soft_state.role
     lone.raft.advance()
 
-    assert HardState(term=2, vote=1, commit=1) == ready.hard_state
-    assert (RaftRole.CANDIDATE, RaftRole.LEADER) == (role_before, lone.status().soft_state.role)
+    assert ready.hard_state == HardState(term=2, vote=1, commit=1)
+    assert (role_before, lone.status().soft_state.role) == (RaftRole.CANDIDATE, RaftRole.LEADER)
 
 
 def test_lost_election_ends_candidacy() -> None:
@@ -170,7 +170,7 @@ def test_vote_counts_once() -> None:
     for _ in range(3):
         cluster[1].step(message(MessageKind.VOTE_REPLY, term=2))
 
-    assert [] == cluster.leaders()
+    assert cluster.leaders() == []
 
 
 def test_vote_of_an_older_term_is_ignored() -> None:
@@ -197,9 +197,9 @@ def test_pre_vote_raises_no_term() -> None:
     cluster.heal()
     cluster.tick(1, 2)
 
-    assert 2 == term_in_partition
-    assert [1] == cluster.leaders()
-    assert 1 == cluster[3].status().soft_state.leader
+    assert term_in_partition == 2
+    assert cluster.leaders() == [1]
+    assert cluster[3].status().soft_state.leader == 1
 
 
 def test_member_with_a_newer_term_rejoins() -> None:
@@ -214,8 +214,8 @@ def test_member_with_a_newer_term_rejoins() -> None:
     cluster.tick(1, 1)
     cluster.tick(1, 30)
 
-    assert [1] == cluster.leaders()
-    assert {1} == {member.status().soft_state.leader for member in cluster.members.values()}
+    assert cluster.leaders() == [1]
+    assert {member.status().soft_state.leader for member in cluster.members.values()} == {1}
 
 
 def test_learner_votes_but_does_not_campaign() -> None:
@@ -228,7 +228,7 @@ def test_learner_votes_but_does_not_campaign() -> None:
     ready = cluster[3].ready()
 
     assert RaftRole.FOLLOWER is cluster[3].status().soft_state.role
-    assert [False] == [reply.reject for reply in ready.messages]
+    assert [reply.reject for reply in ready.messages] == [False]
 
 
 def test_no_campaign_before_a_committed_change_is_applied() -> None:
@@ -246,7 +246,7 @@ def test_no_campaign_before_a_committed_change_is_applied() -> None:
     lone.raft.advance()
     lone.raft.campaign()
 
-    assert (RaftRole.FOLLOWER, RaftRole.CANDIDATE) == (role_before, lone.status().soft_state.role)
+    assert (role_before, lone.status().soft_state.role) == (RaftRole.FOLLOWER, RaftRole.CANDIDATE)
 
 
 def test_leader_without_a_quorum_steps_down() -> None:
@@ -260,7 +260,7 @@ def test_leader_without_a_quorum_steps_down() -> None:
     cluster.tick(1, 10)
 
     assert is_still_leader
-    assert [] == cluster.leaders()
+    assert cluster.leaders() == []
 
 
 def test_leader_with_a_quorum_stays() -> None:
@@ -270,7 +270,7 @@ def test_leader_with_a_quorum_stays() -> None:
 
     cluster.tick(1, 50)
 
-    assert [1] == cluster.leaders()
+    assert cluster.leaders() == [1]
 
 
 def test_forget_leader_allows_an_immediate_election() -> None:
@@ -283,8 +283,8 @@ def test_forget_leader_allows_an_immediate_election() -> None:
     cluster[2].campaign()
     cluster.settle()
 
-    assert {1, 2} == set(cluster.leaders())
-    assert 2 == cluster[3].status().soft_state.leader
+    assert set(cluster.leaders()) == {1, 2}
+    assert cluster[3].status().soft_state.leader == 2
 
 
 def test_granting_a_vote_resets_the_election_timer() -> None:
@@ -308,7 +308,7 @@ def test_pre_candidate_requests_votes_once_per_election_timeout() -> None:
         lone.raft.tick()
 
     requests = [request for request in lone.drain() if request.kind is MessageKind.PRE_VOTE]
-    assert [2, 3] == [request.to for request in requests]
+    assert [request.to for request in requests] == [2, 3]
 
 
 def test_vote_does_not_count_as_a_pre_vote() -> None:
@@ -335,7 +335,7 @@ def test_rejected_pre_vote_with_a_newer_term_updates_the_term() -> None:
     lone.step(message(MessageKind.PRE_VOTE_REPLY, term=7, reject=True))
 
     assert RaftRole.FOLLOWER is lone.status().soft_state.role
-    assert 7 == lone.status().hard_state.term
+    assert lone.status().hard_state.term == 7
 
 
 def test_stale_pre_vote_is_rejected_with_the_current_term() -> None:
@@ -345,7 +345,7 @@ def test_stale_pre_vote_is_rejected_with_the_current_term() -> None:
 
     sent = lone.step(message(MessageKind.PRE_VOTE, term=3, sender=3, **_VOTE))
 
-    assert [(True, 5)] == [(reply.reject, reply.term) for reply in sent]
+    assert [(reply.reject, reply.term) for reply in sent] == [(True, 5)]
 
 
 def test_only_the_first_vote_of_a_member_counts() -> None:
@@ -357,4 +357,4 @@ def test_only_the_first_vote_of_a_member_counts() -> None:
     for sender, is_refused in ((2, False), (2, True), (3, False)):
         cluster[1].step(message(MessageKind.VOTE_REPLY, sender=sender, reject=is_refused))
 
-    assert [1] == cluster.leaders()
+    assert cluster.leaders() == [1]

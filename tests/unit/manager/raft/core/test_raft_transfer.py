@@ -17,7 +17,7 @@ def test_leadership_is_transferred_to_the_named_member() -> None:
     cluster[1].transfer_leader(3)
     cluster.settle()
 
-    assert [3] == cluster.leaders()
+    assert cluster.leaders() == [3]
 
 
 def test_follower_forwards_a_transfer_request() -> None:
@@ -27,7 +27,7 @@ def test_follower_forwards_a_transfer_request() -> None:
     cluster[2].transfer_leader(3)
     cluster.settle()
 
-    assert [3] == cluster.leaders()
+    assert cluster.leaders() == [3]
 
 
 def test_lagging_transferee_catches_up_first() -> None:
@@ -40,13 +40,13 @@ def test_lagging_transferee_catches_up_first() -> None:
 
     cluster[1].transfer_leader(3)
     cluster.settle()
-    is_waiting = [1] == cluster.leaders()
+    is_waiting = cluster.leaders() == [1]
     cluster.heal()
     cluster.tick(1, 3)
 
     assert is_waiting
-    assert [3] == cluster.leaders()
-    assert [b"a"] == cluster.data(3)
+    assert cluster.leaders() == [3]
+    assert cluster.data(3) == [b"a"]
 
 
 def test_transfer_drops_proposals_and_times_out() -> None:
@@ -63,7 +63,7 @@ def test_transfer_drops_proposals_and_times_out() -> None:
     cluster[1].propose(b"b")
     cluster.settle()
 
-    assert [b"b"] == cluster.data(2)
+    assert cluster.data(2) == [b"b"]
 
 
 @pytest.mark.parametrize("to", [1, 4, 9])
@@ -74,8 +74,8 @@ def test_transfer_to_self_learner_or_non_member_is_ignored(to: int) -> None:
     cluster[1].transfer_leader(to)
     cluster.settle()
 
-    assert 0 == cluster[1].status().lead_transferee
-    assert [1] == cluster.leaders()
+    assert cluster[1].status().lead_transferee == 0
+    assert cluster.leaders() == [1]
 
 
 def test_transfer_to_another_replaces_the_first() -> None:
@@ -89,8 +89,8 @@ def test_transfer_to_another_replaces_the_first() -> None:
         cluster.settle()
 
     sent = [message.to for message in cluster.sent if message.kind is MessageKind.TIMEOUT_NOW]
-    assert [3, 2] == sent
-    assert 2 == cluster[1].status().lead_transferee
+    assert sent == [3, 2]
+    assert cluster[1].status().lead_transferee == 2
 
 
 def test_transfer_to_a_removed_member_is_aborted() -> None:
@@ -102,7 +102,7 @@ def test_transfer_to_a_removed_member_is_aborted() -> None:
 
     cluster.settle()
 
-    assert 0 == cluster[1].status().lead_transferee
+    assert cluster[1].status().lead_transferee == 0
 
 
 def test_transfer_without_a_leader_is_dropped() -> None:
@@ -111,4 +111,4 @@ def test_transfer_without_a_leader_is_dropped() -> None:
     cluster[2].transfer_leader(3)
     cluster.settle()
 
-    assert [] == cluster.leaders()
+    assert cluster.leaders() == []

@@ -30,8 +30,8 @@ def test_read_waits_until_a_quorum_confirms_the_leader() -> None:
     cluster.heal()
     cluster.tick(1)
 
-    assert [] == before
-    assert [(2, b"r")] == cluster.reads[1]
+    assert before == []
+    assert cluster.reads[1] == [(2, b"r")]
 
 
 def test_follower_forwards_read_index_to_the_leader() -> None:
@@ -44,8 +44,8 @@ def test_follower_forwards_read_index_to_the_leader() -> None:
     cluster[3].read_index(b"r")
     cluster.settle()
 
-    assert [(3, b"r")] == cluster.reads[3]
-    assert [] == cluster.reads[1]
+    assert cluster.reads[3] == [(3, b"r")]
+    assert cluster.reads[1] == []
 
 
 def test_two_members_may_use_the_same_read_context() -> None:
@@ -71,7 +71,7 @@ def test_confirmation_releases_all_earlier_reads() -> None:
     lone.raft.step(message(MessageKind.HEARTBEAT_REPLY, term=2, context=heartbeats[1].context))
 
     reads = lone.raft.ready().read_states
-    assert [b"a", b"b"] == [read.context for read in reads]
+    assert [read.context for read in reads] == [b"a", b"b"]
 
 
 def test_heartbeat_reply_of_one_member_counts_once() -> None:
@@ -83,7 +83,7 @@ def test_heartbeat_reply_of_one_member_counts_once() -> None:
         cluster[1].read_index(b"r")
         cluster.settle()
 
-    assert [] == cluster.reads[1]
+    assert cluster.reads[1] == []
 
 
 def test_read_waits_for_the_first_commit_of_the_term() -> None:
@@ -98,8 +98,8 @@ def test_read_waits_for_the_first_commit_of_the_term() -> None:
     cluster.heal()
     cluster.tick(1, 2)
 
-    assert [] == before
-    assert [(2, b"r")] == cluster.reads[1]
+    assert before == []
+    assert cluster.reads[1] == [(2, b"r")]
 
 
 def test_single_voter_too_waits_for_its_first_commit() -> None:
@@ -116,8 +116,8 @@ def test_single_voter_too_waits_for_its_first_commit() -> None:
     lone.log.append(lone.raft.ready().entries)
     lone.raft.advance()
 
-    assert [] == before
-    assert [(3, b"r")] == [(read.index, read.context) for read in lone.raft.ready().read_states]
+    assert before == []
+    assert [(read.index, read.context) for read in lone.raft.ready().read_states] == [(3, b"r")]
 
 
 def test_pending_reads_are_dropped_when_leadership_is_lost() -> None:
@@ -131,7 +131,7 @@ def test_pending_reads_are_dropped_when_leadership_is_lost() -> None:
     cluster.tick(2, 30)
     cluster.tick(2, 3)
 
-    assert [] == cluster.reads[1]
+    assert cluster.reads[1] == []
 
 
 def test_read_without_a_leader_is_refused() -> None:
@@ -147,7 +147,7 @@ def test_lease_read_needs_no_heartbeat_round() -> None:
     cluster[1].read_index(b"r")
     cluster.settle()
 
-    assert [(2, b"r")] == cluster.reads[1]
+    assert cluster.reads[1] == [(2, b"r")]
 
 
 def test_lease_ends_when_leadership_is_transferred() -> None:
@@ -162,7 +162,7 @@ def test_lease_ends_when_leadership_is_transferred() -> None:
     cluster[1].read_index(b"r")
     cluster.settle()
 
-    assert [] == cluster.reads[1]
+    assert cluster.reads[1] == []
 
 
 def test_follower_keeps_the_lease_that_it_granted() -> None:
@@ -172,7 +172,7 @@ def test_follower_keeps_the_lease_that_it_granted() -> None:
 
     cluster[2].forget_leader()
 
-    assert 1 == cluster[2].status().soft_state.leader
+    assert cluster[2].status().soft_state.leader == 1
 
 
 def test_removed_leader_does_not_serve_reads_for_a_single_voter() -> None:
@@ -185,7 +185,7 @@ def test_removed_leader_does_not_serve_reads_for_a_single_voter() -> None:
 
     lone.raft.read_index(b"r")
 
-    assert [] == lone.raft._state.read_states
+    assert lone.raft._state.read_states == []
 
 
 def test_read_sent_to_a_deposed_leader_is_not_served_in_its_next_term() -> None:
@@ -204,7 +204,7 @@ def test_read_sent_to_a_deposed_leader_is_not_served_in_its_next_term() -> None:
     cluster.elect(1)
     cluster.tick(1, 3)
 
-    assert [] == cluster.reads[1]
+    assert cluster.reads[1] == []
 
 
 def record_messages(cluster: RaftGroup) -> list[tuple[MessageKind, int]]:

@@ -37,7 +37,7 @@ def test_new_member_has_no_ready() -> None:
     lone = SingleMember()
 
     assert not lone.raft.has_ready()
-    assert Ready() == lone.raft.ready()
+    assert lone.raft.ready() == Ready()
 
 
 def test_work_is_returned_only_once() -> None:
@@ -86,10 +86,11 @@ def test_acknowledgements_are_responses_of_the_storage_append() -> None:
 
     (write,) = member.ready().messages
 
-    assert (MessageKind.STORAGE_APPEND, LOCAL_APPEND, 2) == (write.kind, write.to, write.term)
-    assert [2] == [entry.index for entry in write.entries]
-    assert [(MessageKind.APPEND_REPLY, 2), (MessageKind.STORAGE_APPEND_REPLY, 1)] == [
-        (raft_message.kind, raft_message.to) for raft_message in write.responses
+    assert (write.kind, write.to, write.term) == (MessageKind.STORAGE_APPEND, LOCAL_APPEND, 2)
+    assert [entry.index for entry in write.entries] == [2]
+    assert [(raft_message.kind, raft_message.to) for raft_message in write.responses] == [
+        (MessageKind.APPEND_REPLY, 2),
+        (MessageKind.STORAGE_APPEND_REPLY, 1),
     ]
 
 
@@ -106,10 +107,10 @@ def test_entries_are_applied_only_once_they_are_stored() -> None:
     second = member.ready()
 
     assert not is_applied_early
-    assert [MessageKind.STORAGE_APPLY] == _kinds(second)
-    assert LOCAL_APPLY == second.messages[0].to
+    assert _kinds(second) == [MessageKind.STORAGE_APPLY]
+    assert second.messages[0].to == LOCAL_APPLY
     _finish_write(member, second.messages[0])
-    assert 2 == member.status().applied
+    assert member.status().applied == 2
 
 
 def test_write_of_replaced_entries_confirms_nothing() -> None:
@@ -124,7 +125,7 @@ def test_write_of_replaced_entries_confirms_nothing() -> None:
     after_old = len(member._state.log.unstable.entries)
     _finish_write(member, new)
 
-    assert (1, 0) == (after_old, len(member._state.log.unstable.entries))
+    assert (after_old, len(member._state.log.unstable.entries)) == (1, 0)
 
 
 def test_write_of_an_older_term_still_confirms_a_snapshot() -> None:
@@ -140,7 +141,7 @@ def test_write_of_an_older_term_still_confirms_a_snapshot() -> None:
     _finish_write(member, write)
 
     assert snapshot == write.snapshot
-    assert 9 == member.status().applied
+    assert member.status().applied == 9
     assert member._state.log.unstable.snapshot is None
 
 
@@ -153,11 +154,11 @@ def test_leader_sends_before_it_has_written() -> None:
 
     ready = member.ready()
 
-    assert [MessageKind.APPEND, MessageKind.APPEND, MessageKind.STORAGE_APPEND] == _kinds(ready)
+    assert _kinds(ready) == [MessageKind.APPEND, MessageKind.APPEND, MessageKind.STORAGE_APPEND]
     member.step(message(MessageKind.APPEND_REPLY, term=2, index=2))
-    assert 1 == member.status().hard_state.commit
+    assert member.status().hard_state.commit == 1
     _finish_write(member, ready.messages[-1])
-    assert 2 == member.status().hard_state.commit
+    assert member.status().hard_state.commit == 2
 
 
 def test_write_without_a_new_hard_state_carries_none() -> None:
@@ -169,4 +170,4 @@ def test_write_without_a_new_hard_state_carries_none() -> None:
 
     write = member.ready().messages[-1]
 
-    assert (0, 0, 0) == (write.term, write.vote, write.commit)
+    assert (write.term, write.vote, write.commit) == (0, 0, 0)

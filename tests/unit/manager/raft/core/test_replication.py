@@ -37,7 +37,7 @@ def test_proposals_reach_all_members_in_order() -> None:
         cluster[1].propose(data)
     cluster.settle()
 
-    assert [[b"a", b"b", b"c"]] * 3 == [cluster.data(id_) for id_ in (1, 2, 3)]
+    assert [cluster.data(id_) for id_ in (1, 2, 3)] == [[b"a", b"b", b"c"]] * 3
 
 
 def test_propose_returns_the_entry_id() -> None:
@@ -47,8 +47,8 @@ def test_propose_returns_the_entry_id() -> None:
 
     entry_id = lone.raft.propose(b"a", key=b"k")
 
-    assert EntryId(2, 3) == entry_id
-    assert Entry(term=2, index=3, data=b"a", key=b"k") == lone.raft.ready().entries[-1]
+    assert entry_id == EntryId(2, 3)
+    assert lone.raft.ready().entries[-1] == Entry(term=2, index=3, data=b"a", key=b"k")
 
 
 def test_follower_forwards_proposals() -> None:
@@ -60,7 +60,7 @@ def test_follower_forwards_proposals() -> None:
     cluster.settle()
 
     assert entry_id is None
-    assert b"k" == cluster.applied[2][-1].key
+    assert cluster.applied[2][-1].key == b"k"
 
 
 def test_proposal_without_a_leader_is_dropped() -> None:
@@ -107,7 +107,7 @@ def test_uncommitted_data_is_bounded() -> None:
     cluster[1].propose(b"z")
     cluster.settle()
 
-    assert [b"x" * 20, b"z"] == cluster.data(3)
+    assert cluster.data(3) == [b"x" * 20, b"z"]
 
 
 def test_entries_of_former_terms_are_not_committed_by_counting() -> None:
@@ -118,7 +118,7 @@ def test_entries_of_former_terms_are_not_committed_by_counting() -> None:
     before = lone.status().hard_state.commit
     lone.step(message(MessageKind.APPEND_REPLY, term=5, index=4))
 
-    assert (1, 4) == (before, lone.status().hard_state.commit)
+    assert (before, lone.status().hard_state.commit) == (1, 4)
 
 
 def test_own_copy_counts_once_it_is_stored() -> None:
@@ -131,7 +131,7 @@ def test_own_copy_counts_once_it_is_stored() -> None:
     before = lone.status().hard_state.commit
     lone.drain()
 
-    assert (2, 3) == (before, lone.status().hard_state.commit)
+    assert (before, lone.status().hard_state.commit) == (2, 3)
 
 
 def test_acknowledgement_of_an_older_term_is_ignored() -> None:
@@ -140,8 +140,8 @@ def test_acknowledgement_of_an_older_term_is_ignored() -> None:
 
     lone.step(message(MessageKind.APPEND_REPLY, term=4, index=4))
 
-    assert 1 == lone.status().hard_state.commit
-    assert 0 == lone.status().peers[2].match
+    assert lone.status().hard_state.commit == 1
+    assert lone.status().peers[2].match == 0
 
 
 def test_heartbeat_commit_is_limited_to_the_match_index() -> None:
@@ -156,7 +156,7 @@ def test_heartbeat_commit_is_limited_to_the_match_index() -> None:
     cluster.tick(1)
 
     heartbeats = [outgoing for outgoing in cluster.sent if outgoing.kind is MessageKind.HEARTBEAT]
-    assert {2: 3, 3: 2} == {outgoing.to: outgoing.commit for outgoing in heartbeats}
+    assert {outgoing.to: outgoing.commit for outgoing in heartbeats} == {2: 3, 3: 2}
 
 
 def test_acknowledgement_waits_for_the_disk() -> None:
@@ -165,10 +165,10 @@ def test_acknowledgement_waits_for_the_disk() -> None:
 
     ready = lone.raft.ready()
 
-    assert [2, 3] == [entry.index for entry in ready.entries]
+    assert [entry.index for entry in ready.entries] == [2, 3]
     assert ready.must_sync
-    assert [(MessageKind.APPEND_REPLY, 3, 2)] == [
-        (outgoing.kind, outgoing.index, outgoing.term) for outgoing in ready.messages
+    assert [(outgoing.kind, outgoing.index, outgoing.term) for outgoing in ready.messages] == [
+        (MessageKind.APPEND_REPLY, 3, 2)
     ]
 
 
@@ -179,8 +179,8 @@ def test_append_before_the_commit_index_is_acknowledged_up_to_it() -> None:
 
     sent = lone.step(append((1, 1), 2, commit=2))
 
-    assert [(False, 3)] == [(outgoing.reject, outgoing.index) for outgoing in sent]
-    assert 3 == lone.status().last_index
+    assert [(outgoing.reject, outgoing.index) for outgoing in sent] == [(False, 3)]
+    assert lone.status().last_index == 3
 
 
 def test_rejection_skips_back_over_terms_that_cannot_agree() -> None:
@@ -190,10 +190,10 @@ def test_rejection_skips_back_over_terms_that_cannot_agree() -> None:
 
     sent = lone.step(append((1, 5), 3, sender=3, term=3))
 
-    assert [(True, 5, 1, 1)] == [
+    assert [
         (outgoing.reject, outgoing.index, outgoing.reject_hint, outgoing.log_term)
         for outgoing in sent
-    ]
+    ] == [(True, 5, 1, 1)]
 
 
 def test_diverged_log_is_overwritten() -> None:
@@ -212,8 +212,8 @@ def test_diverged_log_is_overwritten() -> None:
 
     cluster.tick(2, 3)
 
-    assert [[b"kept"]] * 3 == [cluster.data(id_) for id_ in (1, 2, 3)]
-    assert 1 == len({member.status().last_index for member in cluster.members.values()})
+    assert [cluster.data(id_) for id_ in (1, 2, 3)] == [[b"kept"]] * 3
+    assert len({member.status().last_index for member in cluster.members.values()}) == 1
 
 
 def test_lost_appends_are_sent_again_after_a_heartbeat() -> None:
@@ -243,11 +243,11 @@ def test_inflight_window_limits_appends() -> None:
 
     sent = [outgoing for outgoing in lone.drain() if outgoing.to == 2 and outgoing.entries]
 
-    assert [1, 1, 1] == [len(outgoing.entries) for outgoing in sent]
+    assert [len(outgoing.entries) for outgoing in sent] == [1, 1, 1]
     more = lone.step(message(MessageKind.APPEND_REPLY, term=2, index=3))
-    assert [6] == [
+    assert [
         outgoing.entries[0].index for outgoing in more if outgoing.to == 2 and outgoing.entries
-    ]
+    ] == [6]
 
 
 def test_unreachable_member_is_probed() -> None:
@@ -271,7 +271,7 @@ def test_leader_of_a_former_term_follows_the_new_one() -> None:
     lone.step(append((1, 1), 3, term=3))
 
     assert RaftRole.FOLLOWER is lone.status().soft_state.role
-    assert (3, 2) == (lone.status().hard_state.term, lone.status().soft_state.leader)
+    assert (lone.status().hard_state.term, lone.status().soft_state.leader) == (3, 2)
 
 
 def test_stale_leader_gets_a_reply_with_the_newer_term() -> None:
@@ -281,8 +281,8 @@ def test_stale_leader_gets_a_reply_with_the_newer_term() -> None:
 
     sent = lone.step(append((1, 1), 2, term=2))
 
-    assert [(MessageKind.APPEND_REPLY, 2, 3)] == [
-        (outgoing.kind, outgoing.to, outgoing.term) for outgoing in sent
+    assert [(outgoing.kind, outgoing.to, outgoing.term) for outgoing in sent] == [
+        (MessageKind.APPEND_REPLY, 2, 3)
     ]
 
 
@@ -295,7 +295,7 @@ def test_single_voter_commits_once_its_write_is_stored() -> None:
     before = lone.status().hard_state.commit
     lone.drain()
 
-    assert (2, 3) == (before, lone.status().hard_state.commit)
+    assert (before, lone.status().hard_state.commit) == (2, 3)
 
 
 def test_restart_returns_unapplied_committed_entries() -> None:
@@ -312,8 +312,8 @@ def test_restart_returns_unapplied_committed_entries() -> None:
     cluster.restart(3)
     cluster.settle()
 
-    assert [b"a", b"b"] == cluster.data(2)
-    assert [b"b"] == cluster.data(3)
+    assert cluster.data(2) == [b"a", b"b"]
+    assert cluster.data(3) == [b"b"]
 
 
 def test_unknown_sender_of_a_reply_changes_nothing_on_a_leader() -> None:

@@ -28,8 +28,8 @@ def test_bounds_and_terms() -> None:
     """The term of the entry before the first is known, to check an append after it."""
     log = _log()
 
-    assert (4, 6) == (log.first_index(), log.last_index())
-    assert (1, 2) == (log.term(3), log.term(6))
+    assert (log.first_index(), log.last_index()) == (4, 6)
+    assert (log.term(3), log.term(6)) == (1, 2)
     with pytest.raises(EntriesCompacted):
         log.term(2)
     with pytest.raises(EntriesUnavailable):
@@ -39,7 +39,7 @@ def test_bounds_and_terms() -> None:
 @pytest.mark.parametrize(("budget", "count"), [(0, 1), (34, 1), (68, 2), (101, 2), (102, 3)])
 def test_read_stops_at_the_size_limit_but_returns_one_entry(budget: int, count: int) -> None:
     """A single entry above the limit must still be readable."""
-    assert 34 == ENTRY_OVERHEAD_BYTES + 10
+    assert ENTRY_OVERHEAD_BYTES + 10 == 34
 
     assert count == len(_log().entries(4, 7, budget))
 
@@ -57,7 +57,7 @@ def test_append_replaces_later_entries() -> None:
 
     log.append([Entry(term=3, index=5)])
 
-    assert (5, 3) == (log.last_index(), log.term(5))
+    assert (log.last_index(), log.term(5)) == (5, 3)
 
 
 def test_append_skips_compacted_entries() -> None:
@@ -68,7 +68,7 @@ def test_append_skips_compacted_entries() -> None:
     log.append([Entry(term=9, index=4), Entry(term=9, index=5)])
     log.append([Entry(term=2, index=5), Entry(term=4, index=6)])
 
-    assert (2, 4) == (log.term(5), log.term(6))
+    assert (log.term(5), log.term(6)) == (2, 4)
 
 
 def test_append_with_a_gap_is_an_assertion_error() -> None:
@@ -82,7 +82,7 @@ def test_compacting_keeps_the_last_term() -> None:
 
     log.compact(5)
 
-    assert (6, 6, 2) == (log.first_index(), log.last_index(), log.term(5))
+    assert (log.first_index(), log.last_index(), log.term(5)) == (6, 6, 2)
     with pytest.raises(EntriesCompacted):
         log.compact(5)
     with pytest.raises(EntriesUnavailable):
@@ -98,9 +98,9 @@ def test_own_snapshot_keeps_entries_and_a_received_one_replaces_them() -> None:
     first_after_own = log.first_index()
     log.apply_snapshot(Snapshot(meta=SnapshotMeta(index=9, term=4)))
 
-    assert SnapshotMeta(index=5, term=2, conf=conf) == own.meta
-    assert 4 == first_after_own
-    assert (10, 9, 4) == (log.first_index(), log.last_index(), log.term(9))
+    assert own.meta == SnapshotMeta(index=5, term=2, conf=conf)
+    assert first_after_own == 4
+    assert (log.first_index(), log.last_index(), log.term(9)) == (10, 9, 4)
 
 
 def test_older_snapshot_changes_nothing() -> None:
@@ -109,7 +109,7 @@ def test_older_snapshot_changes_nothing() -> None:
 
     log.apply_snapshot(Snapshot(meta=SnapshotMeta(index=2, term=1)))
 
-    assert (3, 6) == (log.snapshot().meta.index, log.last_index())
+    assert (log.snapshot().meta.index, log.last_index()) == (3, 6)
 
 
 def test_log_is_initialized_from_stored_state() -> None:
@@ -119,8 +119,8 @@ def test_log_is_initialized_from_stored_state() -> None:
 
     log = MemoryLog(HardState(term=2), snapshot, entries, start=EntryId(1, 2))
 
-    assert (3, 4, 1) == (log.first_index(), log.last_index(), log.term(2))
-    assert HardState(term=2) == log.initial_state()[0]
+    assert (log.first_index(), log.last_index(), log.term(2)) == (3, 4, 1)
+    assert log.initial_state()[0] == HardState(term=2)
 
 
 def test_missing_entries_are_refused() -> None:

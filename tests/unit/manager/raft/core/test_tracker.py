@@ -43,8 +43,8 @@ def test_new_member_joins_as_learner_and_becomes_voter() -> None:
     cluster[1].propose_conf_change(_change((ConfChangeKind.ADD_VOTER, 4)))
     cluster.settle()
 
-    assert (4,) == as_learner.conf.learners
-    assert (1, 2, 3, 4) == cluster[4].status().conf.voters
+    assert as_learner.conf.learners == (4,)
+    assert cluster[4].status().conf.voters == (1, 2, 3, 4)
     assert cluster[1].status().last_index == cluster[4].status().last_index
 
 
@@ -60,7 +60,7 @@ def test_second_change_waits_until_the_first_is_applied() -> None:
     cluster[1].propose_conf_change(_REMOVE_3)
     cluster.settle()
 
-    assert (1, 2) == cluster[1].status().conf.voters
+    assert cluster[1].status().conf.voters == (1, 2)
 
 
 def test_new_leader_rejects_changes_until_its_log_is_applied() -> None:
@@ -86,10 +86,11 @@ def test_second_change_in_one_message_becomes_an_empty_entry() -> None:
     cluster[1].step(message(MessageKind.PROPOSE, term=0, entries=entries))
     cluster.settle()
 
-    assert [(EntryKind.CONF_CHANGE, b"\0"), (EntryKind.NORMAL, b"\1")] == [
-        (entry.kind, entry.key) for entry in cluster.applied[2][-2:]
+    assert [(entry.kind, entry.key) for entry in cluster.applied[2][-2:]] == [
+        (EntryKind.CONF_CHANGE, b"\0"),
+        (EntryKind.NORMAL, b"\1"),
     ]
-    assert (1, 2, 3) == cluster[1].status().conf.voters
+    assert cluster[1].status().conf.voters == (1, 2, 3)
 
 
 @pytest.mark.parametrize(
@@ -117,7 +118,7 @@ def test_invalid_forwarded_change_becomes_an_empty_entry(data: bytes) -> None:
     cluster.settle()
 
     last = cluster.applied[2][-1]
-    assert (EntryKind.NORMAL, b"", b"k") == (last.kind, last.data, last.key)
+    assert (last.kind, last.data, last.key) == (EntryKind.NORMAL, b"", b"k")
 
 
 def test_leader_rejects_an_invalid_change_before_appending_it() -> None:
@@ -150,8 +151,8 @@ def test_joint_configuration_is_left_automatically() -> None:
     )
     cluster.settle()
 
-    assert {(1, 2, 4, 5)} == {cluster[id_].status().conf.voters for id_ in (1, 2, 4, 5)}
-    assert () == cluster[1].status().conf.voters_outgoing
+    assert {cluster[id_].status().conf.voters for id_ in (1, 2, 4, 5)} == {(1, 2, 4, 5)}
+    assert cluster[1].status().conf.voters_outgoing == ()
 
 
 def test_explicit_joint_configuration_needs_both_majorities_until_it_is_left() -> None:
@@ -179,9 +180,9 @@ def test_explicit_joint_configuration_needs_both_majorities_until_it_is_left() -
     cluster[1].propose_conf_change(ConfChange())
     cluster.settle()
 
-    assert [] == with_one_majority
-    assert [b"a"] == cluster.data(1)
-    assert (1, 3, 4) == cluster[1].status().conf.voters
+    assert with_one_majority == []
+    assert cluster.data(1) == [b"a"]
+    assert cluster[1].status().conf.voters == (1, 3, 4)
 
 
 def test_new_leader_leaves_the_joint_configuration_that_the_old_one_entered() -> None:
@@ -209,11 +210,11 @@ def test_new_leader_leaves_the_joint_configuration_that_the_old_one_entered() ->
     cluster.tick(2, 3)
 
     assert is_joint
-    assert [2] == cluster.leaders()
-    assert ((1, 2, 4), ()) == (
+    assert cluster.leaders() == [2]
+    assert (
         cluster[2].status().conf.voters,
         cluster[2].status().conf.voters_outgoing,
-    )
+    ) == ((1, 2, 4), ())
 
 
 def test_removed_leader_steps_down_and_proposes_nothing() -> None:
@@ -225,7 +226,7 @@ def test_removed_leader_steps_down_and_proposes_nothing() -> None:
     cluster.settle()
 
     assert RaftRole.FOLLOWER is cluster[1].status().soft_state.role
-    assert (2, 3) == cluster[2].status().conf.voters
+    assert cluster[2].status().conf.voters == (2, 3)
     with pytest.raises(ProposalDropped):
         cluster[1].propose(b"a")
     cluster[1].campaign()
@@ -253,7 +254,7 @@ def test_removing_a_member_commits_entries_with_the_smaller_quorum() -> None:
 
     cluster.settle()
 
-    assert [b"a"] == cluster.data(1)
+    assert cluster.data(1) == [b"a"]
 
 
 def test_new_member_counts_as_active_at_first() -> None:
@@ -266,7 +267,7 @@ def test_new_member_counts_as_active_at_first() -> None:
     cluster.settle()
     cluster.tick(1, 1)
 
-    assert [1] == cluster.leaders()
+    assert cluster.leaders() == [1]
 
 
 def test_applying_an_invalid_change_keeps_the_configuration() -> None:
@@ -276,7 +277,7 @@ def test_applying_an_invalid_change_keeps_the_configuration() -> None:
     with pytest.raises(ChangeRefused):
         lone.raft.apply_conf_change(ConfChange())
 
-    assert (1, 2, 3) == lone.status().conf.voters
+    assert lone.status().conf.voters == (1, 2, 3)
 
 
 def test_update_change_keeps_the_configuration() -> None:
@@ -287,7 +288,7 @@ def test_update_change_keeps_the_configuration() -> None:
         _change((ConfChangeKind.UPDATE, 2), (ConfChangeKind.UPDATE, 0))
     )
 
-    assert (1, 2, 3) == conf.voters
+    assert conf.voters == (1, 2, 3)
 
 
 def test_joint_configuration_is_left_once_and_not_before_the_log_is_applied() -> None:
@@ -325,8 +326,8 @@ def test_joint_configuration_is_left_once_and_not_before_the_log_is_applied() ->
     log = cluster.logs[2]
     entries = log.entries(log.first_index(), log.last_index() + 1, 1 << 20)
     empty = [entry.term for entry in entries if entry.kind is EntryKind.NORMAL and not entry.data]
-    assert [2, 3] == empty
-    assert () == cluster[2].status().conf.voters_outgoing
+    assert empty == [2, 3]
+    assert cluster[2].status().conf.voters_outgoing == ()
 
 
 @pytest.mark.parametrize(

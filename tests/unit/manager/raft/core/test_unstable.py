@@ -29,11 +29,11 @@ def test_entries_are_handed_out_for_writing_once() -> None:
     unstable.accept_in_progress()
     unstable.append(_entries(7, 1))
 
-    assert [(1, 7)] == _ids(unstable.next_entries())
+    assert _ids(unstable.next_entries()) == [(1, 7)]
     assert unstable.has_next_entries()
     unstable.accept_in_progress()
     assert not unstable.has_next_entries()
-    assert 7 == unstable.last_index()
+    assert unstable.last_index() == 7
 
 
 @pytest.mark.parametrize(
@@ -48,7 +48,7 @@ def test_replaced_entries_are_written_again(first: int, retained: list[tuple[int
     unstable.append(_entries(first, 2, 2))
 
     assert [*retained, (2, first), (2, first + 1)] == _ids(unstable.entries)
-    assert [(2, first), (2, first + 1)] == _ids(unstable.next_entries())
+    assert _ids(unstable.next_entries()) == [(2, first), (2, first + 1)]
 
 
 @pytest.mark.parametrize(
@@ -76,7 +76,7 @@ def test_storing_more_than_was_handed_out_counts_as_handed_out() -> None:
     unstable.append(_entries(7, 1, 1, 1))
 
     assert not has_next
-    assert [(1, 7), (1, 8), (1, 9)] == _ids(unstable.next_entries())
+    assert _ids(unstable.next_entries()) == [(1, 7), (1, 8), (1, 9)]
 
 
 def test_snapshot_replaces_all_entries() -> None:
@@ -89,7 +89,7 @@ def test_snapshot_replaces_all_entries() -> None:
     assert snapshot == unstable.next_snapshot()
     unstable.accept_in_progress()
     assert unstable.next_snapshot() is None
-    assert (9, 3, None) == (unstable.last_index(), unstable.term(9), unstable.term(8))
+    assert (unstable.last_index(), unstable.term(9), unstable.term(8)) == (9, 3, None)
     unstable.snapshot_stable_to(8)
     assert snapshot == unstable.snapshot
     unstable.snapshot_stable_to(9)

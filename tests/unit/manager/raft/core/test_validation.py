@@ -77,7 +77,7 @@ def test_second_leader_of_a_term_is_refused() -> None:
     with pytest.raises(MessageRefused, match="3 claims to lead term 2, which 2 leads"):
         lone.raft.step(append((1, 1), 2, 2, sender=3))
 
-    assert 2 == lone.status().last_index
+    assert lone.status().last_index == 2
 
 
 def _entries(*terms: int, first: int = 1) -> list[Entry]:
@@ -135,4 +135,4 @@ def test_snapshot_proves_a_commit_that_was_not_stored() -> None:
 
     status = make_member(log=log).status()
 
-    assert (2, 2, 3) == (status.hard_state.commit, status.applied, status.last_index)
+    assert (status.hard_state.commit, status.applied, status.last_index) == (2, 2, 3)

@@ -74,7 +74,7 @@ async def test_explicit_check_pauses_the_rollout_without_connections() -> None:
         await cluster.settle(lambda: rollout(cluster, service_id).state is R.PAUSED)
 
         assert "only 0 connections" in rollout(cluster, service_id).reason
-        assert {"old": 4, "new": 1} == images(cluster, service_id)
+        assert images(cluster, service_id) == {"old": 4, "new": 1}
 
 
 async def test_disabled_check_never_aborts() -> None:

@@ -39,7 +39,7 @@ def is_new(labels: dict[str, str]) -> bool:
 def test_steps_are_shares_with_a_time_or_a_gate() -> None:
     steps = parse_policy({"steps": "10:5m, 50:pause"}).steps
 
-    assert (Step(10, 300 * SECOND_NS), Step(50), Step(100)) == steps
+    assert steps == (Step(10, 300 * SECOND_NS), Step(50), Step(100))
 
 
 @pytest.mark.parametrize(

@@ -89,7 +89,7 @@ def test_all_constraints_must_be_met() -> None:
     ],
 )
 def test_constraints_are_a_key_an_operator_and_a_value(text: str, expected: Constraint) -> None:
-    assert expected == parse_constraint(text)
+    assert parse_constraint(text) == expected
 
 
 @pytest.mark.parametrize(
@@ -111,7 +111,7 @@ def test_invalid_constraints_are_rejected(text: str, message: str) -> None:
     with pytest.raises(InvalidSpec) as error:
         parse_constraint(text)
 
-    assert f"rpc error: code = InvalidArgument desc = {message}" == error.value.message
+    assert error.value.message == f"rpc error: code = InvalidArgument desc = {message}"
 
 
 @given(st.text())
@@ -132,4 +132,4 @@ def test_labels_are_found_by_descriptor() -> None:
         for descriptor in ("node.labels.Zone", "Engine.Labels.disk", "x.y.z")
     ]
 
-    assert ["East", "ssd", ""] == values
+    assert values == ["East", "ssd", ""]

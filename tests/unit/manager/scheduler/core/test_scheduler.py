@@ -42,7 +42,7 @@ HOST_PORT = [PortConfig(Protocol="tcp", TargetPort=80, PublishedPort=80, Publish
 def test_tasks_of_a_service_are_spread_evenly() -> None:
     decisions = decide(new_scheduler([node("a"), node("b"), node("c")], tasks("web", 7)))
 
-    assert [2, 2, 3] == sorted(counts(decisions).values())
+    assert sorted(counts(decisions).values()) == [2, 2, 3]
 
 
 def test_task_goes_only_to_a_node_that_allows_all_its_privileges() -> None:
@@ -65,7 +65,7 @@ def test_less_loaded_node_wins_a_tie() -> None:
 
     scheduler.set_task(tasks("two", 1)[0], 0)
 
-    assert {"two.1": "b"} == assigned_nodes(decide(scheduler))
+    assert assigned_nodes(decide(scheduler)) == {"two.1": "b"}
 
 
 def test_spreading_takes_precedence_over_load() -> None:
@@ -75,7 +75,7 @@ def test_spreading_takes_precedence_over_load() -> None:
     for task in tasks("web", 2):
         scheduler.set_task(task, 0)
 
-    assert {"a": 1, "b": 1} == counts(decide(scheduler))
+    assert counts(decide(scheduler)) == {"a": 1, "b": 1}
 
 
 def test_preferences_apply_in_order() -> None:
@@ -91,7 +91,7 @@ def test_preferences_apply_in_order() -> None:
         new_scheduler(nodes, tasks("web", 8, spec=TaskSpec(Placement=spread_over("zone", "rack"))))
     )
 
-    assert {"a": 2, "b": 1, "c": 1, "d": 4} == counts(decisions)
+    assert counts(decisions) == {"a": 2, "b": 1, "c": 1, "d": 4}
 
 
 def test_nodes_without_the_label_form_one_branch() -> None:
@@ -101,7 +101,7 @@ def test_nodes_without_the_label_form_one_branch() -> None:
         new_scheduler(nodes, tasks("web", 4, spec=TaskSpec(Placement=spread_over("zone"))))
     )
 
-    assert {"a": 2, "b": 1, "c": 1} == counts(decisions)
+    assert counts(decisions) == {"a": 2, "b": 1, "c": 1}
 
 
 def test_a_full_branch_leaves_its_share_to_others() -> None:
@@ -113,7 +113,7 @@ def test_a_full_branch_leaves_its_share_to_others() -> None:
 
     decisions = decide(new_scheduler(nodes, tasks("web", 6, spec=spec)))
 
-    assert {"a": 1, "b": 5} == counts(decisions)
+    assert counts(decisions) == {"a": 1, "b": 5}
 
 
 def test_tasks_on_drained_nodes_count_for_their_branch() -> None:
@@ -127,7 +127,7 @@ def test_tasks_on_drained_nodes_count_for_their_branch() -> None:
     for task in web[2:]:
         scheduler.set_task(task, 0)
 
-    assert {"b": 2} == counts(decide(scheduler))
+    assert counts(decide(scheduler)) == {"b": 2}
 
 
 def with_spec(**parts: Any) -> TaskSpec:
@@ -207,7 +207,7 @@ def with_spec(**parts: Any) -> TaskSpec:
     ],
 )
 def test_unschedulable_task_gets_a_reason(nodes: list[Node], spec: TaskSpec, reason: str) -> None:
-    assert {"web.1": reason} == reasons(decide(new_scheduler(nodes, tasks("web", 1, spec=spec))))
+    assert reasons(decide(new_scheduler(nodes, tasks("web", 1, spec=spec)))) == {"web.1": reason}
 
 
 @pytest.mark.parametrize(
@@ -228,7 +228,7 @@ def test_architecture_aliases_and_empty_platform_fields_match(
         new_scheduler([node("a", architecture=architecture)], tasks("web", 1, spec=spec))
     )
 
-    assert {"web.1": "a"} == assigned_nodes(decisions)
+    assert assigned_nodes(decisions) == {"web.1": "a"}
 
 
 def test_plugins_are_found_with_and_without_the_tag() -> None:
@@ -240,9 +240,9 @@ def test_plugins_are_found_with_and_without_the_tag() -> None:
     )
     spec = TaskSpec(ContainerSpec=ContainerSpec(Mounts=[mount]))
 
-    assert {"web.1": "a"} == assigned_nodes(
-        decide(new_scheduler(nodes, tasks("web", 1, spec=spec)))
-    )
+    assert assigned_nodes(decide(new_scheduler(nodes, tasks("web", 1, spec=spec)))) == {
+        "web.1": "a"
+    }
 
 
 def test_a_node_takes_as_many_tasks_as_it_has_resources_for() -> None:
@@ -252,26 +252,26 @@ def test_a_node_takes_as_many_tasks_as_it_has_resources_for() -> None:
         new_scheduler([node("a", cpus=4), node("b", cpus=2)], tasks("web", 5, spec=spec))
     )
 
-    assert {"a": 2, "b": 1} == counts(decisions)
-    assert {"no suitable node (insufficient resources on 2 nodes)"} == set(
-        reasons(decisions).values()
-    )
+    assert counts(decisions) == {"a": 2, "b": 1}
+    assert set(reasons(decisions).values()) == {
+        "no suitable node (insufficient resources on 2 nodes)"
+    }
 
 
 def test_host_port_is_used_once_per_node() -> None:
     decisions = decide(new_scheduler([node("a"), node("b")], tasks("web", 3, ports=HOST_PORT)))
 
-    assert {"a": 1, "b": 1} == counts(decisions)
-    assert ["no suitable node (host-mode port already in use on 2 nodes)"] == list(
-        reasons(decisions).values()
-    )
+    assert counts(decisions) == {"a": 1, "b": 1}
+    assert list(reasons(decisions).values()) == [
+        "no suitable node (host-mode port already in use on 2 nodes)"
+    ]
 
 
 def test_a_port_of_another_protocol_is_another_port() -> None:
     udp = [PortConfig(Protocol="udp", TargetPort=80, PublishedPort=80, PublishMode="host")]
     waiting = [*tasks("web", 1, ports=HOST_PORT), *tasks("dns", 1, ports=udp)]
 
-    assert {"a": 2} == counts(decide(new_scheduler([node("a")], waiting)))
+    assert counts(decide(new_scheduler([node("a")], waiting))) == {"a": 2}
 
 
 def test_max_replicas_limits_tasks_per_node() -> None:
@@ -279,10 +279,10 @@ def test_max_replicas_limits_tasks_per_node() -> None:
 
     decisions = decide(new_scheduler([node("a"), node("b")], tasks("web", 5, spec=spec)))
 
-    assert {"a": 2, "b": 2} == counts(decisions)
-    assert ["no suitable node (max replicas per node limit exceed)"] == list(
-        reasons(decisions).values()
-    )
+    assert counts(decisions) == {"a": 2, "b": 2}
+    assert list(reasons(decisions).values()) == [
+        "no suitable node (max replicas per node limit exceed)"
+    ]
 
 
 def test_task_being_replaced_does_not_count_for_spreading() -> None:
@@ -302,7 +302,7 @@ def test_task_being_replaced_does_not_count_for_spreading() -> None:
 
     scheduler.set_task(replace(tasks("web", 1, first=3)[0], id="new", spec_version=2), 0)
 
-    assert {"new": "c"} == assigned_nodes(decide(scheduler))
+    assert assigned_nodes(decide(scheduler)) == {"new": "c"}
 
 
 def test_named_generic_resources_are_assigned_and_released() -> None:
@@ -316,12 +316,12 @@ def test_named_generic_resources_are_assigned_and_released() -> None:
     assert isinstance(assignment, Assignment)
     assert [named("gpu", "x"), named("gpu", "y")] == assignment.generic_resources
     scheduler.set_task(second, 0)
-    assert [second.id] == list(reasons(decide(scheduler)))
+    assert list(reasons(decide(scheduler))) == [second.id]
     running = with_state(
         first, TaskState.RUNNING, node_id="a", generic_resources=assignment.generic_resources
     )
     scheduler.set_task(running, 0)
-    assert [] == decide(scheduler)
+    assert decide(scheduler) == []
     scheduler.set_task(with_state(running, TaskState.COMPLETE), 0)
     (again,) = decide(scheduler)
     assert isinstance(again, Assignment)
@@ -369,14 +369,14 @@ def test_a_task_of_a_global_service_stays_on_its_node() -> None:
 
     decisions = decide(new_scheduler([node("a"), node("b", availability="pause")], waiting))
 
-    assert {"agent.1": "a"} == assigned_nodes(decisions)
+    assert assigned_nodes(decisions) == {"agent.1": "a"}
     assert CONFIRMED_MESSAGE in {
         decision.message for decision in decisions if isinstance(decision, Assignment)
     }
-    assert {
+    assert reasons(decisions) == {
         "agent.2": "no suitable node (1 node not available for new tasks)",
         "agent.3": "no suitable node",
-    } == reasons(decisions)
+    }
 
 
 def test_a_node_where_the_service_keeps_failing_is_the_last_choice() -> None:
@@ -390,10 +390,10 @@ def test_a_node_where_the_service_keeps_failing_is_the_last_choice() -> None:
         scheduler.set_task(task, 0)
     avoided = counts(decide(scheduler, now_ns=FAILURE_WINDOW_NS - 1))
 
-    assert {"b": 3} == avoided
+    assert avoided == {"b": 3}
     for task in tasks("web", 3, first=20):
         scheduler.set_task(task, 0)
-    assert {"a": 3} == counts(decide(scheduler, now_ns=FAILURE_WINDOW_NS))
+    assert counts(decide(scheduler, now_ns=FAILURE_WINDOW_NS)) == {"a": 3}
 
 
 def test_a_failing_node_is_chosen_where_there_is_no_other() -> None:
@@ -404,7 +404,7 @@ def test_a_failing_node_is_chosen_where_there_is_no_other() -> None:
 
     scheduler.set_task(tasks("web", 1, first=9)[0], 0)
 
-    assert {"web.9": "a"} == assigned_nodes(decide(scheduler))
+    assert assigned_nodes(decide(scheduler)) == {"web.9": "a"}
 
 
 def test_resources_are_held_until_a_task_has_ended() -> None:
@@ -420,8 +420,8 @@ def test_resources_are_held_until_a_task_has_ended() -> None:
     before = decide(scheduler)
     scheduler.set_task(with_state(running, TaskState.SHUTDOWN, desired_state=TaskState.SHUTDOWN), 0)
 
-    assert ["web.2"] == list(reasons(before))
-    assert {"web.2": "a"} == assigned_nodes(decide(scheduler))
+    assert list(reasons(before)) == ["web.2"]
+    assert assigned_nodes(decide(scheduler)) == {"web.2": "a"}
 
 
 def test_pending_reason_is_reported_once_until_something_changes() -> None:
@@ -429,9 +429,9 @@ def test_pending_reason_is_reported_once_until_something_changes() -> None:
 
     first, second = decide(scheduler), decide(scheduler)
 
-    assert (2, 0, False) == (len(first), len(second), scheduler.has_work)
+    assert (len(first), len(second), scheduler.has_work) == (2, 0, False)
     scheduler.set_node(node("a"))
-    assert {"a": 2} == counts(decide(scheduler))
+    assert counts(decide(scheduler)) == {"a": 2}
 
 
 def test_pending_reason_already_in_the_task_status_is_not_reported() -> None:
@@ -442,7 +442,7 @@ def test_pending_reason_already_in_the_task_status_is_not_reported() -> None:
         task, TaskState.PENDING, status=TaskStatus(State=TaskState.PENDING, Err=reason)
     )
 
-    assert [] == decide(new_scheduler([down], [explained]))
+    assert decide(new_scheduler([down], [explained])) == []
 
 
 def test_removing_a_placed_task_frees_its_resources() -> None:
@@ -454,7 +454,7 @@ def test_removing_a_placed_task_frees_its_resources() -> None:
     (other,) = reasons(decisions)
     scheduler.remove_task(Task(id=placed))
 
-    assert {other: "a"} == assigned_nodes(decide(scheduler))
+    assert assigned_nodes(decide(scheduler)) == {other: "a"}
 
 
 def test_forget_makes_the_task_pending_again() -> None:
@@ -464,7 +464,7 @@ def test_forget_makes_the_task_pending_again() -> None:
 
     scheduler.undo_decision(task)
 
-    assert {"web.1": "a"} == assigned_nodes(decide(scheduler))
+    assert assigned_nodes(decide(scheduler)) == {"web.1": "a"}
 
 
 def test_scarce_resources_are_shared_between_services() -> None:
@@ -476,7 +476,7 @@ def test_scarce_resources_are_shared_between_services() -> None:
     )
 
     placed = [task_id.partition(".")[0] for task_id in assigned_nodes(decisions)]
-    assert (512, 512) == (placed.count("one"), placed.count("two"))
+    assert (placed.count("one"), placed.count("two")) == (512, 512)
 
 
 def test_unallocated_and_stopping_tasks_are_not_scheduled() -> None:
@@ -486,7 +486,7 @@ def test_unallocated_and_stopping_tasks_are_not_scheduled() -> None:
         with_state(task, TaskState.PENDING, desired_state=TaskState.SHUTDOWN, id="other"),
     ]
 
-    assert [] == decide(new_scheduler([node("a")], waiting))
+    assert decide(new_scheduler([node("a")], waiting)) == []
 
 
 def test_removing_a_node_removes_its_tasks() -> None:
@@ -498,7 +498,7 @@ def test_removing_a_node_removes_its_tasks() -> None:
     for task in tasks("web", 2, first=2):
         scheduler.set_task(task, 0)
 
-    assert {"a": 1, "b": 1} == counts(decide(scheduler))
+    assert counts(decide(scheduler)) == {"a": 1, "b": 1}
 
 
 def test_decision_is_rechecked_at_commit() -> None:
@@ -515,7 +515,7 @@ def test_decision_is_rechecked_at_commit() -> None:
         DecisionValidator().is_still_valid(task, None),
     ]
 
-    assert [True, False, False, False, False, False] == results
+    assert results == [True, False, False, False, False, False]
 
 
 @pytest.mark.parametrize(

@@ -166,7 +166,7 @@ class SchedulerModel(RuleBasedStateMachine):
         assigned = assigned_nodes(decide(self.scheduler))
         for task in waiting:
             expected = self._best(version[0], cpus)
-            assert expected == assigned.get(task.id)
+            assert assigned.get(task.id) == expected
             if expected is None:
                 self.scheduler.remove_task(task)
                 continue

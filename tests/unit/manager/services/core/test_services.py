@@ -204,7 +204,7 @@ def test_invalid_specs_are_rejected(body: dict[str, Any], message: str) -> None:
     with pytest.raises(SkepError) as refused:
         check(body)
 
-    assert 400 == refused.value.http
+    assert refused.value.http == 400
     assert refused.value.message.startswith(f"rpc error: code = InvalidArgument desc = {message}")
 
 

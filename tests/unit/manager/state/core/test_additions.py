@@ -49,8 +49,8 @@ def test_newer_manager_writes_in_the_old_schema_until_it_is_raised() -> None:
 
     data = encode_entry(state, lambda tx: tx.services.remove("s1"))
 
-    assert 1 == schema_of(data)
-    assert 1 == decode_snapshot(encode_snapshot(state), FieldReader()).schema
+    assert schema_of(data) == 1
+    assert decode_snapshot(encode_snapshot(state), FieldReader()).schema == 1
 
 
 @pytest.mark.usefixtures("newer")
@@ -59,12 +59,10 @@ def test_after_the_raise_everything_is_written_in_the_new_schema() -> None:
 
     data = encode_entry(raised, lambda tx: tx.services.create(replace(WEB, is_removed=True)))
 
-    assert NEXT == schema_of(data)
+    assert schema_of(data) == NEXT
     assert (
-        NEXT
-        == decode_snapshot(
-            encode_snapshot(apply_entry(raised, data, 2).state), FieldReader()
-        ).schema
+        decode_snapshot(encode_snapshot(apply_entry(raised, data, 2).state), FieldReader()).schema
+        == NEXT
     )
 
 
@@ -80,7 +78,7 @@ def test_stale_schema_raise_is_void() -> None:
     late = encode_entry(empty_state(), lambda tx: tx.raise_schema(NEXT))
     state = state_after(lambda tx: tx.services.create(WEB))
 
-    assert 1 == apply_entry(state, late, 2).state.schema
+    assert apply_entry(state, late, 2).state.schema == 1
 
 
 @pytest.mark.usefixtures("newer")
@@ -95,7 +93,7 @@ def test_a_raise_is_undone_with_its_change() -> None:
         builder.run(fail)
     builder.run(lambda tx: tx.services.create(WEB))
 
-    assert 1 == schema_of(builder.encode())
+    assert schema_of(builder.encode()) == 1
 
 
 def test_older_manager_rejects_entries_of_a_newer_schema() -> None:
@@ -110,12 +108,13 @@ def test_nested_added_fields_need_their_schema_only_when_set() -> None:
     fields = {Platform: {"OS": 3}}
     linux = NodeDescription(Hostname="a", Platform=Platform(OS="linux"))
 
-    assert 1 == compute_required_schema(
-        NODES, {"description": node("n1", "a").description}, fields=fields
+    assert (
+        compute_required_schema(NODES, {"description": node("n1", "a").description}, fields=fields)
+        == 1
     )
-    assert 3 == compute_required_schema(NODES, {"description": linux}, fields=fields)
-    assert 3 == compute_required_schema(NODES, {"any": {"key": [linux]}}, fields=fields)
+    assert compute_required_schema(NODES, {"description": linux}, fields=fields) == 3
+    assert compute_required_schema(NODES, {"any": {"key": [linux]}}, fields=fields) == 3
 
 
 def test_added_kind_needs_its_schema() -> None:
-    assert 2 == compute_required_schema(SERVICES, {}, kinds={"service": 2})
+    assert compute_required_schema(SERVICES, {}, kinds={"service": 2}) == 2

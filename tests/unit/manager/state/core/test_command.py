@@ -41,7 +41,7 @@ def test_objects_are_stamped_with_the_index_and_the_time_of_their_command() -> N
     ).state
 
     meta = changed.tables["service"].objects["s1"].meta
-    assert (9, NOW_NS, NOW_NS + 5) == (meta.version_index, meta.created_ns, meta.updated_ns)
+    assert (meta.version_index, meta.created_ns, meta.updated_ns) == (9, NOW_NS, NOW_NS + 5)
 
 
 def test_update_carries_only_changed_fields() -> None:
@@ -55,7 +55,7 @@ def test_update_carries_only_changed_fields() -> None:
     )
 
     (change,) = decode_command(data).changes
-    assert {"desired_state"} == set(change.own)
+    assert set(change.own) == {"desired_state"}
     assert not change.shared_positions
     assert len(data) < 100
 
@@ -79,8 +79,8 @@ def test_equal_specs_are_written_once_and_kept_once() -> None:
     data = encode_entry(empty_state(), create)
 
     tasks = apply_entry(empty_state(), data, 1).state.tables["task"].objects
-    assert 1 == data.count(b"busybox")
-    assert 1 == len({id(stored.spec) for stored in tasks.values()})
+    assert data.count(b"busybox") == 1
+    assert len({id(stored.spec) for stored in tasks.values()}) == 1
 
 
 def test_tasks_of_one_command_share_their_metadata_and_equal_statuses() -> None:
@@ -115,7 +115,7 @@ def test_command_based_on_a_stale_state_is_void() -> None:
 
     assert result.is_void
     assert newer is result.state
-    assert () == result.events
+    assert result.events == ()
 
 
 def test_several_changes_of_an_object_are_one_event() -> None:
@@ -130,11 +130,11 @@ def test_several_changes_of_an_object_are_one_event() -> None:
 
     (event,) = apply_entry(state, data, 2).events
 
-    assert (Action.UPDATE, 0, 2) == (
+    assert (
         event.action,
         event.old.spec_version,
         event.object.spec_version,
-    )
+    ) == (Action.UPDATE, 0, 2)
 
 
 def test_a_newer_schema_is_refused_by_name() -> None:
@@ -179,8 +179,9 @@ def test_migration_applies_every_step_in_order() -> None:
         1, "task", {"a": msgspec.Raw(msgspec.msgpack.encode(5))}, steps=steps, target=4
     )
 
-    assert {"b": 5, "kind": "task"} == {
-        name: msgspec.msgpack.decode(raw) for name, raw in migrated.items()
+    assert {name: msgspec.msgpack.decode(raw) for name, raw in migrated.items()} == {
+        "b": 5,
+        "kind": "task",
     }
 
 

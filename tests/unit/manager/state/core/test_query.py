@@ -28,19 +28,19 @@ def test_lookup_tries_id_then_name_then_id_prefix() -> None:
     """The order matters: a service's name may be a prefix of another service's id."""
     view = _view(WEB, service("abd2", "abc"), service("x", "abc1"))
 
-    assert ["abc1"] == [s.id for s in view.services.lookup("abc1")]
-    assert ["abd2"] == [s.id for s in view.services.lookup("abc")]
-    assert ["abc1", "abd2"] == [s.id for s in view.services.lookup("ab")]
-    assert ["abc1", "abd2"] == [s.id for s in view.services.lookup("a")]
-    assert ["abc1"] == [s.id for s in view.services.lookup("WEB")]
-    assert [] == view.services.lookup("")
+    assert [s.id for s in view.services.lookup("abc1")] == ["abc1"]
+    assert [s.id for s in view.services.lookup("abc")] == ["abd2"]
+    assert [s.id for s in view.services.lookup("ab")] == ["abc1", "abd2"]
+    assert [s.id for s in view.services.lookup("a")] == ["abc1", "abd2"]
+    assert [s.id for s in view.services.lookup("WEB")] == ["abc1"]
+    assert view.services.lookup("") == []
 
 
 def test_rows_are_sorted_by_id() -> None:
     view = _view(*(task(i, WEB, slot=n + 1) for n, i in enumerate("qdzab")))
 
-    assert list("abdqz") == [t.id for t in view.tasks]
-    assert list("abdqz") == [t.id for t in view.tasks.by(service="abc1")]
+    assert [t.id for t in view.tasks] == list("abdqz")
+    assert [t.id for t in view.tasks.by(service="abc1")] == list("abdqz")
     assert 5 == len(view.tasks) == view.tasks.count(service="abc1")
 
 
@@ -49,14 +49,14 @@ def test_labels_are_found_with_and_without_their_value() -> None:
     view = _view(labelled, node("n2", "two"))
 
     for label in ("zone", "zone=a", "ssd", "ssd="):
-        assert ["n1"] == [n.id for n in view.nodes.by(label=label)]
-    assert [] == view.nodes.by(label="zone=b")
+        assert [n.id for n in view.nodes.by(label=label)] == ["n1"]
+    assert view.nodes.by(label="zone=b") == []
 
 
 def test_names_of_nodes_may_be_shared() -> None:
     view = _view(node("n1", "same"), node("n2", "Same"))
 
-    assert ["n1", "n2"] == [n.id for n in view.nodes.by(name="SAME")]
+    assert [n.id for n in view.nodes.by(name="SAME")] == ["n1", "n2"]
 
 
 def test_need_raises_the_not_found_error_of_the_kind() -> None:

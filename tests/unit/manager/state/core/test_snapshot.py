@@ -33,7 +33,7 @@ def test_snapshot_round_trips() -> None:
 
     loaded = decode_snapshot(encode_snapshot(state), FieldReader())
 
-    assert (12, 1) == (loaded.version, loaded.sequence)
+    assert (loaded.version, loaded.sequence) == (12, 1)
     assert state == loaded
 
 
@@ -55,7 +55,7 @@ def test_frames_are_small_and_objects_still_share_their_specs() -> None:
 
     assert max(len(frame) for frame in frames) < CHUNK_BYTES
     assert len(frames) >= 6
-    assert 1 == len({id(stored.spec) for stored in loaded.tables["task"].objects.values()})
+    assert len({id(stored.spec) for stored in loaded.tables["task"].objects.values()}) == 1
 
 
 def test_tasks_of_many_services_do_not_repeat_their_specs_in_every_chunk() -> None:

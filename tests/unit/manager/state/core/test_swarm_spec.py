@@ -18,17 +18,17 @@ def test_empty_spec_gives_dockers_defaults() -> None:
     """The values match those of `docker swarm init` with a current Docker."""
     spec = msgspec.to_builtins(merge_spec(SwarmSpec(), DEFAULTS))
 
-    assert "default" == spec["Name"]
-    assert {"TaskHistoryRetentionLimit": 5} == spec["Orchestration"]
-    assert {
+    assert spec["Name"] == "default"
+    assert spec["Orchestration"] == {"TaskHistoryRetentionLimit": 5}
+    assert spec["Raft"] == {
         "SnapshotInterval": 10000,
         "KeepOldSnapshots": 0,
         "LogEntriesForSlowFollowers": 500,
         "ElectionTick": 10,
         "HeartbeatTick": 1,
-    } == spec["Raft"]
-    assert {"HeartbeatPeriod": 5000000000} == spec["Dispatcher"]
-    assert {"NodeCertExpiry": 7776000000000000} == spec["CAConfig"]
+    }
+    assert spec["Dispatcher"] == {"HeartbeatPeriod": 5000000000}
+    assert spec["CAConfig"] == {"NodeCertExpiry": 7776000000000000}
 
 
 def test_omitted_values_are_kept() -> None:
@@ -36,29 +36,30 @@ def test_omitted_values_are_kept() -> None:
 
     after = merge_spec(SwarmSpec(Raft=RaftConfig(ElectionTick=20)), before)
 
-    assert (7, 20) == (after.Raft.SnapshotInterval, after.Raft.ElectionTick)
+    assert (after.Raft.SnapshotInterval, after.Raft.ElectionTick) == (7, 20)
 
 
 def test_update_replaces_all_labels() -> None:
     """Otherwise no label could be removed. Source: POST /swarm/update takes the whole spec."""
     before = merge_spec(SwarmSpec(Labels={"a": "b", "c": "d"}), DEFAULTS)
 
-    assert [{"a": "b"}, {}] == [
-        merge_spec(SwarmSpec(Labels=labels), before).Labels for labels in ({"a": "b"}, {})
+    assert [merge_spec(SwarmSpec(Labels=labels), before).Labels for labels in ({"a": "b"}, {})] == [
+        {"a": "b"},
+        {},
     ]
 
 
 def test_task_history_limit_can_be_set_to_zero() -> None:
     update = SwarmSpec(Orchestration=OrchestrationConfig(TaskHistoryRetentionLimit=0))
 
-    assert 0 == merge_spec(update, DEFAULTS).Orchestration.TaskHistoryRetentionLimit
+    assert merge_spec(update, DEFAULTS).Orchestration.TaskHistoryRetentionLimit == 0
 
 
 def test_signing_certificate_is_not_kept_by_the_next_update() -> None:
     """It requests one rotation; the CA itself is in the cluster's state."""
     before = merge_spec(SwarmSpec(CAConfig=CAConfig(SigningCACert="x", SigningCAKey="y")), DEFAULTS)
 
-    assert "" == merge_spec(SwarmSpec(), before).CAConfig.SigningCACert
+    assert merge_spec(SwarmSpec(), before).CAConfig.SigningCACert == ""
 
 
 def test_update_without_autolock_turns_it_off() -> None:

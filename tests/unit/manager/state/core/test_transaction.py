@@ -32,10 +32,10 @@ def test_writes_are_read_back_by_id_and_by_every_index() -> None:
 
     tx.tasks.create(task("t1", WEB, slot=3, node_id="n1"))
 
-    assert ["s1"] == [s.id for s in tx.services.by(name="WEB")]
+    assert [s.id for s in tx.services.by(name="WEB")] == ["s1"]
     for keys in ({"service": "s1"}, {"node": "n1"}, {"slot": "s1.3"}):
-        assert ["t1"] == [t.id for t in tx.tasks.by(**keys)]
-    assert [] == tx.tasks.by(service="s1", node="n2")
+        assert [t.id for t in tx.tasks.by(**keys)] == ["t1"]
+    assert tx.tasks.by(service="s1", node="n2") == []
 
 
 def test_savepoint_undoes_only_the_writes_of_a_block_that_raises() -> None:
@@ -66,7 +66,7 @@ def test_a_name_is_free_again_after_removal() -> None:
     tx.services.remove("web")
     tx.services.create(service("other", "WEB"))
 
-    assert ["other"] == [s.id for s in tx.services.by(name="web")]
+    assert [s.id for s in tx.services.by(name="web")] == ["other"]
 
 
 def test_stale_update_is_out_of_sequence() -> None:
@@ -106,9 +106,9 @@ def test_undo_puts_back_objects_and_indexes() -> None:
     tx.undo()
 
     assert before == tx.services.require("a")
-    assert ["a"] == [s.id for s in tx.services.by(name="a")]
-    assert ["b"] == [s.id for s in tx.services.by(name="b")]
-    assert [] == tx.services.by(name="c")
+    assert [s.id for s in tx.services.by(name="a")] == ["a"]
+    assert [s.id for s in tx.services.by(name="b")] == ["b"]
+    assert tx.services.by(name="c") == []
 
 
 def test_a_failed_change_leaves_nothing_in_the_entry() -> None:
@@ -153,7 +153,7 @@ def test_undecodable_value_fails_only_its_own_change() -> None:
         builder.run(lambda tx: tx.tasks.create(replace(task("t1", WEB), slot="one")))
     builder.run(lambda tx: tx.tasks.create(task("t1", WEB)))
 
-    assert 1 == len(decode_command(builder.encode()).changes)
+    assert len(decode_command(builder.encode()).changes) == 1
 
 
 def test_entry_is_adopted_only_with_the_expected_state_index_and_data() -> None:
@@ -188,5 +188,5 @@ def test_a_view_does_not_change() -> None:
 
     state_after(lambda tx: tx.services.remove("s1"), state=state, index=2)
 
-    assert ["s1"] == [s.id for s in view.services]
+    assert [s.id for s in view.services] == ["s1"]
     assert 1 == view.version == view.services.require("s1").meta.version_index

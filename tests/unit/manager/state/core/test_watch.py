@@ -59,8 +59,8 @@ def test_the_events_of_a_command_come_as_one_list() -> None:
     feed.change(create_task("a"), create_task("b"), lambda tx: tx.services.create(WEB))
     feed.change(create_task("c"))
 
-    assert [["a", "b"], ["c"], []] == [ids(mailbox.take()) for _ in range(3)]
-    assert 1 == feed.woken
+    assert [ids(mailbox.take()) for _ in range(3)] == [["a", "b"], ["c"], []]
+    assert feed.woken == 1
 
 
 def test_a_watcher_of_several_kinds_sees_them_in_order() -> None:
@@ -69,7 +69,7 @@ def test_a_watcher_of_several_kinds_sees_them_in_order() -> None:
 
     feed.change(create_task("a"), lambda tx: tx.services.create(WEB), create_task("b"))
 
-    assert ["a", "s1", "b"] == ids(mailbox.take())
+    assert ids(mailbox.take()) == ["a", "s1", "b"]
 
 
 def test_a_task_that_leaves_a_node_is_seen_there_a_last_time() -> None:
@@ -79,8 +79,8 @@ def test_a_task_that_leaves_a_node_is_seen_there_a_last_time() -> None:
     feed.change(create_task("a", "n1"), create_task("b", "n3"))
     feed.change(move_task("a", "n2"))
 
-    assert [["a"], ["a"]] == [ids(first.take()), ids(first.take())]
-    assert [["a"], []] == [ids(second.take()), ids(second.take())]
+    assert [ids(first.take()), ids(first.take())] == [["a"], ["a"]]
+    assert [ids(second.take()), ids(second.take())] == [["a"], []]
 
 
 def test_one_object_can_be_watched() -> None:
@@ -91,7 +91,7 @@ def test_one_object_can_be_watched() -> None:
     feed.change(lambda tx: tx.tasks.remove("a"), lambda tx: tx.tasks.remove("b"))
 
     (event,) = mailbox.take()
-    assert ("b", Action.REMOVE, 2) == (event.object.id, event.action, event.version)
+    assert (event.object.id, event.action, event.version) == ("b", Action.REMOVE, 2)
 
 
 def test_where_predicate_filters_events() -> None:
@@ -104,7 +104,7 @@ def test_where_predicate_filters_events() -> None:
 
     feed.change(create_task("a"), create_task("b"))
 
-    assert ["b"] == ids(mailbox.take())
+    assert ids(mailbox.take()) == ["b"]
 
 
 def test_event_that_matches_two_filters_is_delivered_once() -> None:
@@ -118,7 +118,7 @@ def test_event_that_matches_two_filters_is_delivered_once() -> None:
 
     feed.change(move_task("a", "n2"))
 
-    assert [["a"], ["a"], []] == [ids(mailbox.take()) for _ in range(3)]
+    assert [ids(mailbox.take()) for _ in range(3)] == [["a"], ["a"], []]
 
 
 def test_history_is_replayed_since_a_version() -> None:
@@ -129,7 +129,7 @@ def test_history_is_replayed_since_a_version() -> None:
     mailbox = feed.watch(WatchFilter(TASKS), since=1)
     feed.change(create_task("d"))
 
-    assert [["b"], ["c"], ["d"]] == [ids(mailbox.take()) for _ in range(3)]
+    assert [ids(mailbox.take()) for _ in range(3)] == [["b"], ["c"], ["d"]]
 
 
 def test_replay_from_an_evicted_version_raises_lagged_behind() -> None:
@@ -137,7 +137,7 @@ def test_replay_from_an_evicted_version_raises_lagged_behind() -> None:
     for name in "abc":
         feed.change(create_task(name))
 
-    assert ["b"] == ids(feed.watch(WatchFilter(TASKS), since=1).take())
+    assert ids(feed.watch(WatchFilter(TASKS), since=1).take()) == ["b"]
     with pytest.raises(LaggedBehind, match="after version 0 are no longer available"):
         feed.watch(WatchFilter(TASKS), since=0)
 
@@ -152,7 +152,7 @@ def test_slow_watcher_lags_behind_without_blocking_others() -> None:
 
     with pytest.raises(LaggedBehind, match="more than 2 events are unread"):
         slow.take()
-    assert [["a"], ["b"], ["c"]] == [ids(other.take()) for _ in range(3)]
+    assert [ids(other.take()) for _ in range(3)] == [["a"], ["b"], ["c"]]
 
 
 def test_restored_snapshot_makes_all_watchers_lag_behind() -> None:
@@ -185,10 +185,10 @@ def test_removed_watcher_gets_no_events_and_leaks_nothing(
 
     feed.watchers.remove(mailbox)
     feed.change(create_task("a", "n1"))
-    assert [] == mailbox.take()
-    assert ["a"] == ids(remaining.take())
+    assert mailbox.take() == []
+    assert ids(remaining.take()) == ["a"]
 
     feed.watchers.remove(remaining)
     assert not feed.watchers._by_kind
     assert not feed.watchers._by_key
-    assert {} == {kind: used for kind, used in feed.watchers._index_refcounts.items() if used}
+    assert {kind: used for kind, used in feed.watchers._index_refcounts.items() if used} == {}

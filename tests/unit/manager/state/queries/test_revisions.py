@@ -47,7 +47,7 @@ def test_template_change_creates_a_revision_but_scaling_does_not() -> None:
     state = state_after(lambda tx: update(tx, "busybox", Mode=more), state=state, index=2)
     state = state_after(lambda tx: update(tx, "web:2"), state=state, index=3)
 
-    assert ["busybox", "web:2"] == images(state)
+    assert images(state) == ["busybox", "web:2"]
 
 
 def test_service_without_history_records_its_previous_spec_first() -> None:
@@ -55,8 +55,8 @@ def test_service_without_history_records_its_previous_spec_first() -> None:
 
     state = state_after(lambda tx: update(tx, "web:2"), state=state, index=2)
 
-    assert ["busybox", "web:2"] == images(state)
-    assert ["", "ann@host"] == [revision.author for revision in revisions_of(View(state), "s1")]
+    assert images(state) == ["busybox", "web:2"]
+    assert [revision.author for revision in revisions_of(View(state), "s1")] == ["", "ann@host"]
 
 
 def test_last_ten_revisions_and_those_in_use_are_kept() -> None:
@@ -73,7 +73,7 @@ def test_last_ten_revisions_and_those_in_use_are_kept() -> None:
 
 
 def test_no_revision_is_stored_before_the_schema_is_raised() -> None:
-    assert [] == images(state_after(create))
+    assert images(state_after(create)) == []
 
 
 def test_revisions_are_deleted_with_their_service() -> None:
@@ -81,4 +81,4 @@ def test_revisions_are_deleted_with_their_service() -> None:
 
     state = state_after(lambda tx: delete_revisions(tx, "s1"), state=state, index=2)
 
-    assert [] == images(state)
+    assert images(state) == []

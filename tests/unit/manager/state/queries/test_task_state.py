@@ -35,7 +35,7 @@ def test_terminal_states_have_no_transitions(state: TaskState) -> None:
 def test_agent_may_skip_states() -> None:
     task = apply_status(task_in(S.ASSIGNED), TaskStatus(State=S.RUNNING), 7)
 
-    assert (S.RUNNING, 7, 0) == (task.status.State, task.running_ns, task.ended_ns)
+    assert (task.status.State, task.running_ns, task.ended_ns) == (S.RUNNING, 7, 0)
 
 
 def test_running_and_end_times_come_from_the_leader_clock() -> None:
@@ -45,7 +45,7 @@ def test_running_and_end_times_come_from_the_leader_clock() -> None:
     )
     ended = apply_status(running, TaskStatus(State=S.FAILED, Timestamp="2099-01-01T00:00:00Z"), 9)
 
-    assert (5, 9) == (ended.running_ns, ended.ended_ns)
+    assert (ended.running_ns, ended.ended_ns) == (5, 9)
 
 
 def test_late_reports_are_ignored() -> None:
@@ -59,7 +59,7 @@ def test_late_reports_are_ignored() -> None:
 def test_status_can_be_updated_within_a_state() -> None:
     task = apply_status(task_in(S.PREPARING), TaskStatus(State=S.PREPARING, Message="pulling"), 9)
 
-    assert "pulling" == task.status.Message
+    assert task.status.Message == "pulling"
 
 
 def test_duplicate_report_is_ignored() -> None:

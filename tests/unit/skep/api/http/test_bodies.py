@@ -22,7 +22,7 @@ def test_a_command_may_be_a_string(rest: str) -> None:
 
     request = decode(f'{{"Cmd":"ls","HostConfig":{{"CapAdd":"ALL"}}{rest}}}'.encode())
 
-    assert (["ls"], ["ALL"]) == (request.Cmd, request.HostConfig.CapAdd)
+    assert (request.Cmd, request.HostConfig.CapAdd) == (["ls"], ["ALL"])
     with pytest.raises(InvalidArgument, match=r"Expected `array \| null`, got `str`"):
         decode(f'{{"Cmd":"ls","Env":"A=1"{rest.replace("Env", "Volumes")}}}'.encode())
 

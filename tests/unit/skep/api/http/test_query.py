@@ -26,7 +26,7 @@ def test_few_values_are_false(value: str) -> None:
 
 def test_default_applies_to_absent_argument() -> None:
     assert _arguments("").boolean("stdout", default=True)
-    assert 10 == _arguments("t=").integer("t", 10)
+    assert _arguments("t=").integer("t", 10) == 10
 
 
 @pytest.mark.parametrize("value", ["x", "1.5", "1e3", "9" * 30, "9223372036854775808", "٣"])
@@ -47,7 +47,7 @@ def test_invalid_integer_is_rejected_with_argument_name(value: str) -> None:
     ],
 )
 def test_time_is_read_to_the_nanosecond(value: str, expected: int | None) -> None:
-    assert expected == _arguments(f"since={value}").timestamp_ns("since")
+    assert _arguments(f"since={value}").timestamp_ns("since") == expected
 
 
 @pytest.mark.parametrize("value", ["x", "1.x", "1e9", "nan", "1" * 40])

@@ -87,11 +87,11 @@ def test_status_is_a_table_of_managers(
 ) -> None:
     manager.responses["GET /cluster/status"] = (200, json.dumps(STATUS).encode())
 
-    assert 0 == run(manager, "status")
+    assert run(manager, "status") == 0
 
     lines = capsys.readouterr().out.splitlines()
-    assert "Cluster c1: has a quorum, term 7" == lines[0]
-    assert ["n1", "one", "10.0.0.1:2377", "leader", "9", "9", "0", "0.1.0"] == lines[2].split()
+    assert lines[0] == "Cluster c1: has a quorum, term 7"
+    assert lines[2].split() == ["n1", "one", "10.0.0.1:2377", "leader", "9", "9", "0", "0.1.0"]
     assert "voter, unreachable" in lines[3]
 
 
@@ -100,9 +100,9 @@ def test_server_error_is_printed_unchanged(
 ) -> None:
     manager.responses["GET /cluster/status"] = (503, b'{"message":"Swarm is encrypted"}')
 
-    assert 1 == run(manager, "status")
+    assert run(manager, "status") == 1
 
-    assert "skep cluster status: Swarm is encrypted\n" == capsys.readouterr().err
+    assert capsys.readouterr().err == "skep cluster status: Swarm is encrypted\n"
 
 
 def test_backup_and_key_files_are_private(
@@ -111,11 +111,11 @@ def test_backup_and_key_files_are_private(
     manager.responses["GET /cluster/backup"] = (200, b"sealed")
     file, key = tmp_path / "b", tmp_path / "k"
 
-    assert 0 == run(manager, "backup", str(file), "--key-file", str(key))
-    assert 0 == run(manager, "backup", str(file))
+    assert run(manager, "backup", str(file), "--key-file", str(key)) == 0
+    assert run(manager, "backup", str(file)) == 0
 
-    assert (b"sealed", f"{KEY}\n") == (file.read_bytes(), key.read_text())
-    assert {0o600} == {stat.S_IMODE(path.stat().st_mode) for path in (file, key)}
+    assert (file.read_bytes(), key.read_text()) == (b"sealed", f"{KEY}\n")
+    assert {stat.S_IMODE(path.stat().st_mode) for path in (file, key)} == {0o600}
     assert KEY in capsys.readouterr().out
 
 
@@ -125,9 +125,9 @@ def test_backup_reuses_existing_key(manager: StubManager, tmp_path: Path) -> Non
     key = tmp_path / "k"
     key.write_text("SKEPBACKUP-1-mine\n")
 
-    assert 0 == run(manager, "backup", str(tmp_path / "b"), "--key-file", str(key))
+    assert run(manager, "backup", str(tmp_path / "b"), "--key-file", str(key)) == 0
 
-    assert "SKEPBACKUP-1-mine\n" == key.read_text()
+    assert key.read_text() == "SKEPBACKUP-1-mine\n"
 
 
 def test_backup_fails_if_old_manager_ignores_key(
@@ -138,11 +138,11 @@ def test_backup_fails_if_old_manager_ignores_key(
     manager.accepts_keys = False
     (tmp_path / "k").write_text("SKEPBACKUP-1-mine\n")
 
-    assert 1 == run(manager, "backup", str(tmp_path / "b"), "--key-file", str(tmp_path / "k"))
+    assert run(manager, "backup", str(tmp_path / "b"), "--key-file", str(tmp_path / "k")) == 1
 
     assert "name a --key-file that does not exist yet" in capsys.readouterr().err
-    assert "SKEPBACKUP-1-mine\n" == (tmp_path / "k").read_text()
-    assert ["k", "m.sock"] == sorted(path.name for path in tmp_path.iterdir())
+    assert (tmp_path / "k").read_text() == "SKEPBACKUP-1-mine\n"
+    assert sorted(path.name for path in tmp_path.iterdir()) == ["k", "m.sock"]
 
 
 @pytest.mark.parametrize("content", ["a shopping list", f"{KEY}\n{KEY}\n", "b\xe4"])
@@ -151,7 +151,7 @@ def test_key_file_with_other_content_is_not_overwritten(
 ) -> None:
     (tmp_path / "k").write_text(content)
 
-    assert 1 == run(manager, "backup", str(tmp_path / "b"), "--key-file", str(tmp_path / "k"))
+    assert run(manager, "backup", str(tmp_path / "b"), "--key-file", str(tmp_path / "k")) == 1
 
     assert content == (tmp_path / "k").read_text()
 
@@ -161,9 +161,9 @@ def test_key_is_written_to_empty_file(manager: StubManager, tmp_path: Path) -> N
     manager.responses["GET /cluster/backup"] = (200, b"sealed")
     (tmp_path / "k").touch()
 
-    assert 0 == run(manager, "backup", str(tmp_path / "b"), "--key-file", str(tmp_path / "k"))
+    assert run(manager, "backup", str(tmp_path / "b"), "--key-file", str(tmp_path / "k")) == 0
 
-    assert f"{KEY}\n" == (tmp_path / "k").read_text()
+    assert (tmp_path / "k").read_text() == f"{KEY}\n"
 
 
 def test_failed_key_write_keeps_previous_backup(
@@ -172,14 +172,14 @@ def test_failed_key_write_keeps_previous_backup(
     manager.responses["GET /cluster/backup"] = (200, b"sealed")
     (tmp_path / "b").write_bytes(b"old")
 
-    assert 1 == run(manager, "backup", str(tmp_path / "b"), "--key-file", "/dev/full")
+    assert run(manager, "backup", str(tmp_path / "b"), "--key-file", "/dev/full") == 1
 
     assert "cannot write" in capsys.readouterr().err
-    assert b"old" == (tmp_path / "b").read_bytes()
+    assert (tmp_path / "b").read_bytes() == b"old"
 
 
 def test_backup_and_key_need_two_files(manager: StubManager, tmp_path: Path) -> None:
-    assert 1 == run(manager, "backup", str(tmp_path / "b"), "--key-file", str(tmp_path / "b"))
+    assert run(manager, "backup", str(tmp_path / "b"), "--key-file", str(tmp_path / "b")) == 1
 
     assert not (tmp_path / "b").exists()
 
@@ -192,7 +192,7 @@ def test_restore_without_terminal_asks_for_key_file(
 
     monkeypatch.setattr("getpass.getpass", no_terminal)
 
-    assert 1 == run(manager, "restore", "b")
+    assert run(manager, "restore", "b") == 1
 
     assert "use --key-file" in capsys.readouterr().err
 
@@ -201,10 +201,10 @@ def test_failed_backup_keeps_previous_backup(manager: StubManager, tmp_path: Pat
     manager.responses["GET /cluster/backup"] = (500, b'{"message":"no leader"}')
     (tmp_path / "b").write_bytes(b"old")
 
-    assert 1 == run(manager, "backup", str(tmp_path / "b"))
+    assert run(manager, "backup", str(tmp_path / "b")) == 1
 
-    assert b"old" == (tmp_path / "b").read_bytes()
-    assert ["b", "m.sock"] == sorted(path.name for path in tmp_path.iterdir())
+    assert (tmp_path / "b").read_bytes() == b"old"
+    assert sorted(path.name for path in tmp_path.iterdir()) == ["b", "m.sock"]
 
 
 def test_restore_sends_the_files_path_and_its_key(manager: StubManager, tmp_path: Path) -> None:
@@ -212,10 +212,10 @@ def test_restore_sends_the_files_path_and_its_key(manager: StubManager, tmp_path
     manager.responses["GET /cluster/access"] = NO_POLICY
     (tmp_path / "k").write_text("SKEPBACKUP-1-abc\n")
 
-    assert 0 == run(manager, "restore", str(tmp_path / "b"), "--key-file", str(tmp_path / "k"))
+    assert run(manager, "restore", str(tmp_path / "b"), "--key-file", str(tmp_path / "k")) == 0
 
     bodies = json.loads(manager.bodies[0])
-    assert (str(tmp_path / "b"), "SKEPBACKUP-1-abc") == (bodies["Path"], bodies["Key"])
+    assert (bodies["Path"], bodies["Key"]) == (str(tmp_path / "b"), "SKEPBACKUP-1-abc")
 
 
 @pytest.mark.parametrize(("policy", "warns"), [((200, b"{}"), True), (NO_POLICY, False)])
@@ -236,7 +236,7 @@ def test_restore_of_a_policy_warns_of_undone_revocations(
 
 
 def test_connection_error_names_socket(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    assert 1 == run(StubManager(tmp_path / "absent.sock"), "status")
+    assert run(StubManager(tmp_path / "absent.sock"), "status") == 1
 
     assert "absent.sock: No such file or directory" in capsys.readouterr().err
 
@@ -248,11 +248,11 @@ def test_labels_are_merged_into_cluster_labels(
     manager.responses["GET /swarm"] = (200, json.dumps(swarm).encode())
     manager.responses["POST /swarm/update?version=7"] = (200, b"")
 
-    assert 0 == run(manager, "label", "skep.rebalance=auto")
+    assert run(manager, "label", "skep.rebalance=auto") == 0
 
     bodies = json.loads(manager.bodies[-1])
-    assert {"Name": "default", "Labels": {"a": "b", "skep.rebalance": "auto"}} == bodies
-    assert 1 == run(manager, "label", "skep.rebalance")
+    assert bodies == {"Name": "default", "Labels": {"a": "b", "skep.rebalance": "auto"}}
+    assert run(manager, "label", "skep.rebalance") == 1
     assert "skep.rebalance is not KEY=VALUE" in capsys.readouterr().err
 
 

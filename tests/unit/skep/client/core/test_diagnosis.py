@@ -27,14 +27,14 @@ EXPIRES = ISSUED + timedelta(days=90)
 def test_healthy_node_has_no_problems() -> None:
     managers = ClusterStatusView(HasQuorum=True, Members=[MemberStatusView("a", IsReachable=True)])
 
-    assert [] == diagnose_disk("/data", 1 << 30)
+    assert diagnose_disk("/data", 1 << 30) == []
     assert [] == diagnose_node(SwarmInfoView("active")) == diagnose_node(SwarmInfoView("inactive"))
-    assert [] == diagnose_managers(managers)
-    assert [] == diagnose_certificate(ISSUED, EXPIRES, ISSUED + timedelta(days=80))
+    assert diagnose_managers(managers) == []
+    assert diagnose_certificate(ISSUED, EXPIRES, ISSUED + timedelta(days=80)) == []
 
 
 def test_a_disk_that_is_nearly_full_is_named() -> None:
-    assert ["disk: 3 MiB are free at /data"] == diagnose_disk("/data", 3 << 20)
+    assert diagnose_disk("/data", 3 << 20) == ["disk: 3 MiB are free at /data"]
 
 
 @pytest.mark.parametrize(("path", "is_same"), [("/data", True), ("/data/swarm", False)])
@@ -73,7 +73,7 @@ def test_unreachable_managers_are_reported() -> None:
     problems = diagnose_managers(ClusterStatusView(HasQuorum=False, Members=members))
 
     assert "no quorum" in problems[0]
-    assert "manager b: it does not answer" == problems[1]
+    assert problems[1] == "manager b: it does not answer"
 
 
 @pytest.mark.parametrize(
@@ -89,6 +89,7 @@ def test_invalid_or_expiring_certificate_is_reported(now: datetime, message: str
 
 
 def test_short_lived_certificate_is_not_reported_as_expiring() -> None:
-    assert [] == diagnose_certificate(
-        ISSUED, ISSUED + timedelta(hours=1), ISSUED + timedelta(minutes=30)
+    assert (
+        diagnose_certificate(ISSUED, ISSUED + timedelta(hours=1), ISSUED + timedelta(minutes=30))
+        == []
     )

@@ -44,10 +44,12 @@ def test_registry_config_header_gives_credentials_by_domain() -> None:
 
     auths = auths_from_header(header)
 
-    assert {"docker.io": "ann", "r.io:5000": "bob", "s.io": ""} == {
-        domain: auth.username for domain, auth in auths.items()
+    assert {domain: auth.username for domain, auth in auths.items()} == {
+        "docker.io": "ann",
+        "r.io:5000": "bob",
+        "s.io": "",
     }
-    assert {} == auths_from_header("")
+    assert auths_from_header("") == {}
 
 
 def test_registry_auth_header_accepts_any_base64_and_key_case() -> None:
@@ -57,9 +59,9 @@ def test_registry_auth_header_accepts_any_base64_and_key_case() -> None:
     expected = AuthConfig(username="ann", password="p??>>w", serveraddress="r.io")
 
     assert {"-", "_"} & set(header)
-    assert expected == auth_from_header(header)
-    assert expected == auth_from_header(header.rstrip("="))
-    assert expected == auth_from_header(header.replace("-", "+").replace("_", "/"))
+    assert auth_from_header(header) == expected
+    assert auth_from_header(header.rstrip("=")) == expected
+    assert auth_from_header(header.replace("-", "+").replace("_", "/")) == expected
 
 
 @pytest.mark.parametrize(
@@ -87,7 +89,7 @@ def test_auth_field_is_split_into_username_and_password() -> None:
         auth = auth_from_header(encoded({"auth": variant}))
 
         assert auth is not None
-        assert ("ann", "a:b??>") == (auth.username, auth.password)
+        assert (auth.username, auth.password) == ("ann", "a:b??>")
         assert basic_auth_header(auth) == f"Basic {pair}"
 
 
@@ -100,13 +102,14 @@ def test_challenges_are_parsed_with_quoting() -> None:
     """One header has two challenges, with commas and escapes inside quotes."""
     header = 'Bearer realm="https://a/t?x=1,2",service="a \\"b\\"", scope=pull, Basic realm="z"'
 
-    assert [
+    assert parse_challenges([header]) == [
         Challenge("bearer", {"realm": "https://a/t?x=1,2", "service": 'a "b"', "scope": "pull"}),
         Challenge("basic", {"realm": "z"}),
-    ] == parse_challenges([header])
-    assert [Challenge("negotiate"), Challenge("basic", {"realm": "q"})] == parse_challenges(
-        ["Negotiate", 'BASIC realm="q"']
-    )
+    ]
+    assert parse_challenges(["Negotiate", 'BASIC realm="q"']) == [
+        Challenge("negotiate"),
+        Challenge("basic", {"realm": "q"}),
+    ]
 
 
 @given(st.text())
@@ -151,11 +154,12 @@ def test_token_request_has_scope_and_service() -> None:
     """It is a query in the token specification, and a form in OAuth2."""
     challenge = Challenge("bearer", {"realm": "x", "service": "r.io", "scope": "repository:a:pull"})
 
-    assert "account=ann&scope=repository%3Ab%3Apull&service=r.io" == build_token_query(
-        challenge, "repository:b:pull", AuthConfig(username="ann", password="p")
+    assert (
+        build_token_query(challenge, "repository:b:pull", AuthConfig(username="ann", password="p"))
+        == "account=ann&scope=repository%3Ab%3Apull&service=r.io"
     )
-    assert "scope=repository%3Aa%3Apull&service=r.io" == build_token_query(challenge, "", None)
-    assert "refresh_token" == build_refresh_form(challenge, "", "t")["grant_type"]
+    assert build_token_query(challenge, "", None) == "scope=repository%3Aa%3Apull&service=r.io"
+    assert build_refresh_form(challenge, "", "t")["grant_type"] == "refresh_token"
 
 
 def test_each_scope_is_a_separate_query_parameter() -> None:
@@ -163,16 +167,17 @@ def test_each_scope_is_a_separate_query_parameter() -> None:
     scope = "repository:a:pull,push repository:b:pull"
     challenge = Challenge("bearer", {"realm": "x"})
 
-    assert "scope=repository%3Aa%3Apull%2Cpush&scope=repository%3Ab%3Apull" == build_token_query(
-        challenge, scope, None
+    assert (
+        build_token_query(challenge, scope, None)
+        == "scope=repository%3Aa%3Apull%2Cpush&scope=repository%3Ab%3Apull"
     )
     assert scope == build_refresh_form(challenge, scope, "t")["scope"]
 
 
 def test_token_lifetime_defaults_to_a_minute_and_is_capped_at_a_day() -> None:
-    assert 60 == parse_token_response(b'{"token":"a"}').ttl_s
-    assert 300 == parse_token_response(b'{"access_token":"a","expires_in":300}').ttl_s
-    assert 86_400 == parse_token_response(b'{"token":"a","expires_in":1e300}').ttl_s
+    assert parse_token_response(b'{"token":"a"}').ttl_s == 60
+    assert parse_token_response(b'{"access_token":"a","expires_in":300}').ttl_s == 300
+    assert parse_token_response(b'{"token":"a","expires_in":1e300}').ttl_s == 86_400
 
 
 @pytest.mark.parametrize(

@@ -13,18 +13,19 @@ def urls(domain: str, insecure: tuple[str, ...] = (), mirrors: tuple[str, ...] =
 
 
 def test_registry_uses_only_https_by_default() -> None:
-    assert ["https://quay.io"] == urls("quay.io", mirrors=("https://m.io",))
+    assert urls("quay.io", mirrors=("https://m.io",)) == ["https://quay.io"]
 
 
 def test_mirrors_come_before_docker_hub() -> None:
-    assert ["https://m.io", "https://registry-1.docker.io"] == urls(
-        "docker.io", mirrors=("https://m.io/",)
-    )
+    assert urls("docker.io", mirrors=("https://m.io/",)) == [
+        "https://m.io",
+        "https://registry-1.docker.io",
+    ]
 
 
 def test_insecure_registry_tries_https_before_http() -> None:
     """Docker does the same."""
-    assert ["https://r.lan:5000", "http://r.lan:5000"] == urls("r.lan:5000", ("r.lan:5000",))
+    assert urls("r.lan:5000", ("r.lan:5000",)) == ["https://r.lan:5000", "http://r.lan:5000"]
 
 
 def test_only_insecure_mirror_skips_certificate_verification() -> None:
@@ -32,8 +33,8 @@ def test_only_insecure_mirror_skips_certificate_verification() -> None:
 
     candidates = list_endpoints("docker.io", ["b.lan:5000"], mirrors)
 
-    assert ["a.lan", "b.lan:5000"] == list_hosts("docker.io", mirrors)
-    assert [True, False, True] == [endpoint.verify for endpoint in candidates]
+    assert list_hosts("docker.io", mirrors) == ["a.lan", "b.lan:5000"]
+    assert [endpoint.verify for endpoint in candidates] == [True, False, True]
 
 
 @pytest.mark.parametrize(

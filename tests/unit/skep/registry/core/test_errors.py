@@ -34,14 +34,14 @@ def test_error_codes_are_translated(
 
     error = registry_error(REFERENCE, 401, "http://r/v2/x", body)
 
-    assert (status, expected) == (error.http, error.message)
+    assert (error.http, error.message) == (status, expected)
 
 
 @pytest.mark.parametrize("body", [b"", b"<html>", b"[]", b'{"errors":[]}', b'{"errors":[1]}'])
 def test_body_without_codes_is_translated_by_status(body: bytes) -> None:
     """Proxies answer in HTML."""
-    assert 404 == registry_error(REFERENCE, 404, "u", body).http
-    assert 401 == registry_error(REFERENCE, 401, "u", body).http
+    assert registry_error(REFERENCE, 404, "u", body).http == 404
+    assert registry_error(REFERENCE, 401, "u", body).http == 401
     assert "HTTP status 502" in registry_error(REFERENCE, 502, "u", body).message
 
 

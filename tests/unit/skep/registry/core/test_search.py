@@ -26,7 +26,7 @@ from skep.registry.core.search import (
     ],
 )
 def test_term_may_start_with_a_registry(term: str, expected: tuple[str, str]) -> None:
-    assert expected == split_term(term)
+    assert split_term(term) == expected
 
 
 @pytest.mark.parametrize("term", ["", "https://registry.test/app"])
@@ -36,7 +36,7 @@ def test_empty_term_or_url_is_rejected(term: str) -> None:
 
 
 def test_limit_is_at_most_100() -> None:
-    assert "q=a+b&n=25" == build_search_query("a b", 0)
+    assert build_search_query("a b", 0) == "q=a+b&n=25"
     with pytest.raises(InvalidArgument, match=r"limit 101 is outside the range of \[1, 100\]"):
         build_search_query("a", 101)
 
@@ -51,9 +51,9 @@ def test_filters_select_by_stars_and_official_flag() -> None:
         check_filters(api_filters)
         return [result.name for result in results if matches_filters(result, api_filters)]
 
-    assert ["a", "b"] == names()
+    assert names() == ["a", "b"]
     assert ["a"] == names(stars=["3"]) == names(is_official=["true"])
-    assert ["b"] == names(is_official=["false"])
+    assert names(is_official=["false"]) == ["b"]
 
 
 @pytest.mark.parametrize(
@@ -65,9 +65,9 @@ def test_unknown_filters_and_invalid_values_are_rejected(filters: dict[str, list
 
 
 def test_response_parser_tolerates_null_and_rejects_malformed_json() -> None:
-    assert [] == parse_search_results(b'{"results":null}')
+    assert parse_search_results(b'{"results":null}') == []
     with pytest.raises(InvalidArgument, match="malformed"):
         parse_search_results(b"<html>")
-    assert (
-        SearchResult(name="x") == parse_search_results(b'{"results":[{"name":"x","other":1}]}')[0]
+    assert parse_search_results(b'{"results":[{"name":"x","other":1}]}')[0] == SearchResult(
+        name="x"
     )

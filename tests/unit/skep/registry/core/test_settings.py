@@ -51,10 +51,10 @@ def test_scheme_of_insecure_registry_is_stripped_with_a_warning() -> None:
         "r.lan:5000", "s.lan", "10.0.0.0/8", "10.1.2.3/8", "fd00::/8", "10.0.0.1", "[::1]",
         "[::1]:5000",
     )  # fmt: skip
-    assert (
+    assert tuple(registry_warnings(entries, [])) == (
         "insecure-registries: 'http://r.lan:5000' should not have a scheme; using 'r.lan:5000'",
         "insecure-registries: 'HTTPS://s.lan/' should not have a scheme; using 's.lan'",
-    ) == tuple(registry_warnings(entries, []))
+    )
 
 
 @pytest.mark.parametrize(

@@ -90,7 +90,7 @@ async def test_slow_reader_applies_backpressure(client: GrpcClient) -> None:
         second = await call.receive()
 
         assert sum(map(len, second)) <= WINDOW_BYTES
-        assert 200 == len(first) + len(second) + len(await receive_all(call))
+        assert len(first) + len(second) + len(await receive_all(call)) == 200
 
 
 async def test_long_metadata_arrives(client: GrpcClient) -> None:
@@ -103,7 +103,7 @@ async def test_long_metadata_arrives(client: GrpcClient) -> None:
 
 async def test_peer_status_is_raised_with_its_message(client: GrpcClient) -> None:
     async with client.call("/t/refuse") as call:
-        assert [b"begun"] == await call.receive()
+        assert await call.receive() == [b"begun"]
         with pytest.raises(NotFound, match="no such thing: é %"):
             await call.receive()
 
@@ -123,7 +123,7 @@ async def test_cancelled_call_does_not_affect_other_calls(client: GrpcClient) ->
         cancelled.send_nowait(b"a")
         await cancelled.receive()
 
-    assert [b"b"] == await exchange_messages(client, "/t/echo", [b"b"])
+    assert await exchange_messages(client, "/t/echo", [b"b"]) == [b"b"]
     with pytest.raises(Unavailable):
         await cancelled.receive()
 

@@ -99,11 +99,11 @@ async def call_unary(channel: grpc.aio.Channel, method: str, data: bytes = b"") 
 
 
 async def test_unary_call(channel: grpc.aio.Channel) -> None:
-    assert b"abab" == await call_unary(channel, "/t/Double", b"ab")
+    assert await call_unary(channel, "/t/Double", b"ab") == b"abab"
 
 
 async def test_response_larger_than_all_windows_arrives(channel: grpc.aio.Channel) -> None:
-    assert 2 * LARGE == len(await call_unary(channel, "/t/Double", bytes(LARGE)))
+    assert len(await call_unary(channel, "/t/Double", bytes(LARGE))) == 2 * LARGE
 
 
 async def test_server_streaming_call(channel: grpc.aio.Channel) -> None:
@@ -141,7 +141,7 @@ async def test_error_status_carries_message_and_details(
 
     metadata: Any = raised.value.trailing_metadata()
     assert (code, message) == (raised.value.code(), raised.value.details())
-    assert b"more" == metadata["grpc-status-details-bin"]
+    assert metadata["grpc-status-details-bin"] == b"more"
 
 
 async def test_client_cancellation_cancels_the_handler(
@@ -153,7 +153,7 @@ async def test_client_cancellation_cancels_the_handler(
     call.cancel()
 
     await service.cancelled.wait()
-    assert b"aa" == await call_unary(channel, "/t/Double", b"a")
+    assert await call_unary(channel, "/t/Double", b"a") == b"aa"
 
 
 async def test_closed_connection_cancels_its_handlers(
@@ -196,7 +196,7 @@ async def test_invalid_http2_closes_only_its_own_connection(
 
     await reader.read()
 
-    assert b"aa" == await call_unary(channel, "/t/Double", b"a")
+    assert await call_unary(channel, "/t/Double", b"a") == b"aa"
     writer.close()
 
 

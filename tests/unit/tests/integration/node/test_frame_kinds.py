@@ -80,7 +80,7 @@ def test_a_frame_is_named_by_what_its_headers_say(frame: bytes, kind: str) -> No
     ],
 )
 def test_what_could_come_from_a_network_above_is_a_stray(kind: str) -> None:
-    assert {kind} == unexpected_frames(["esp", kind])
+    assert unexpected_frames(["esp", kind]) == {kind}
 
 
 def test_what_hosts_say_to_their_link_is_none() -> None:
@@ -94,4 +94,4 @@ def test_what_hosts_say_to_their_link_is_none() -> None:
         "icmpv6 136.0 for fd23:1::12 fd23:1::12 > fd23:1::11",
     ]
 
-    assert set() == unexpected_frames(said)
+    assert unexpected_frames(said) == set()

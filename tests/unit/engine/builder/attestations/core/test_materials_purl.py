@@ -22,4 +22,4 @@ DIGEST = "sha256:" + "1" * 64
     ],
 )
 def test_purl_contains_name_tag_and_platform(reference: str, expected: str) -> None:
-    assert expected == format_image_purl(reference, ARM)
+    assert format_image_purl(reference, ARM) == expected

@@ -16,7 +16,7 @@ from skep.api.errors import InvalidArgument
 def test_buildx_default_is_min_inline_only_provenance() -> None:
     options = parse_attestations({"attest:provenance": "mode=min,inline-only=true", "target": "x"})
 
-    assert AttestationOptions(provenance=ProvenanceOptions(is_inline_only=True)) == options
+    assert options == AttestationOptions(provenance=ProvenanceOptions(is_inline_only=True))
 
 
 def test_provenance_and_sbom_options_are_parsed() -> None:
@@ -27,12 +27,12 @@ def test_provenance_and_sbom_options_are_parsed() -> None:
     expected = ProvenanceOptions(
         is_max_mode=True, version="v1", builder_id="https://ci/7", is_reproducible=True
     )
-    assert AttestationOptions(provenance=expected, sbom_generator="mine:1") == options
+    assert options == AttestationOptions(provenance=expected, sbom_generator="mine:1")
 
 
 @pytest.mark.parametrize("text", ["", "disabled=false"])
 def test_sbom_uses_the_default_generator(text: str) -> None:
-    assert DEFAULT_GENERATOR == parse_attestations({"attest:sbom": text}).sbom_generator
+    assert parse_attestations({"attest:sbom": text}).sbom_generator == DEFAULT_GENERATOR
 
 
 def test_disabled_attestations_are_omitted() -> None:
@@ -40,7 +40,7 @@ def test_disabled_attestations_are_omitted() -> None:
         {"attest:sbom": "disabled=true", "attest:provenance": "disabled=1"}
     )
 
-    assert AttestationOptions() == options
+    assert options == AttestationOptions()
 
 
 def test_unknown_options_are_listed() -> None:
@@ -48,7 +48,7 @@ def test_unknown_options_are_listed() -> None:
         {"attest:signature": "", "attest:provenance": "mode=min,colour=red"}
     )
 
-    assert ("signature", "provenance:colour") == options.unknown
+    assert options.unknown == ("signature", "provenance:colour")
 
 
 @pytest.mark.parametrize(

@@ -109,8 +109,8 @@ def test_git_context_is_config_source_and_complete_material() -> None:
     provenance = render_provenance(text, capture)
 
     source = {"uri": url, "digest": {"sha1": "4b22"}}
-    assert [source] == provenance["materials"]
-    assert {**source, "entryPoint": "Dockerfile"} == provenance["invocation"]["configSource"]
+    assert provenance["materials"] == [source]
+    assert provenance["invocation"]["configSource"] == {**source, "entryPoint": "Dockerfile"}
     assert provenance["metadata"]["completeness"]["materials"]
     assert provenance["metadata"]["https://mobyproject.org/buildkit@v1#hermetic"]
 
@@ -126,8 +126,8 @@ def test_materials_of_input_build_are_included() -> None:
 
     provenance = build_provenance(capture, plan.targets[0], ProvenanceOptions(), 0)
 
-    assert ["pkg:docker/alpine@latest?platform=linux%2Famd64"] == [
-        material["uri"] for material in provenance["materials"]
+    assert [material["uri"] for material in provenance["materials"]] == [
+        "pkg:docker/alpine@latest?platform=linux%2Famd64"
     ]
 
 

@@ -51,8 +51,8 @@ def test_sbom_of_the_result_comes_first() -> None:
 
     sboms = parse_sboms(files)
 
-    assert ["sbom.spdx.json", "sbom-build.spdx.json"] == [sbom.name for sbom in sboms]
-    assert [SBOM, SBOM] == [sbom.predicate for sbom in sboms]
+    assert [sbom.name for sbom in sboms] == ["sbom.spdx.json", "sbom-build.spdx.json"]
+    assert [sbom.predicate for sbom in sboms] == [SBOM, SBOM]
 
 
 def test_statement_keeps_its_own_subjects() -> None:
@@ -88,8 +88,8 @@ def test_manifest_lists_statements_by_their_type() -> None:
     )
 
     [layer] = manifest.layers
-    assert "application/vnd.in-toto+json" == layer.mediaType
-    assert {"in-toto.io/predicate-type": SPDX_PREDICATE_TYPE} == layer.annotations
+    assert layer.mediaType == "application/vnd.in-toto+json"
+    assert layer.annotations == {"in-toto.io/predicate-type": SPDX_PREDICATE_TYPE}
     assert [digest_of(config), digest_of(document)] == [manifest.config.digest, layer.digest]
     assert {
         "architecture": "unknown",

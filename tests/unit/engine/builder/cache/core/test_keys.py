@@ -76,7 +76,7 @@ def test_key_depends_on_parent_layers_and_inputs() -> None:
         compute_cache_key(PARENTS, COPY, ["v"], ENVIRONMENT),
     }
 
-    assert 3 == len(keys)
+    assert len(keys) == 3
 
 
 def test_copy_link_key_ignores_parent_layers() -> None:
@@ -96,18 +96,22 @@ def test_source_step_affects_the_key_only_through_its_digest() -> None:
 
 
 def test_inputs_are_listed_in_order() -> None:
-    assert (CopyPart(source=StepFiles("s"), paths=("/out",)),) == list_inputs(RUN)
-    assert COPY.parts == list_inputs(COPY)
-    assert () == list_inputs(MakeDirectory(path="/x")) + list_inputs(
-        UseImage(reference="r", chain_ids=())
+    assert list_inputs(RUN) == (CopyPart(source=StepFiles("s"), paths=("/out",)),)
+    assert list_inputs(COPY) == COPY.parts
+    assert (
+        list_inputs(MakeDirectory(path="/x")) + list_inputs(UseImage(reference="r", chain_ids=()))
+        == ()
     )
 
 
 def test_layers_digest_depends_on_layers_and_their_order() -> None:
-    assert 3 == len(
-        {
-            compute_layers_digest(PARENTS),
-            compute_layers_digest(PARENTS[::-1]),
-            compute_layers_digest(()),
-        }
+    assert (
+        len(
+            {
+                compute_layers_digest(PARENTS),
+                compute_layers_digest(PARENTS[::-1]),
+                compute_layers_digest(()),
+            }
+        )
+        == 3
     )

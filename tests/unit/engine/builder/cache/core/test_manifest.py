@@ -23,10 +23,10 @@ def test_inline_cache_round_trips() -> None:
 
     config = add_inline_cache(b'{"os":"linux","config":{"Env":null}}', cache)
 
-    assert {"os", "config", "moby.buildkit.cache.v0"} == json.loads(config).keys()
+    assert json.loads(config).keys() == {"os", "config", "moby.buildkit.cache.v0"}
     inline_cache = get_inline_cache(config)
     assert inline_cache is not None
-    assert {"sha256:k": (STEP, 1)} == parse_cache_config(inline_cache)
+    assert parse_cache_config(inline_cache) == {"sha256:k": (STEP, 1)}
 
 
 def test_image_without_inline_cache_returns_none() -> None:
@@ -47,7 +47,7 @@ def test_buildkit_records_are_ignored() -> None:
         ],
     }  # fmt: skip
 
-    assert {} == parse_cache_config(json.dumps(document).encode())
+    assert parse_cache_config(json.dumps(document).encode()) == {}
 
 
 @pytest.mark.parametrize("document", [b"", b"[]", b'{"records":[{"skep":1}]}'])

@@ -31,40 +31,40 @@ def pruned_ids(*entries: CacheUsage, free: int = 0, **rule: Any) -> list[str]:
 
 
 def test_prune_without_limits_removes_all_children_first() -> None:
-    assert ["other", "top", "base", "mount"] == pruned_ids()
+    assert pruned_ids() == ["other", "top", "base", "mount"]
 
 
 def test_least_recently_used_is_pruned_until_max_used_space() -> None:
-    assert ["other"] == pruned_ids(max_used_bytes=110)
-    assert ["other", "top"] == pruned_ids(max_used_bytes=109)
+    assert pruned_ids(max_used_bytes=110) == ["other"]
+    assert pruned_ids(max_used_bytes=109) == ["other", "top"]
 
 
 def test_min_free_space_prunes_down_to_reserved_space() -> None:
-    assert [] == pruned_ids(min_free_bytes=100, free=100)
-    assert ["other"] == pruned_ids(min_free_bytes=100, free=60)
-    assert ["other"] == pruned_ids(min_free_bytes=1000, reserved_bytes=110)
+    assert pruned_ids(min_free_bytes=100, free=100) == []
+    assert pruned_ids(min_free_bytes=100, free=60) == ["other"]
+    assert pruned_ids(min_free_bytes=1000, reserved_bytes=110) == ["other"]
 
 
 def test_reserved_space_alone_is_the_target_size() -> None:
-    assert ["other", "top", "base"] == pruned_ids(reserved_bytes=80)
+    assert pruned_ids(reserved_bytes=80) == ["other", "top", "base"]
 
 
 def test_recently_used_entries_are_kept() -> None:
-    assert ["other", "top", "base"] == pruned_ids(keep_ns=5)
+    assert pruned_ids(keep_ns=5) == ["other", "top", "base"]
 
 
 def test_entry_in_use_and_its_parents_are_kept() -> None:
     used = CacheUsage(id="used", parents=("base",), is_in_use=True)
 
-    assert [] == pruned_ids(BASE, used)
+    assert pruned_ids(BASE, used) == []
 
 
 def test_shared_entries_are_pruned_only_with_all_and_free_no_space() -> None:
     shared = CacheUsage(id="shared", size=5, is_shared=True)
 
-    assert [] == pruned_ids(shared)
-    assert ["shared"] == pruned_ids(shared, all=True)
-    assert 10 == sum_reclaimed_bytes([shared, BASE])
+    assert pruned_ids(shared) == []
+    assert pruned_ids(shared, all=True) == ["shared"]
+    assert sum_reclaimed_bytes([shared, BASE]) == 10
 
 
 @pytest.mark.parametrize(
@@ -82,7 +82,7 @@ def test_shared_entries_are_pruned_only_with_all_and_free_no_space() -> None:
     ],
 )
 def test_filters(name: str, value: str, expected: list[CacheUsage]) -> None:
-    assert expected == [entry for entry in ALL if matches_filters(entry, {name: [value]})]
+    assert [entry for entry in ALL if matches_filters(entry, {name: [value]})] == expected
 
 
 def test_unknown_filter_is_rejected() -> None:
@@ -91,7 +91,7 @@ def test_unknown_filter_is_rejected() -> None:
 
 
 def test_default_rule_keeps_part_of_the_disk_free() -> None:
-    assert ["other"] == pruned_ids(**_limits_of(create_default_gc_rule(200)), free=20)
+    assert pruned_ids(**_limits_of(create_default_gc_rule(200)), free=20) == ["other"]
 
 
 def _limits_of(rule: PruneRule) -> dict[str, int]:

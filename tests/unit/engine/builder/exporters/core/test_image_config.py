@@ -26,9 +26,9 @@ def test_layers_keep_their_creation_times() -> None:
         History(created_by="RUN a"), History(created_by="RUN b"), times=(ONE, TWO)
     )
 
-    assert [BASE, ONE, TWO] == times(config)
-    assert TWO == config.created
-    assert ["d", "d", "d"] == config.rootfs.diff_ids
+    assert times(config) == [BASE, ONE, TWO]
+    assert config.created == TWO
+    assert config.rootfs.diff_ids == ["d", "d", "d"]
 
 
 def test_empty_layer_entry_gets_the_time_of_the_next_or_last_layer() -> None:
@@ -36,24 +36,24 @@ def test_empty_layer_entry_gets_the_time_of_the_next_or_last_layer() -> None:
 
     config = create_config(empty, History(created_by="RUN"), empty, times=(ONE,))
 
-    assert [BASE, ONE, ONE, ONE] == times(config)
+    assert times(config) == [BASE, ONE, ONE, ONE]
 
 
 def test_image_with_only_labels_has_the_time_of_its_base() -> None:
     config = create_config(History(created_by="LABEL a=b", empty_layer=True))
 
-    assert [BASE, BASE] == times(config)
-    assert BASE == config.created
+    assert times(config) == [BASE, BASE]
+    assert config.created == BASE
 
 
 def test_source_date_epoch_clamps_all_times() -> None:
     config = create_config(History(created_by="RUN"), times=(TWO,), epoch=ONE)
 
-    assert [BASE, ONE] == times(config)
-    assert ONE == config.created
+    assert times(config) == [BASE, ONE]
+    assert config.created == ONE
 
 
 def test_image_without_layers_has_no_creation_time() -> None:
     config = finalize_config(ImageConfigFile(history=[History(empty_layer=True)]), [], [])
 
-    assert "" == config.created
+    assert config.created == ""

@@ -41,7 +41,7 @@ def test_capital_x_applies_to_directories_and_executables(
 
 
 def test_directory_keeps_its_set_group_id_when_permissions_are_set() -> None:
-    assert 0o2755 == ChmodSpec("u=rwx,go=rx").apply(0o2700, is_directory=True)
+    assert ChmodSpec("u=rwx,go=rx").apply(0o2700, is_directory=True) == 0o2755
 
 
 @pytest.mark.parametrize("text", ["888", "17777", "", "u", "u+q", "z+x", "u+x,", "+gx", "7 5"])

@@ -27,9 +27,12 @@ from engine.gateway.core.haproxy.silence import TcpConnection, should_abort
 def test_only_unanswered_packets_count_against_a_connection(state, expected):
     connection = TcpConnection(local_port=40000, address="10.0.0.1", port=80, **state)
 
-    assert expected == tuple(
-        should_abort(connection, is_repeatable=is_repeatable, is_removed=True)
-        for is_repeatable in (True, False)
+    assert (
+        tuple(
+            should_abort(connection, is_repeatable=is_repeatable, is_removed=True)
+            for is_repeatable in (True, False)
+        )
+        == expected
     )
 
 

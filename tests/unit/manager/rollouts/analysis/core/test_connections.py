@@ -49,11 +49,11 @@ def test_limits_are_read_from_the_label() -> None:
     strict = parse_policy({"max-failed-connections": "0.5%:200"}).analysis
     short = parse_policy({"max-failed-connections": "1"}).analysis
 
-    assert ConnectionLimit(5.0, 20) == default.connections
+    assert default.connections == ConnectionLimit(5.0, 20)
     assert not default.is_required
-    assert ConnectionLimit(0.5, 200, is_required=True) == strict.connections
+    assert strict.connections == ConnectionLimit(0.5, 200, is_required=True)
     assert strict.is_required
-    assert ConnectionLimit(1.0, 20, is_required=True) == short.connections
+    assert short.connections == ConnectionLimit(1.0, 20, is_required=True)
     assert parse_policy({"max-failed-connections": "off"}).analysis is None
 
 

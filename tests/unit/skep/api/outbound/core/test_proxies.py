@@ -46,7 +46,7 @@ def test_no_proxy_matches_hosts_domains_and_ranges(
 ) -> None:
     proxies = read_proxies({"HTTP_PROXY": PROXY, "HTTPS_PROXY": PROXY, "NO_PROXY": exceptions})
 
-    assert ("", PROXY) == (select_proxy(proxies, direct), select_proxy(proxies, proxied))
+    assert (select_proxy(proxies, direct), select_proxy(proxies, proxied)) == ("", PROXY)
 
 
 def test_no_proxy_wildcard_disables_all_proxies() -> None:
@@ -57,8 +57,8 @@ def test_each_scheme_has_its_own_proxy() -> None:
     """Upper-case variables win over lower-case ones. The proxy's scheme is optional."""
     proxies = read_proxies({"HTTP_PROXY": "a:1", "http_proxy": "b:2", "https_proxy": "c:3"})
 
-    assert "http://a:1" == select_proxy(proxies, "http://r.io")
-    assert "http://c:3" == select_proxy(proxies, "https://r.io")
+    assert select_proxy(proxies, "http://r.io") == "http://a:1"
+    assert select_proxy(proxies, "https://r.io") == "http://c:3"
     assert not select_proxy(read_proxies({"HTTP_PROXY": PROXY}), "https://r.io")
 
 
