@@ -6,10 +6,7 @@ import os
 import stat
 import subprocess
 
-from engine.adapters.worker_launcher import (
-    parse_worker_error,
-    worker_command,
-)
+from engine.adapters.worker_launcher import parse_worker_error, worker_command
 
 _DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 # Up to this many entries, copying in a thread is faster than starting a process.

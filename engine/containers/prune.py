@@ -8,9 +8,7 @@ from msgspec import Struct
 
 from engine.containers.env import ContainersEnv
 from engine.containers.remove import remove
-from engine.core.containers.container_filters import (
-    check_prune_filters,
-)
+from engine.core.containers.container_filters import check_prune_filters
 from engine.core.timestamps import parse_until
 from skep.api.errors import SkepError
 from skep.api.filters import passes_label_filters

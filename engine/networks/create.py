@@ -7,10 +7,7 @@ from contextlib import AsyncExitStack
 from msgspec import Struct
 from msgspec.structs import replace
 
-from engine.core.networks.network_options import (
-    NetworkOptions,
-    find_unknown_options,
-)
+from engine.core.networks.network_options import NetworkOptions, find_unknown_options
 from engine.networks.config_only import build_config_only_record, merge_config_from
 from engine.networks.env import NetworksEnv
 from engine.networks.predefined import PREDEFINED_NAMES

@@ -7,11 +7,7 @@ from collections.abc import Iterator
 import msgspec
 
 from manager.dispatcher.core.assign import AssignmentChange
-from protos.skep.v1.dispatcher_pb2 import (
-    ApiValue,
-    AssignmentKind,
-    AssignmentsMessage,
-)
+from protos.skep.v1.dispatcher_pb2 import ApiValue, AssignmentKind, AssignmentsMessage
 from skep.api.errors import InvalidArgument, Unsupported
 from skep.api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from skep.api.types.cluster_networks import ClusterNetwork

@@ -12,10 +12,7 @@ import msgspec
 from manager.allocator.core.host_networks import normalize_host_networks
 from manager.caller import caller
 from manager.dispatcher.agent_sessions import AgentSessions
-from manager.dispatcher.assignments_wire import (
-    change_to_wire,
-    status_from_wire,
-)
+from manager.dispatcher.assignments_wire import change_to_wire, status_from_wire
 from manager.dispatcher.core.assign import AssignmentChange
 from manager.dispatcher.core.session_info import SessionInfo, WeightedPeer
 from manager.dispatcher.loop import DispatchLoop

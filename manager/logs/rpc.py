@@ -10,12 +10,7 @@ from manager.logs.core.selection import LogSelector
 from manager.raft.proposals import NotLeader
 from manager.tunnel.broker import NodeBroker
 from manager.tunnel.core.orders import DialMessage, Order
-from protos.log_options import (
-    from_wire,
-    positions_from_wire,
-    positions_to_wire,
-    to_wire,
-)
+from protos.log_options import from_wire, positions_from_wire, positions_to_wire, to_wire
 from protos.skep.v1.logs_pb2 import (
     DialTarget,
     LogsListenRequest,

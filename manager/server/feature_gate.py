@@ -13,11 +13,7 @@ from manager.raft.leadership import Leadership
 from manager.server.leader_proxy import READ_METHODS
 from manager.state.core.query import View
 from manager.state.replicated_store import ReplicatedStore
-from manager.upgrades.core.features import (
-    FeatureUnavailable,
-    WriteRequest,
-    find_missing_feature,
-)
+from manager.upgrades.core.features import FeatureUnavailable, WriteRequest, find_missing_feature
 from skep.api.formats import CLUSTER_SCHEMA
 from skep.api.http.bodies import build_json_decoder, read_body, replay_body
 from skep.api.types.configs import ConfigSpec

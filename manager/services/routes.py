@@ -11,10 +11,7 @@ from starlette.responses import Response
 from manager.rollouts.env import RolloutsEnv
 from manager.routing.dependencies import DIFF_QUERY, Cluster, Query, body, get_cluster_env
 from manager.routing.object_version import parse_object_version
-from manager.services.api_versions import (
-    STATUS_SINCE,
-    restrict_spec_to_version,
-)
+from manager.services.api_versions import STATUS_SINCE, restrict_spec_to_version
 from manager.services.create import create_service
 from manager.services.queries import inspect_service, list_services
 from manager.services.remove import remove_service

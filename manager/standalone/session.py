@@ -12,12 +12,7 @@ from collections.abc import AsyncIterator, Callable
 import msgspec
 import structlog
 
-from protos.skep.v1.dispatcher_pb2 import (
-    ApiValue,
-    HeartbeatRequest,
-    SessionMessage,
-    SessionRequest,
-)
+from protos.skep.v1.dispatcher_pb2 import ApiValue, HeartbeatRequest, SessionMessage, SessionRequest
 from skep.api.errors import SkepError, Unavailable
 from skep.api.types.nodes import NO_ENGINE, EngineDescription, NodeDescription, Platform
 from skep.api.wire_version import version_plugins

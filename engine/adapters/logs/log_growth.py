@@ -10,13 +10,7 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
-from engine.adapters.logs.inotify import (
-    IN_MODIFY,
-    IN_MOVE_SELF,
-    IN_ONESHOT,
-    IN_Q_OVERFLOW,
-    Inotify,
-)
+from engine.adapters.logs.inotify import IN_MODIFY, IN_MOVE_SELF, IN_ONESHOT, IN_Q_OVERFLOW, Inotify
 from skep.process.tasks import resolve_future
 
 _FALLBACK_POLL_S = 0.5

@@ -10,13 +10,7 @@ from collections.abc import Sequence
 import structlog
 
 from engine.core.networks.dns import error_response
-from engine.core.networks.dns_message import (
-    REFUSED,
-    SERVFAIL,
-    get_rcode,
-    is_answer_to,
-    with_id,
-)
+from engine.core.networks.dns_message import REFUSED, SERVFAIL, get_rcode, is_answer_to, with_id
 from skep.process.streams import send
 from skep.process.tasks import resolve_future
 

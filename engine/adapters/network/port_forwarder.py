@@ -14,9 +14,7 @@ from subprocess import DEVNULL, Popen
 import structlog
 
 from engine.adapters.forwarding.worker import ACK, FORWARD_COMMAND, MESSAGE_BYTES
-from engine.adapters.worker_launcher import (
-    worker_command,
-)
+from engine.adapters.worker_launcher import worker_command
 from skep.process import linux
 
 log = structlog.get_logger(__name__)

@@ -7,13 +7,7 @@ from collections.abc import Collection, Iterator
 from contextlib import suppress
 
 from engine.builder.dockerfile.errors import DockerfileError
-from engine.builder.dockerfile.instructions import (
-    Arg,
-    Dockerfile,
-    Instruction,
-    LineRange,
-    Stage,
-)
+from engine.builder.dockerfile.instructions import Arg, Dockerfile, Instruction, LineRange, Stage
 from engine.builder.dockerfile.lexer import Statement, decode_source, read_statements
 from engine.builder.linter import rules
 from engine.builder.linter.instruction_checks import check_instruction, check_repeated_instructions

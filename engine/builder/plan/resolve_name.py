@@ -4,13 +4,7 @@ from __future__ import annotations
 
 from engine.builder.plan.git_url import is_git_url
 from engine.builder.plan.options import CONTEXT, BuildOptions
-from engine.builder.plan.steps import (
-    GitFiles,
-    ImageRequest,
-    LocalFiles,
-    RemoteFile,
-    Source,
-)
+from engine.builder.plan.steps import GitFiles, ImageRequest, LocalFiles, RemoteFile, Source
 from engine.core.images.platform import format_platform
 from skep.api.errors import InvalidArgument
 from skep.api.references import parse_normalized

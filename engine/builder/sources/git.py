@@ -22,10 +22,7 @@ from msgspec import Struct
 
 from engine.adapters.openat2 import open_beneath
 from engine.adapters.tree_delete import delete_tree_best_effort
-from engine.adapters.worker_launcher import (
-    ProcessRunner,
-    run_with_processes,
-)
+from engine.adapters.worker_launcher import ProcessRunner, run_with_processes
 from engine.builder.plan.git_url import (
     GitUrl,
     compute_url_cache_key,

@@ -8,11 +8,7 @@ from manager.orchestrator.core.replicated import get_replicas
 from manager.state.objects.service import JobRun, Service
 from skep.api.labels.autoscale import get_policy
 from skep.api.labels.table.services import SCHEDULE
-from skep.api.types.services import (
-    ReplicatedService,
-    ServiceMode,
-    ServiceSpec,
-)
+from skep.api.types.services import ReplicatedService, ServiceMode, ServiceSpec
 
 
 def with_new_spec(service: Service, spec: ServiceSpec, now_ns: int) -> Service:

@@ -9,9 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final, TypeAlias
 
-from manager.outbound.credentials import (
-    parse_credentials,
-)
+from manager.outbound.credentials import parse_credentials
 from manager.rollouts.notifications.core.labels import parse_webhook_secret
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction

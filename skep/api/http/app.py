@@ -18,13 +18,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from skep.api.access.control import ALLOW_ALL, AccessControl, PageNotFound
 from skep.api.access.operation import Transfer
-from skep.api.errors import (
-    Forbidden,
-    Overloaded,
-    PermissionDenied,
-    SkepError,
-    TooManyFailures,
-)
+from skep.api.errors import Forbidden, Overloaded, PermissionDenied, SkepError, TooManyFailures
 from skep.api.http.access_middleware import AccessMiddleware
 from skep.api.http.authentication import AuthenticationGate
 from skep.api.http.bodies import BufferedResponse, EmptyResponse, EncodedJsonResponse
