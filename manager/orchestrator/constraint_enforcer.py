@@ -28,7 +28,7 @@ from skep.process.time_slice import TimeSlice
 
 log = structlog.get_logger(__name__)
 
-# A new leader checks all tasks, which must not delay the return of the agents.
+# A new leader checks all tasks. Throttle that check so that it does not delay reconnecting agents.
 _UNPACED_TASKS = 5000
 _TASKS_PER_S = 5000
 
@@ -40,7 +40,7 @@ class ConstraintEnforcerLoop:
         self._store = store
         self._clock = clock
         self._queue = DelayQueue()
-        # The nodes whose check waits until they take tasks again.
+        # Nodes whose check is postponed until they are schedulable again.
         self._postponed_ids: set[str] = set()
 
     async def run(self) -> None:
@@ -48,7 +48,7 @@ class ConstraintEnforcerLoop:
         await run_controller(self, self._store, self._clock, WatchFilter(NODES))
 
     def resync(self, view: View) -> None:
-        """Enqueue all nodes, most recently changed first. A large cluster is checked slowly."""
+        """Enqueue all nodes, most recently changed first. Large clusters are throttled."""
         tasks, paced_count = view.tasks, -_UNPACED_TASKS
         start_s = self._clock.now_s() + get_return_time_s(len(view.nodes))
         for node in sorted(view.nodes.scan(), key=lambda node: (-node.meta.updated_ns, node.id)):

@@ -84,7 +84,7 @@ async def move_claim(env: ClusterEnv, name: str, node_ref: str) -> list[str]:
 
 
 def move_claims(tx: Transaction, claims: Iterable[Claim], node: Node) -> list[str]:
-    """Move claims, with the others that hold the same volumes, and return warnings.
+    """Move claims, along with any other claims on the same volumes, and return warnings.
 
     Errors:  ClaimInUse.
     """
@@ -124,9 +124,9 @@ async def release_claim(env: ClusterEnv, name: str) -> list[str]:
 
 
 def resolve_claims(state: State, name: str) -> list[Claim]:
-    """Return the claim with a name; for `SERVICE.SLOT`, those of all data that the slot mounts.
+    """Return the named claim; for `SERVICE.SLOT`, the claims on all data that the slot mounts.
 
-    Errors:  NoSuchClaim; Conflict if the volumes of several scopes have the name.
+    Errors:  NoSuchClaim; Conflict if the name matches volumes in several scopes.
     """
     claims = _list_slot_claims(state, name)
     if claims:
@@ -169,7 +169,7 @@ def _list_slot_claims(state: State, name: str) -> list[Claim]:
 
 
 def _resolve_or_claim(tx: Transaction, name: str) -> list[Claim]:
-    """Return `resolve_claims`, or else a new claim for a volume that a deploy would adopt."""
+    """Resolve the name to existing claims, or create a claim for an adoptable volume."""
     try:
         return resolve_claims(tx, name)
     except NoSuchClaim:
@@ -269,7 +269,10 @@ def _vacate(tx: Transaction, claim: Claim) -> list[str]:
 
 
 def _has_mounted(state: State, task: Task, claim: Claim) -> bool:
-    """Return false for the unnamed volume of an earlier spec or image, which tasks follow."""
+    """Return whether a task mounts the claim's data.
+
+    False for an anonymous volume from an earlier spec or image, which only affects placement.
+    """
     if not (claim.source and claim.slot) or claim.source in (task.status.UnnamedVolumes or ()):
         return True
     user = get_task_user(state, task)

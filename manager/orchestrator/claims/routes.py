@@ -60,7 +60,7 @@ async def delete_claim(name: str, env: Cluster) -> Response:
 
 
 def respond_with_warnings(warnings: list[str]) -> Response:
-    """Return an empty response, with the first warnings and the number of others in a header."""
+    """Return an empty response with a header that lists a few warnings and counts the rest."""
     if not warnings:
         return EmptyResponse(204)
     if (others := len(warnings) - _MAX_WARNINGS) > 0:

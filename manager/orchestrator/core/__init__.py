@@ -5,7 +5,7 @@
     updater.py  dirty.py  overlap.py       rolling updates: which tasks, and in which order
     handover.py  immediate.py              when an old task stops; rollbacks that do not wait
     canaries.py                            the tasks of a rollout, in place of the updater
-    reload_planning.py                     gives a task new secrets, in place of its replacement
+    reload_planning.py                     reloads a task's secrets instead of replacing the task
     failover.py  anchors.py                tasks that still serve on a down node
     dependencies.py                        `skep.depends_on`
     apply_actions.py                       writes a plan into a transaction
@@ -21,11 +21,11 @@ Invariants:
   leave a drained node (orchestrator/drain/), or when a leased secret expires (ending_leases.py).
 - A replacement is scheduled and pulls its image, then waits in READY until the restart delay has
   elapsed and the old task has stopped. A healthy task is told to stop only once its replacement
-  has come that far (handover.py).
+  is READY (handover.py).
 - A displaced task (node down, gone, or drained past its deadline) is replaced immediately whatever
   its restart policy, and this does not count as a restart attempt.
-- A large service is reconciled without the slots that need no work (slot_index.py). A step that
-  acts on a new condition of a slot must also keep such a slot included there.
+- Reconciling a large service skips the slots that need no work (slot_index.py). If you add a step
+  that reacts to a new slot condition, make the index include slots in that condition.
 - The last task of a slot is never deleted: it shows that the slot was filled.
 
 To add a service mode: write its module beside replicated.py, call it from reconcile.py, add its

@@ -72,7 +72,7 @@ class RollBack(Struct, frozen=True):
 
 
 class RecordRelease(Struct, frozen=True):
-    """Store that a release of a service has run."""
+    """Record that a release of a service has run."""
 
     service_id: str
     release: str

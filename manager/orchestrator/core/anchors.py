@@ -1,4 +1,4 @@
-"""Find the tasks that must stay on a down node, because a task that cannot leave it needs them.
+"""Find the tasks that must stay on a down node, because a task pinned to it depends on them.
 
 Without its daemon, a node learns no new addresses, so its containers cannot answer a replacement on
 another node. An *anchor* is a task that has its data there, or fits no other node. The tasks that
@@ -52,7 +52,7 @@ def describe_awaited_node(view: View | Transaction, service: Service) -> str:
     ]
     if not nodes or is_withheld(view, ABSENT_DAEMON_UPDATES):
         return ""
-    # Both searches visit tasks, and this runs at every reconciliation. The shorter one goes first.
+    # Both checks scan tasks, and this runs at every reconciliation, so do the cheaper one first.
     is_small = view.tasks.count(service=service.id) <= sum(
         view.tasks.count(node=n.id) for n in nodes
     )

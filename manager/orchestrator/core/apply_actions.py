@@ -43,7 +43,7 @@ _TEMPLATE_FIELDS = attrgetter(
 
 
 def apply_actions(tx: Transaction, actions: Iterable[Action]) -> None:
-    """Apply planned actions in order. Consecutive new tasks share the work that is the same."""
+    """Apply planned actions in order. Consecutive tasks from one template are prepared once."""
     for template, run in groupby(actions, _get_template_fields):
         if template is None:
             for action in run:

@@ -1,4 +1,4 @@
-"""Detect updates that cannot complete, and write and read why an update waits.
+"""Detect updates that cannot complete, and format and parse the reason why an update waits.
 
 The reason is in the update's message, which Docker's CLI prints.
 
@@ -65,8 +65,8 @@ def explain_lack_of_room(view: View | Transaction, service: Service) -> str:
 def explain_stranded(draft: ServiceDraft, started_ns: int) -> str:
     """Return why an update must not count as complete yet; "" if it may.
 
-    The scheduler learns of a broken path only once a task uses it, which can be too late. Tasks
-    that were cut off before the update too do not hold it up.
+    The scheduler learns of a broken path only once a task uses it, which can be too late. The
+    update is not delayed if the old tasks were cut off as well.
     """
     if not draft.view.cut_off or draft.view.omitted is not None:
         return ""
@@ -154,12 +154,12 @@ def _describe_conflict(requirements: Requirements, info: NodeInfo) -> str:
 
 
 def format_blocked_reason(reason: str) -> str:
-    """Return the end of the message of an update that cannot proceed."""
+    """Return the status message suffix for an update that cannot proceed."""
     return _BLOCKED_SEPARATOR + reason
 
 
 def format_wait_reason(slot_name: str, reason: str) -> str:
-    """Return the end of the message of an update whose new task cannot start yet."""
+    """Return the status message suffix for an update whose new task cannot start yet."""
     return f"{_WAITING_SEPARATOR}{slot_name}: {reason}"
 
 

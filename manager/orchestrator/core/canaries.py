@@ -63,7 +63,7 @@ def roll_out(draft: ServiceDraft) -> None:
 
 
 def has_finished_canary(draft: ServiceDraft, tasks: list[Task], since_ns: int = 0) -> bool:
-    """Return whether a slot's last canary task has ended since then, and will not be restarted."""
+    """Return whether a slot's last canary task ended since `since_ns` and will not restart."""
     return any(
         task.ended_ns >= since_ns and is_finished(task, draft.now_ns)
         for task in draft.canary_tasks(tasks)[-1:]

@@ -1,4 +1,4 @@
-"""Tasks that end although their service is no job: the label `skep.may-exit`."""
+"""The label `skep.may-exit`, which lets the tasks of a non-job service run to completion."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _FIRST_REPORTS_NS: Final = 30 * SECOND_NS
 
 
 def has_completed(task: Task) -> bool:
-    """Return whether a task has done its work, so that its end is no failure."""
+    """Return whether a task has done its work, so that its exit does not count as a failure."""
     policy = task.spec.RestartPolicy
     return (
         task.status.State is TaskState.COMPLETE
@@ -33,8 +33,8 @@ def correct_completion(
 ) -> TaskStatus:
     """Return an older node's report as a failure, if a shutdown may have ended the task.
 
-    A server that a shutdown stops exits with 0, and must come back. Nodes up to release 0.3.0 do
-    not say why it has ended, but report it as soon as they connect again.
+    A server exits with 0 when its node shuts down, but must be restarted. Nodes up to release 0.3.0
+    do not report the cause, so an exit reported just after reconnecting is treated as a shutdown.
     """
     if (
         status.State is TaskState.COMPLETE

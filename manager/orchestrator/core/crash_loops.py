@@ -1,7 +1,7 @@
 """Count a slot's crashes. Each task inherits the count, so that it needs no task history.
 
 A crash is a task that fails while it should run. An exit with 0, a shutdown, and the restart of a
-node do not count. The count ends once the slot has gone without a crash for `STABLE_NS`.
+node do not count. The count resets once the slot has gone without a crash for `STABLE_NS`.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ MAX_CRASHES: Final = 3
 """A slot whose tasks have failed this often in a row is crashing."""
 
 CRASH_LOOP_EXITS: Final = 2
-"""So many early exits in a row are a crash loop."""
+"""The number of consecutive early exits that counts as a crash loop."""
 EARLY_EXIT_NS: Final = 10 * SECOND_NS
 """A task that ends within this time after its start counts as an early exit."""
 
@@ -30,7 +30,7 @@ _MAX_ERROR_LENGTH: Final = 200
 
 
 def count_crashes(task: Task, spec: TaskSpec, now_ns: int) -> CrashCount | None:
-    """Return the count for the task with `spec` that replaces `task`. A new spec starts anew."""
+    """Return the crash count that the replacement of `task` inherits. A new `spec` resets it."""
     if task.spec != spec:
         return None
     ended_ns = task.ended_ns or now_ns

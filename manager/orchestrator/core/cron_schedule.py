@@ -186,7 +186,7 @@ def run_if_forced(
 ) -> tuple[Service, list[str]]:
     """Start a scheduled job if its update is forced. Return it, and warnings if it does not start.
 
-    The run does not count as a scheduled one, so the next of those keeps its time.
+    A forced run does not count as scheduled, so it does not shift the next scheduled run.
     """
     run = new.job
     if run is None or (schedule := find_schedule(new)) is None:

@@ -36,7 +36,7 @@ class RestartSettings(Struct, frozen=True):
 class UpdateSettings(Struct, frozen=True):
     """An update policy with defaults; parallelism 0 replaces all tasks at once.
 
-    may_stop_first: start-first is only a default, and gives way if a node lacks the room for it.
+    may_stop_first: start-first is only a default; fall back to stop-first if a node lacks capacity.
     """
 
     parallelism: int

@@ -178,13 +178,13 @@ def meets_condition(
         return True
     tasks = view.tasks.by(service=service.id)
     if is_scaled_automatically(service.spec) and not _count_desired_tasks(service, tasks):
-        # It starts on demand, which may come only from the tasks that depend on it.
+        # It starts on demand, and its dependents may be its only clients, so do not wait for it.
         return condition is not Condition.COMPLETE
     match condition:
         case Condition.STARTED:
             return any(task.running_ns or has_completed(task) for task in tasks)
         case Condition.HEALTHY:
-            # A setup may be healthy for a while, and then end.
+            # A setup task may be healthy only briefly before it exits, so count completed tasks.
             done = [t for t in tasks if has_completed(t) and t.spec == service.spec.TaskTemplate]
             healthy = sum(map(is_target, tasks)) + len({task.slot_name for task in done})
             return healthy >= max(_count_desired_tasks(service, tasks), 1)
@@ -216,7 +216,7 @@ def _count_desired_tasks(service: Service, tasks: Iterable[Task]) -> int:
 
 
 def list_dependencies_on(view: View | Transaction, service: Service) -> list[Dependency]:
-    """Return the dependencies that the services of its stack have on a service."""
+    """Return the dependencies on a service that are declared within its stack."""
     return [
         dependency
         for other in list_services(view, service.spec.Labels.get(NAMESPACE_LABEL, ""))
@@ -263,7 +263,7 @@ def find_unrecorded_release(view: View, service: Service) -> str:
 
 
 def with_started_release(service: Service, release: str) -> Service:
-    """Return a service that has stored a release as started."""
+    """Return a copy of the service with the release recorded as started."""
     others = [other for other in service.started_releases if other != release]
     return replace(service, started_releases=[*others, release][-_KEPT_RELEASES:])
 

@@ -90,7 +90,7 @@ def is_canary_task(
 
 
 class SideClassifier:
-    """Applies `is_canary_task` to many tasks. Most of them share the objects that it compares."""
+    """Caches `is_canary_task` results, since most tasks share the objects that it compares."""
 
     def __init__(
         self, service: Service, stable: ServiceSpec | None, get_node: Callable[[str], Node | None]
@@ -99,7 +99,7 @@ class SideClassifier:
         self._stable = stable
         self._get_node = get_node
         self._placement = service.spec.TaskTemplate.Placement
-        # Each result keeps its task, so that no other object gets an id of the key.
+        # Each entry references its task, so that the `id()` values in its key cannot be reused.
         self._results: dict[tuple[object, ...], tuple[bool, Task]] = {}
 
     def is_canary(self, task: Task) -> bool:
