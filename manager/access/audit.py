@@ -58,7 +58,7 @@ def restrict_query(query: AuditQuery, rights: Rights | Unrestricted) -> AuditQue
 async def search_cluster(
     env: AuditSearchEnv, query: AuditQuery, node_names: Collection[str]
 ) -> AuditPage:
-    """Search all nodes, or those with the given names or ids. Errors: NotFound."""
+    """Search all nodes, or only the nodes with the given names or ids. Errors: NotFound."""
     remaining = iter(_select_nodes(env.nodes, node_names))
     merged = AuditPage()
 
@@ -82,7 +82,7 @@ def _select_nodes(nodes: Sequence[Node], names: Collection[str]) -> list[Node]:
 
 
 async def _search_node(env: AuditSearchEnv, node: Node, query: AuditQuery) -> list[AuditPage]:
-    """Ask a node's manager and daemon. Without a manager, the daemon reads its files as well."""
+    """Query a node's manager and daemon. If no manager responds, the daemon reads both logs."""
     parameters = encode_query(query)
     pages, has_manager_responded = [], False
     if node.manager is not None:

@@ -1,6 +1,6 @@
-"""Admission: authorize a restricted user's writes, by the final objects of each transaction.
+"""Admission: authorize a restricted user's writes by checking the result of each transaction.
 
-    changes.py             the entry point: give each changed object to the rule of its kind
+    changes.py             the entry point: pass each changed object to the rule for its kind
     core/review.py         the transaction under review, and the user's rights
     core/owners.py         choose, keep and store owners; the names of new objects
     core/services.py       the rule for services and one-off tasks
@@ -11,12 +11,12 @@
     core/secrets_and_configs.py  the rule for these two kinds
     core/networks.py       the rule for networks
     core/limits.py         a scope's host names, ports and Vault paths
-    core/quota.py          a scope's use of its quota
+    core/quota.py          a scope's quota usage
     core/violations.py     the services that a policy leaves outside their scope's limits
     core/impact.py         how a new policy restricts existing services and secrets
 
 Invariants:
-- A change to a kind of object, a field or a label of Skep without a rule is refused.
+- A change is refused if no rule covers its object kind, field or Skep label.
 - A user who changes a service needs every entitlement that it holds, before and after the change.
 - Scaling down and aborting a rollout need no entitlement, and no room in the quota.
 """

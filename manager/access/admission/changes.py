@@ -1,4 +1,4 @@
-"""Authorize all writes of a transaction by a restricted user's rights."""
+"""Check every write in a transaction against a restricted user's rights."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def admit_changes(tx: Transaction, rights: Rights) -> None:
 def admit_deploy_step(tx: Transaction, revision: StackRevision, *, is_undo: bool = True) -> None:
     """Authorize a deploy's later writes with the rights of its restricted author.
 
-    is_undo: they roll back or prune, which the scope's limits never prevent.
+    is_undo: the writes are a rollback or a prune, which the scope's limits never prevent.
     Errors:  PermissionDenied.
     """
     index = GrantIndex(replace(get_access_policy(tx) or AccessPolicy(), Grants=[]))
@@ -96,7 +96,7 @@ def _admit_stack_revision(
     review: Review, old: StackRevision | None, new: StackRevision | None
 ) -> None:
     tx, rights = review.tx, review.rights
-    if new is None:  # a history ends with the stack's last service
+    if new is None:  # the history is deleted along with the stack's last service
         assert old is not None
         if not rights.allows("delete", "service", old.stack):
             rights.require("update", "stack", old.stack)

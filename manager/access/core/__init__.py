@@ -1,1 +1,1 @@
-"""Decisions of access control, without I/O."""
+"""Access control logic, without I/O."""

@@ -1,1 +1,1 @@
-"""The rules of admission. They read and stamp a transaction, and do no I/O."""
+"""Admission rules. They inspect and mutate a transaction, and do no I/O."""

@@ -1,4 +1,4 @@
-"""The entitlements of a service's fields and labels: an allow-list for each part of its spec.
+"""Entitlements that a service's fields and labels require: an allow-list per part of the spec.
 
 A `skep.*` label that is not listed is only for administrators.
 """
@@ -51,9 +51,9 @@ _SECURITY_OPTIONS: Final = Entitlement.SECURITY_OPTIONS
 
 
 def list_label_requirements(labels: Mapping[str, str], scope: LabelScope) -> list[Requirement]:
-    """Return the requirements of an object's labels, except those of privileges.
+    """Return the requirements of an object's labels, excluding labels that grant privileges.
 
-    These depend on their values (skep/api/access/privileges.py).
+    The requirements of a privilege label depend on its value (skep/api/access/privileges.py).
     """
     requirements = []
     for key in labels:
@@ -198,4 +198,4 @@ RULES: Final[Mapping[type[Struct], Mapping[str, FieldRule]]] = {
     SeccompOptions: {"Mode": _list_mode_requirements, "Profile": _SECURITY_OPTIONS},
     AppArmorOptions: {"Mode": _list_mode_requirements},
 }
-"""The rule of each field, by the type that has it."""
+"""Field rules, keyed by struct type and field name."""

@@ -1,4 +1,4 @@
-"""Restore the values that were hidden from a user who sends an inspected spec back."""
+"""Restore redacted values when a user submits a spec obtained from `inspect`."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from skep.api.types.services import ServiceSpec
 
 
 def restore_values(sent: ServiceSpec, stored: ServiceSpec) -> ServiceSpec:
-    """Return a spec that a client has inspected and sent back, with the values that were hidden.
+    """Return `sent` with each hidden value replaced by the original from `stored`.
 
     Errors:  InvalidArgument for a hidden value that the stored spec lacks.
     """

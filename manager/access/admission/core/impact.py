@@ -1,6 +1,6 @@
 """Predict how a new access policy restricts the services and secrets that already exist.
 
-An administrator may want any of these effects, so only the policy that causes one warns of it.
+These effects may be intended, so each is reported only once, when a policy change introduces it.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ from skep.vault.core.sources import parse_source
 
 
 def list_impact(view: View, policy: AccessPolicy) -> list[str]:
-    """Return a warning for each effect that a policy has, and the stored policy does not."""
+    """Return a warning for each effect of `policy` that the stored policy does not have."""
     stored = get_access_policy(view) or NO_POLICY
     known = set(_iter_effects(view, stored))
     effects = (*_iter_lost_images(view, stored, policy), *_iter_effects(view, policy))

@@ -66,7 +66,7 @@ def _check_constraints(scope: AccessScope) -> None:
 def list_new_port_requirements(
     spec: ServiceSpec, old: ServiceSpec | None, scope: AccessScope | None
 ) -> list[Requirement]:
-    """Return the requirements of the ports that a service publishes, and did not before."""
+    """Return the requirements of a service's newly published ports."""
     ports = _list_ports(spec) - (set() if old is None else _list_ports(old))
     return [
         requirement
@@ -81,7 +81,7 @@ def _list_ports(spec: ServiceSpec) -> set[tuple[int, str]]:
 
 
 def list_vault_requirements(path: str, scope: AccessScope | None) -> list[Requirement]:
-    """Return the requirements of a Vault path. Without a scope, no key could allow it.
+    """Return the requirements of a Vault path. Without a scope, it needs an entitlement.
 
     The path's syntax excludes `..` and escapes, also after a node has expanded its placeholders.
     """
@@ -108,7 +108,7 @@ def check_hosts(review: Review, stack: str, spec: ServiceSpec, old: ServiceSpec 
         subject = f"the host {name}{path} of service {spec.Name}"
         if entry is None:
             raise PermissionDenied(f"the hosts of the scope {scope.Name} do not allow {subject}")
-        # A wildcard does not reach a name that is in use: a longer path would take its requests.
+        # A wildcard does not cover a host that another scope uses: a longer path could hijack it.
         sharers = review.tx.services.by(host=name) if entry.name != name else ()
         owners = (get_owner(other) for other in sharers if other.spec.Name != spec.Name)
         if any(rights.get_scope(owner) is not scope for owner in owners):
@@ -156,7 +156,7 @@ def _list_routes(spec: ServiceSpec) -> set[tuple[str, str]]:
 
 
 def _list_own_certificates(spec: ServiceSpec | None) -> set[str]:
-    """Return the host names for which a service brings a certificate in a secret."""
+    """Return the host names for which a service supplies its own certificate in a secret."""
     settings = None if spec is None else get_certificate_settings(spec.Labels)
     return set() if settings is None or settings.is_acme else {*settings.hosts}
 

@@ -1,4 +1,4 @@
-"""Check the names that a service takes on shared networks, and those of its volumes."""
+"""Check a service's DNS names on shared networks, and its volume names."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _ID: Final = re.compile(r"\{\{ *\.(?:(?:Service|Task|Node)\.ID|Task\.Slot) *\}\}
 
 
 def get_fixed_prefix(text: str, service_name: str) -> tuple[str, bool]:
-    """Return the text that every expansion begins with, and whether nothing else follows."""
+    """Return the prefix common to all expansions of a template, and whether it is complete."""
     text = _TASK_NAME.sub(lambda _: f"{service_name}.{OPENING}", text)
     prefix, opening, _ = _SERVICE_NAME.sub(lambda _: service_name, text).partition(OPENING)
     return (prefix.rstrip(), False) if opening else (prefix, True)  # `{{-` trims white space
@@ -72,7 +72,7 @@ def _check_dns_name(rights: Rights, stack: str, name: str, service: str, network
 
 
 def check_volume_name(rights: Rights, stack: str, source: str, service: str) -> None:
-    """Check a volume's name. Only its node knows its owner, and checks that when a task starts.
+    """Check a volume's name. Only the node knows the owner, and checks it at task start.
 
     Errors:  PermissionDenied.
     """

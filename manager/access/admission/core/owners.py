@@ -1,4 +1,4 @@
-"""Choose, keep and store the owners of objects, and check the names of new objects."""
+"""Assign, preserve and store object owners, and check the names of new objects."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _SHORT_ID_LENGTH: Final = 12
 
 
 def choose_new_owner(review: Review, kind: Resource, new: Owned) -> str:
-    """Return the owner of a new object, if the user may give it its name.
+    """Return the owner of a new object, after checking that the user may use its name.
 
     Errors:  PermissionDenied.
     """
@@ -40,7 +40,7 @@ def choose_new_owner(review: Review, kind: Resource, new: Owned) -> str:
 
 
 def _check_not_id(review: Review, kind: Resource, name: str) -> None:
-    """Refuse a name that would hide an id, or block `NAME.ID`, which a rotation needs."""
+    """Refuse a name that would shadow an id, or block `NAME.ID`, which a rotation needs."""
     suffix = name.rpartition(".")[2].lower()
     tables = (review.tx.tasks, *(rows for _, rows in review.list_owned_rows()))
     if len(suffix) >= _SHORT_ID_LENGTH and any(rows.find_by_prefix(suffix) for rows in tables):

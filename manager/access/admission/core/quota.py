@@ -1,9 +1,9 @@
-"""Compute a scope's use of its quota, and refuse a change that raises the use beyond it.
+"""Compute a scope's quota usage, and reject changes that would exceed the quota.
 
-A service counts with the most tasks that it may have: its replicas or its autoscaler's maximum, a
-job's concurrent tasks, or one task for each node. A task counts with its limit or its reservation,
-whichever is higher. A task of an older spec counts with its own until it has been replaced. Both
-sides of a canary or blue-green rollout count in full.
+A service is charged for its maximum task count: its replicas or its autoscaler's maximum, a job's
+concurrent tasks, or one task per node. A task is charged for its limit or its reservation,
+whichever is higher. A task with an older spec is charged for that spec's resources until it is
+replaced. Both sides of a canary or blue-green rollout are charged in full.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ _MAX_CPUS: Final = 10**9
 
 
 class QuotaUsage(NamedTuple):
-    """The sum of some tasks, and of their limits. It also counts the tasks that lack a limit."""
+    """Totals for a set of tasks: their count, their limits, and how many lack a limit."""
 
     tasks: int = 0
     nano_cpus: int = 0
@@ -77,7 +77,7 @@ def _is_plausible(memory_bytes: int) -> bool:
 
 
 def compute_scope_usage(state: View | Transaction, scope: AccessScope) -> QuotaUsage:
-    """Return the use of a scope's services, and of their one-off tasks."""
+    """Return the quota usage of a scope's services and their one-off tasks."""
     services = [service for stack in scope.stacks for service in state.services.by(owner=stack)]
     usages = [_measure(state, scope, s, state.rollouts.get(s.id)) for s in services]
     one_offs = (task for service in services for task in state.tasks.by(one_off=service.id))
@@ -85,7 +85,7 @@ def compute_scope_usage(state: View | Transaction, scope: AccessScope) -> QuotaU
 
 
 def check_quotas(review: Review) -> None:
-    """Refuse a change that raises a scope's use, and leaves it above the quota.
+    """Reject a change that increases a scope's usage and leaves it over quota.
 
     Errors:  PermissionDenied.
     """
@@ -178,7 +178,7 @@ def _measure_spec(
     spec: ServiceSpec,
     older: Iterable[QuotaUsage],
 ) -> QuotaUsage:
-    """Return the use of a spec's tasks, while the largest of the older tasks fill their slots."""
+    """Return a spec's worst-case usage, in which the largest older tasks still hold slots."""
     count, task = (
         _count_tasks(state, scope, replace(service, spec=spec)),
         _measure_task(spec.TaskTemplate),

@@ -1,4 +1,4 @@
-"""Check everything outside its spec that a service refers to."""
+"""Check a service's references to secrets, configs, networks, volumes and other services."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ def iter_used_objects(view: View, spec: ServiceSpec) -> Iterator[tuple[ListedKin
 def iter_contents(state: View | Transaction, spec: ServiceSpec) -> Iterator[Secret | Config]:
     """Yield the stored secrets and configs that a spec mounts, or names in a label."""
     container = _get_container(spec)
-    # The services of a stack's file have only the names.
+    # Services from a stack file have no ids yet, so fall back to the names.
     secrets = (
         state.secrets.get(r.SecretID) or state.secrets.find(name=r.SecretName)
         for r in container.Secrets
@@ -108,7 +108,7 @@ def _get_kind(content: Secret | Config) -> ListedKind:
 
 
 def _check_content(tx: Transaction, rights: Rights, stack: str, content: Secret | Config) -> None:
-    """Check a version and the current version too, since a rotation would replace the former."""
+    """Check both the referenced version and the current one, which a rotation would swap in."""
     kind, name = _get_kind(content), get_original_name(content)
     current = (tx.secrets if kind == "secret" else tx.configs).find(name=name)
     for version in (content, current or content):

@@ -35,7 +35,7 @@ class Review:
             self.changes.setdefault(table.kind, {})[changed.id] = old, new
         self.service_ids: set[str] = set()
         revisions = self.list_changes(STACK_REVISIONS)
-        # A deploy that replaces another also ends that one, but has to keep the limits.
+        # A deploy that supersedes another also ends the old one, but is still subject to limits.
         self.is_undo = is_undo or (
             any(old and new and not old.state.is_final for old, new in revisions)
             and all(old for old, _ in revisions)

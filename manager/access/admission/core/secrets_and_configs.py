@@ -1,7 +1,7 @@
 """Admission of secrets and configs: authorize a restricted user's writes to them.
 
 A rotation stores a new version under the same name, and renames the old version, whose label
-`skep.version-of` then has the name. All versions of a name have the same owner.
+`skep.version-of` then holds the original name. All versions of a name have the same owner.
 """
 
 from __future__ import annotations
@@ -98,7 +98,7 @@ def _admit_update(
 
 
 def _build_version_label_error(review: Review, kind: Resource, name: str) -> AdminRequired:
-    """Return the error for setting the label, which would add a version to any other name."""
+    """Return the error for setting `skep.version-of`, which could forge a version of any name."""
     return AdminRequired(review.rights.user, f"the label {VERSION_OF_LABEL} of {kind} {name}")
 
 

@@ -63,7 +63,7 @@ def admit_service(review: Review, old: Service | None, new: Service | None) -> N
 
 
 def require_held_entitlements(review: Review, service: Service) -> None:
-    """Check the entitlements of a service before the change, and of the spec that it may return to.
+    """Require the entitlements of a service's existing spec and of its rollback target.
 
     Errors:  PermissionDenied.
     """
@@ -85,7 +85,7 @@ def _find_stable_side(review: Review, old: Service) -> Service | None:
 
 
 def _is_abort(review: Review, old: Service, new: Service) -> bool:
-    """Return whether a change ends a rollout, and does nothing but return to the stable side."""
+    """Return whether a change ends a rollout, and only reverts to the stable revision."""
     rollout = review.tx.rollouts.get(new.id)
     if rollout is None or rollout.state is not RolloutState.ABORTED:
         return False
@@ -98,9 +98,9 @@ def _is_control(old: Service, new: Service) -> bool:
 
 
 def only_scales_or_restarts(old: ServiceSpec, new: ServiceSpec) -> bool:
-    """Return whether two specs differ at most in their counts and their forced updates.
+    """Return whether two specs differ only in their task counts or `ForceUpdate`.
 
-    Clients such as docker-py read the spec with its defaults, and send these back.
+    Clients such as docker-py read the spec with defaults filled in, and send those defaults back.
     """
     return _without_controls(new) in map(_without_controls, (old, with_defaults(old)))
 
@@ -199,7 +199,7 @@ def _check_audience(review: Review, stack: str, service: Service) -> None:
 
 
 def _check_registry_auth(old: Service, new: Service) -> None:
-    """Refuse to send stored credentials to another registry than their own.
+    """Refuse to send stored credentials to a different registry.
 
     Errors:  PermissionDenied.
     """
@@ -220,7 +220,7 @@ def _check_registry_auth(old: Service, new: Service) -> None:
 
 
 def _has_credentials(header: str) -> bool:
-    """Return whether a header has a secret. Docker's client sends one also without a login."""
+    """Return whether the header holds a secret. Docker sends the header even if logged out."""
     try:
         auth = auth_from_header(header)
     except MalformedAuth:

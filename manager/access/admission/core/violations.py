@@ -1,6 +1,6 @@
 """Find the running services that a policy leaves outside their scope's limits.
 
-A new policy stops nothing, so an administrator must be told where it does not hold yet.
+A new policy does not stop running services, so administrators are warned about violations.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ def list_violations(state: View | Transaction, policy: AccessPolicy) -> list[str
 
 
 def check_scopes(view: View, policy: AccessPolicy) -> Iterator[Finding]:
-    """Report scopes above their quota, and global services without a node: these have no task."""
+    """Report scopes that are over quota, and global services that have no eligible node."""
     for scope in policy.Scopes:
         for message in _list_quota_violations(view, scope):
             subject = FindingSubject("stack", scope.stacks[0])
