@@ -139,7 +139,7 @@ async def _try_in_order(
         except (_SigningFailed, BadCertificate) as error:
             reasons.append(f"{ca.URL}: {error}")
         except (OSError, ValueError) as error:
-            reasons.append(f"{ca.URL}: {error or type(error).__name__}")
+            reasons.append(f"{ca.URL}: {str(error) or type(error).__name__}")
     raise ExternalIssuerFailed(reasons)
 
 
