@@ -19,7 +19,7 @@ READONLY_PATHS = ("/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysr
 
 @dataclass(frozen=True, slots=True)
 class SecurityOptions:
-    """Parsed security options. `seccomp` is "" (default), "unconfined" or a JSON profile."""
+    """Parsed security options. `seccomp` is "", "builtin", "unconfined" or a JSON profile."""
 
     no_new_privileges: bool = False
     seccomp: str = ""
@@ -77,7 +77,7 @@ def profile_warnings(
 def _apply_option(parsed: SecurityOptions, key: str, value: str, option: str) -> SecurityOptions:
     match key:
         case "seccomp":
-            return replace(parsed, seccomp="" if value == "builtin" else value)
+            return replace(parsed, seccomp=value)
         case "apparmor":
             return replace(parsed, apparmor=value)
         case "label":

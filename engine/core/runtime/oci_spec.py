@@ -297,13 +297,13 @@ def _build_seccomp(
     if profile_text == "unconfined":
         return None
     if not features.has_seccomp:
-        if options.seccomp:
+        if options.seccomp not in ("", "builtin"):
             raise InvalidArgument(
                 "seccomp is not enabled in your kernel, cannot run a custom seccomp profile"
             )
         return None
     effective = frozenset(bounding)
-    if profile_text:
+    if profile_text not in ("", "builtin"):
         return seccomp.parse_profile(
             profile_text, effective, features.architecture, features.kernel
         )

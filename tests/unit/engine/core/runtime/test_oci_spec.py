@@ -252,6 +252,15 @@ def test_unknown_security_option_is_refused(option: str, message: str) -> None:
         build_spec(spec_input(HostConfig(SecurityOpt=[option])))
 
 
+@pytest.mark.parametrize("is_privileged", [False, True])
+def test_builtin_seccomp_profile_overrides_an_unconfined_daemon(*, is_privileged: bool) -> None:
+    host_config = HostConfig(SecurityOpt=["seccomp=builtin"], Privileged=is_privileged)
+
+    spec = build_spec(spec_input(host_config, seccomp_profile="unconfined"))
+
+    assert spec["linux"]["seccomp"]["defaultAction"] == "SCMP_ACT_ERRNO"
+
+
 def test_custom_seccomp_profile_takes_effect() -> None:
     profile = (
         'seccomp={"defaultAction":"SCMP_ACT_ALLOW","syscalls":[{"names":["mkdir"],'
