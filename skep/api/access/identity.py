@@ -1,4 +1,4 @@
-"""Find the user behind a principal, by the names that grants use."""
+"""Resolve a principal to the user and group names that grants use."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _CREDENTIAL_KINDS: Final = {
 
 
 class AccessSource(Protocol):
-    """The policy, users and credentials that a process knows. The methods do not wait."""
+    """The policy, users and credentials that a process knows. The methods never block."""
 
     def get_policy(self) -> AccessPolicy | None:
         """Return the policy, as the same object until it changes; None if there is none."""

@@ -74,7 +74,7 @@ class Server(Flag):
     """The client of a build: a gRPC call that the daemon makes inside `POST /session`."""
 
     def __contains__(self, other: Self) -> bool:
-        # Each request asks several times, and `Flag` takes five times as long.
+        # Called several times per request; `Flag.__contains__` is five times slower.
         return other._value_ & self._value_ == other._value_
 
 
@@ -87,7 +87,7 @@ class Transfer(Enum):
 
 
 class Reach(Enum):
-    """Where a user needs an operation's right. Administrators of the cluster need none."""
+    """The scope in which a user needs an operation's right. Cluster administrators are exempt."""
 
     ADMIN = auto()
     """No right suffices, since the operation gives control of the cluster or of a node."""
@@ -109,7 +109,7 @@ _BEHIND_DAEMON = Server.MANAGER | Server.MANAGER_LOCAL | Server.LEADER | Server.
 
 
 class Since(Struct, frozen=True):
-    """The release that all managers need for a write, and the feature's name in the refusal."""
+    """The minimum release of all managers for a write, and the feature name used in the error."""
 
     release: str
     feature: str
@@ -120,7 +120,7 @@ class Operation(Struct, frozen=True):
 
     name:   the operation's id in Docker's API reference, or in Skep's OpenAPI document.
     route:  the method and the path. The path's first parameter names the request's target.
-    since:  required for each write to the cluster that the first release lacks.
+    since:  required for each cluster write that was added after the first release.
     accepts_removed:  the target may be a secret's or config's name without a current version.
     """
 

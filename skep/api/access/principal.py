@@ -13,7 +13,7 @@ from msgspec import Struct
 
 SERVICE_PREFIX: Final = "service:"
 STACK_SCOPE_PREFIX: Final = "stack:"
-"""A limited socket's scope `stack:NAME` is whichever scope has that stack."""
+"""A limited socket's scope `stack:NAME` means the scope that contains that stack."""
 
 _UNPRINTABLE = re.compile(r"[^ -~]")
 
@@ -62,7 +62,7 @@ class Principal(Struct, frozen=True, omit_defaults=True):
 
     @property
     def author(self) -> str:
-        """The name for histories, with "?" in place of any character but printable ASCII."""
+        """The name recorded in histories. Anything but printable ASCII is replaced with "?"."""
         prefix = SERVICE_PREFIX if self.kind is PrincipalKind.SERVICE else ""
         return prefix + _UNPRINTABLE.sub("?", self.name).strip()
 

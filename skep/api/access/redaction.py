@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 HIDDEN: Final = "(hidden)"
 
-# The path of a webhook's address is often its only credential.
+# A webhook URL is redacted entirely, since its path is often its only credential.
 _WEBHOOK_LABELS: Final = frozenset({NOTIFY.name, ROLLOUT_WEBHOOK.name})
 _CREDENTIAL_KEY: Final = re.compile(
     r"(?:password|passwd|[-_]pass|secret|token|credentials?|(?:api|access|secret)[-_.]?key)\Z",
@@ -55,7 +55,7 @@ def hide_all(value: Any) -> Any:
 
 
 def hide_in_messages(value: str | Iterable[str]) -> str | list[str]:
-    """Return one message or several without the logins of addresses, and without passwords."""
+    """Redact URL credentials and passwords in one message or several."""
     if isinstance(value, str):
         return _hide_in_text(value)
     return [_hide_in_text(text) for text in value]
@@ -66,7 +66,7 @@ def _hide_in_text(text: str) -> str:
 
 
 def hide_changed_value(value: str, change: FieldChange) -> str:
-    """Return the old or new value in a plan or a diff, unless its spec would hide it."""
+    """Redact an old or new value in a plan or diff if the field is redacted in specs."""
     segments = change.Path.split(".")
     if "Env" in segments or any(path in change.Path for path in _HIDDEN_PATHS):
         return HIDDEN

@@ -1,4 +1,4 @@
-"""Render a restricted user's response by the classes of its fields (`response_fields.py`)."""
+"""Redact a restricted user's response by each field's visibility class (`response_fields.py`)."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ _UNOWNED_KINDS: Final = ("cluster", "node", "system")
 _LOOKUPS: Final = {
     row.name: replace(row, action="reveal") for row in OPERATIONS if row.action == "inspect"
 }
-"""With this verb, an object that a scope only lists does not count as the scope's."""
+"""Owner lookups use `reveal`, so an object that a scope only lists does not count as owned."""
 
 
 def hide_values(value: T) -> T:
@@ -42,14 +42,14 @@ def hide_values(value: T) -> T:
 
 
 def get_clearance(rights: Rights, kind: Resource, stacks: Iterable[str]) -> Clearance:
-    """Return the classes that a user sees on a kind in every one of some stacks."""
+    """Return the visibility classes that a user may see for a kind in all of `stacks`."""
     kind = "service" if kind in _PARTS_OF_SERVICES else kind
     held = [rights.get_permissions(stack).rights for stack in stacks] or [rights.cluster.rights]
     return PUBLIC_ONLY.union(v for v, verb in _RIGHTS if all((verb, kind) in r for r in held))
 
 
 def render_owned(value: T, rights: Rights, kind: Resource, stacks: Iterable[str]) -> T:
-    """Return an event, or another object of one of some stacks, as a user may see it."""
+    """Redact for a user an event or other object that belongs to one of `stacks`."""
     clearance = get_clearance(rights, kind, stacks)
     return _Renderer(lambda _kind, _struct: clearance).render(value, clearance)
 
@@ -99,7 +99,7 @@ class Redactor:
         return get_clearance(rights, kind.kind, [owned.stack])
 
     def _compute_default(self, kind: Resource) -> Clearance:
-        """Return the clearance in the target's stack, or else in all that the response may span."""
+        """Return the clearance in the target's stack, else in all stacks the response may span."""
         rights, operation, owned = self._rights, self._request.operation, self._request.owned
         if kind in _UNOWNED_KINDS:
             return get_clearance(rights, "cluster", [""])
@@ -114,7 +114,7 @@ class Redactor:
 
 
 class _Renderer:
-    """Applies the plans of types to values, and copies only the objects that change."""
+    """Applies each type's redaction plan to values, and copies only the objects that change."""
 
     def __init__(self, get_object_clearance: Callable[[ObjectKind, Struct], Clearance]) -> None:
         self._get_object_clearance = get_object_clearance

@@ -39,5 +39,8 @@ def _matches(pattern: str, repository: str) -> bool:
 
 
 def _parse_example(pattern: str) -> Reference:
-    """Return a repository that matches. Two components keep Docker Hub from adding `library`."""
+    """Return a sample repository that matches a pattern.
+
+    `*` expands to two path components, so that normalization does not add Docker Hub's `library`.
+    """
     return parse_normalized(pattern[:-1] + "x/x" if pattern.endswith(_ANY_PATH) else pattern)

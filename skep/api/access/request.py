@@ -47,7 +47,7 @@ class AccessResult(StrEnum):
     REVOKED = "revoked"  # the principal lost its rights while the request ran
     FAILED = "failed"
     CANCELLED = "cancelled"  # the client disconnected, or the server stopped
-    UNKNOWN = "unknown"  # the leader was lost, so the change may or may not be made
+    UNKNOWN = "unknown"  # the leader was lost, so the change may or may not have been applied
 
 
 @dataclass(slots=True, repr=False)
@@ -56,7 +56,7 @@ class Exchange:
 
     body:      the decoded body, if it is valid.
     response:  the response's body, or the last chunk of its stream.
-    is_cut:    the stream has not reached its end.
+    is_cut:    the stream is incomplete.
     """
 
     path: str = ""
@@ -71,7 +71,7 @@ class Exchange:
 class ObjectState(Struct, frozen=True, kw_only=True):
     """An object at one time, for the audit log.
 
-    name:          "" for an object of which the cluster has only one.
+    name:          "" for a cluster-wide singleton.
     fields:        its settings, as a value that msgspec can encode. They may be secret.
     references:    the things that it uses, as in `secret:shop_key`. They must not be secret.
     entitlements:  the entitlements that a restricted user needs to write it.
@@ -167,7 +167,7 @@ class AccessRequest(Struct):
     def annotate(
         self, *, name: str = "", stack: str = "", user: str = "", error: str = "", **details: Detail
     ) -> None:
-        """Add facts to the audit record, if there is one. Empty values and False are omitted."""
+        """Add details to the audit record, if there is one. Empty values and False are omitted."""
         if (known := self.annotations) is not None:
             known.name, known.stack = name or known.name, stack or known.stack
             known.user, known.error = user or known.user, error or known.error

@@ -1,6 +1,6 @@
 """The visibility class of each field of a response, by module and type.
 
-Every field that can hold text needs a class, and is hidden without one; a test fails for it.
+Every field that can hold text needs a class; otherwise it is hidden and a test fails.
 Numbers, booleans and enums are public. A field of a nested type has that type's classes, and a
 subclass inherits its base's. Any output of a running program or a build is `LOGS` or
 `REVEAL`. Types are named and not imported, so that each process loads only its own.

@@ -27,7 +27,7 @@ _KINDS_CHECKED_IN_ROUTES = {
     "use": "secret config network volume service claim",
     "watch": "stack service task secret config network volume image node access",
 }
-"""By verb: the rights that no row of the table of operations names."""
+"""The rights that routes check but the operations table does not list, as kinds by verb."""
 
 
 class AccessQuestion(Struct, frozen=True):

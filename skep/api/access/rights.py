@@ -1,4 +1,4 @@
-"""A user's rights and entitlements in each scope, and the refusals that name a missing one."""
+"""A user's rights and entitlements in each scope, and the errors raised when they are missing."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from skep.api.types.access import AccessScope, Entitlement, Grant
 
 
 class Permissions(Struct, frozen=True):
-    """The sum of a user's grants in one scope."""
+    """The union of a user's grants in one scope."""
 
     rights: frozenset[Right] = frozenset()
     entitlements: frozenset[Entitlement] = frozenset()
@@ -37,7 +37,7 @@ class Requirement(Struct, frozen=True):
 
     socket: the grant of a limited socket, with the scope "" for the object's own. The field then
             needs the rights of that grant instead.
-    remedy: the change of the scope that would allow a field which has no entitlement.
+    remedy: the scope change that would allow a field that no entitlement covers.
     """
 
     field: str
@@ -61,7 +61,7 @@ class AdminRequired(PermissionDenied):
 
 
 class OutsideScope(PermissionDenied):
-    """A field needs a change of the scope, and no role or entitlement replaces that."""
+    """A field is allowed only if the scope is changed; no role or entitlement suffices."""
 
     def __init__(self, user: str, field: str, remedy: str) -> None:
         super().__init__(f"{user} may not use {field}: ask an administrator to {remedy}")
@@ -149,7 +149,7 @@ class Rights:
         return self._stacks[right]
 
     def list_granted_stacks(self, verb: Action, kind: Resource) -> frozenset[str]:
-        """Return the stacks in which the user has a right, unless it is in the whole cluster."""
+        """Return the stacks in which the user has a right; empty if the right is cluster-wide."""
         stacks = self.get_stacks(verb, kind)
         return frozenset() if stacks is UNRESTRICTED else stacks
 
@@ -168,7 +168,7 @@ class Rights:
     def require(self, verb: Action, kind: Resource, stack: str, name: str = "") -> None:
         """Check a right on a stack's objects. Errors: MissingRight.
 
-        With the `name` of an existing object, the error names that and hides its owner.
+        Given the `name` of an existing object, the error names the object and hides its owner.
         """
         if self.allows(verb, kind, stack):
             return

@@ -35,7 +35,7 @@ def expand_role(role: AccessRole) -> frozenset[Right]:
     """Return a role's rights, including implied rights.
 
     An update can scale or restart. An exec can read files, and `docker cp` reads a directory's
-    status before it copies into it. An image's archive has its variables and its history.
+    status before it copies into it. An image archive contains the environment and history.
     """
     rights = {
         right

@@ -30,7 +30,7 @@ class ScopeIndex:
         """Return the stack that an object's name begins with, or "".
 
         The stack `web` reserves `web`, `web_db` and `web-db-1`, but not `web2`. The longest stack
-        wins, so `web_admin_db` belongs to `web_admin` if a scope has that. Case does not matter,
+        wins, so `web_admin_db` belongs to `web_admin` if that stack is in a scope. Case is ignored,
         since object names are case-insensitive.
         """
         name = name.lower()

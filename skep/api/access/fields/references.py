@@ -11,7 +11,7 @@ from skep.api.labels.table.services import VOLUME_CLAIM
 from skep.api.types.access import AccessScope
 
 ListedKind = Literal["network", "volume", "secret", "config"]
-"""The kinds whose names a scope can list."""
+"""The kinds of objects that a scope can list by name."""
 
 _RESERVED_LABEL_PREFIXES: Final = (
     "com.docker.swarm.",
@@ -28,7 +28,7 @@ def get_listed_names(scope: AccessScope, kind: ListedKind) -> list[str]:
 
 
 def may_refer(scopes: ScopeIndex, stack: str, kind: ListedKind, name: str, owner: str) -> bool:
-    """Return whether the scope of a stack owns or lists an object. Without a scope, all may."""
+    """Return whether a stack's scope owns or lists an object; True if the stack has no scope."""
     scope = scopes.by_stack.get(stack)
     return (
         scope is None
