@@ -22,12 +22,12 @@ from skep.client.help import LABELS_TOPIC, describe_argument
 from skep.client.output.terminal import print_lines
 
 Candidates = Mapping[str, str] | None
-"""Words with their descriptions; None for the names of files."""
+"""Maps each candidate to its description; None requests file name completion."""
 
 _TIMEOUT_S = 2.0
 _FILE_METAVARS = ("FILE", "DIR", "DIRECTORY", "PATH")
 _CONNECTION_FLAGS = {**{flag: text for flag, (_, text) in VALUE_FLAGS.items()}, **SWITCHES}
-# By an argument's metavar: the route that lists the objects, and the keys that lead to a name.
+# Maps an argument's metavar to the route that lists the objects and the key path of their names.
 _LISTINGS = {
     "SERVICE": ("/services", ("Spec", "Name")),
     "SECRET": ("/secrets", ("Spec", "Name")),
@@ -46,7 +46,7 @@ _WORDS: Mapping[str, Sequence[str]] = {
 
 
 def print_candidates(words: Sequence[str]) -> None:
-    """Print the words that may replace the last one. Errors give no candidates."""
+    """Print the completions of the last word. On an error, offer no candidates."""
     *before, current = words or [""]
     if current.startswith("--") and "=" in current:
         flag, _, current = current.partition("=")
@@ -55,7 +55,7 @@ def print_candidates(words: Sequence[str]) -> None:
         candidates = _list_candidates(before, current)
     except SkepError:
         candidates = {}
-    typed = current.rpartition("=")[2]  # as after a flag, only a label's value is printed
+    typed = current.rpartition("=")[2]  # for LABEL=VALUE, as for a flag, complete only the value
     lines = [
         f"{word}\t{text}".rstrip()
         for word, text in (candidates or {}).items()

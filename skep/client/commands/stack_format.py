@@ -53,7 +53,7 @@ _DURATION_PATH = re.compile(
 
 
 def format_plan(plan: StackPlan) -> Iterator[str]:
-    """Yield a plan's changes, and a line that sums them up."""
+    """Yield a plan's changes, followed by a summary line."""
     yield from format_changes(plan.Changes)
     counts = Counter(change.Action for change in plan.Changes)
     if plan.Errors:
@@ -87,7 +87,7 @@ def format_changes(changes: Sequence[StackChange]) -> Iterator[str]:
 
 
 def format_phases(phases: Sequence[PlannedPhase]) -> Iterator[str]:
-    """Yield a line for each phase of a deploy, unless it only changes services."""
+    """Yield a line for each phase of a deploy, unless the deploy only changes services."""
     if all(phase.Phase is DeployPhase.SERVICES and not phase.Jobs for phase in phases):
         return
     for number, phase in enumerate(phases, 1):

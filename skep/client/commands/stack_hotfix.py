@@ -40,12 +40,12 @@ def add_hotfix_flags(parser: argparse.ArgumentParser) -> None:
 
 
 def with_hotfix_flags(request: StackDeployRequest, args: argparse.Namespace) -> StackDeployRequest:
-    """Return a request with the flags that the managers need to know."""
+    """Return the request with the values of --replace and --skip-canary."""
     return replace(request, Replace=args.replace, SkipCanary=args.skip_canary)
 
 
 def allow_waiting(plan: StackPlan, args: argparse.Namespace) -> StackPlan:
-    """Return a plan in which a deploy that this one would wait for is a warning, not an error."""
+    """Downgrade a plan's "deploy in progress" error to a warning under --queue or --replace."""
     busy = _IN_PROGRESS.match(plan.Errors[0]) if plan.Errors else None
     if busy is None or not (args.queue or args.replace):
         return plan
@@ -56,9 +56,10 @@ def allow_waiting(plan: StackPlan, args: argparse.Namespace) -> StackPlan:
 def send_in_turn(
     api: ApiClient, args: argparse.Namespace, stack: str, send: Callable[[], StackDeployResponse]
 ) -> StackDeployResponse | ExitCode:
-    """Send a request, again after each deploy that it may wait for; or return why the wait ended.
+    """Send a request; under --queue or --replace, wait for a deploy in progress and retry.
 
-    The time of the waits is taken from `args.timeout`. Errors: those of `send`.
+    Returns the response, or the exit code of a failed wait. Time spent waiting is subtracted
+    from `args.timeout`. Other errors from `send` propagate.
     """
     may_wait = getattr(args, "queue", False) or getattr(args, "replace", False)
     while True:

@@ -100,7 +100,7 @@ def _list_unchanged(api: ApiClient, stack: StackSpec) -> set[str]:
 
 
 def _look_up(api: ApiClient, image: str, auth: str) -> _RemoteImage | str:
-    """Return an image's description from its registry, or the reason why there is none."""
+    """Return an image's description from its registry, or the error message if the lookup fails."""
     headers = {"X-Registry-Auth": auth} if auth else {}
     try:
         return api.get(

@@ -15,7 +15,7 @@ from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_item
 from skep.client.times import parse_since
 
-# Programs colour their logs; escaped, these sequences would only be noise.
+# Strip ANSI colour codes from log lines: once escaped for output, they would only be noise.
 _COLOR_SEQUENCE = re.compile(r"\x1b\[[0-9;]*m")
 
 

@@ -1,4 +1,4 @@
-"""The message, the commit and the images of a revision: their flags, and how they are shown."""
+"""Flags and output formatting for a revision's message, commit and images."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def _parse_text(text: str) -> str:
 
 
 def with_notes(request: StackDeployRequest, args: argparse.Namespace) -> StackDeployRequest:
-    """Return a request with its message, and with --commit or else the commit of its checkout."""
+    """Add the message and the commit to a request. Without --commit, use the checkout's commit."""
     from skep.client.checkout import describe_checkout  # noqa: PLC0415 - slow to import
 
     if args.commit is not None:
@@ -96,7 +96,7 @@ def _format_images(revision: StackHistoryEntry, history: Sequence[StackHistoryEn
 
 
 def _shorten(image: str, known: set[str]) -> str:
-    """Leave out the registry, and the digest unless the tag has had several digests."""
+    """Shorten an image to its name and tag, plus the digest if the tag has had several digests."""
     tag, _, digest = image.partition("@")
     has_moved = any(other != image and other.partition("@")[0] == tag for other in known)
     suffix = f"@{digest.partition(':')[2][:12]}" if digest and has_moved else ""

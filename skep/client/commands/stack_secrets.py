@@ -48,14 +48,14 @@ def add_values_flag(parser: argparse.ArgumentParser) -> None:
 def with_hidden_values(
     result: _Result, args: argparse.Namespace, loaded: LoadedStack | None = None
 ) -> _Result:
-    """Return a result for printing. Scripts for stacks of release 0.3.0 may read their values."""
+    """Redact a result's values, except for 0.3.0 stacks, whose scripts may depend on them."""
     if args.show_values or result.Defaults in (None, StackDefaults.V0_3):
         return result
     return replace(result, Changes=hide_values(result.Changes, loaded.private if loaded else None))
 
 
 def fetch_rollback_plan(api: ApiClient, stack: str, request: object) -> StackRollbackPlan:
-    """Return the plan of a rollback. Managers of release 0.3.0 lack its route."""
+    """Return the plan of a rollback. Managers of release 0.3.0 lack this endpoint."""
     return api.post(api_path("stacks", stack, "rollback", "plan"), StackRollbackPlan, body=request)
 
 

@@ -52,7 +52,7 @@ def watch_deploy(
 
 
 class _DeployWatch:
-    """Follows the revision that it sees first. `result` has the lines to print at the end."""
+    """Polls one revision, fixed at the first poll. `result` holds the lines to print at the end."""
 
     def __init__(
         self, api: ApiClient, args: argparse.Namespace, stack: str, number: int, goal: DeployState
@@ -110,6 +110,6 @@ class _DeployWatch:
 
 
 def _format_progress(service: StackServiceStatus) -> str:
-    """Return a service's line. The reason of a failure is left to the result."""
+    """Return a service's progress line. Failure reasons appear only in the final result."""
     has_failed = service.State in (ServiceState.FAILED, ServiceState.CRASHING)
     return f"{service.Name}: {service.State if has_failed else format_service_state(service)}"

@@ -90,7 +90,7 @@ def _fetch_own_problems(api: ApiClient) -> list[Finding]:
     try:
         return fetch_node_problems(api, probes_paths=False)
     except SkepError:
-        return []  # the user may lack the right; the managers' response is enough
+        return []  # the user may lack permission; the managers' response is enough
 
 
 def _start_in_thread(fetch: Callable[[], T]) -> Future[T]:

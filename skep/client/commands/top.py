@@ -107,7 +107,7 @@ def _run(args: argparse.Namespace) -> int:
 def _watch(
     api: ApiClient, args: argparse.Namespace, lines: list[str], warnings: list[str]
 ) -> NoReturn:
-    """Show the output, and refresh it until interrupted, also across a change of the leader."""
+    """Show the output and refresh it until interrupted, even across leader changes."""
     progress = Progress(args)
     is_table = not (args.format or args.quiet)
     try:
@@ -128,7 +128,7 @@ def _watch(
 def _refresh(
     api: ApiClient, args: argparse.Namespace, progress: Progress
 ) -> tuple[list[str], list[str]]:
-    """Wait for the next output. Errors: any SkepError that is not transient."""
+    """Wait one interval and fetch the output, retrying on transient errors."""
     while True:
         time.sleep(_WATCH_INTERVAL_S)
         try:

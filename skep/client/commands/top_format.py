@@ -61,7 +61,7 @@ def format_bytes(count: int) -> str:
 
 
 def draw_graph(values: Sequence[int | None], min_scale: int) -> str:
-    """Draw values as bars from 0 to their peak. A bar shows its highest value; a gap is blank."""
+    """Draw a sparkline from 0 to the peak. Each bar is its bucket's maximum; gaps are blank."""
     bars = _BARS if "utf" in (sys.stdout.encoding or "").lower() else _ASCII_BARS
     scale = max(min_scale, _find_peak(values) or 0)
     step = math.ceil(len(values) / _GRAPH_WIDTH)

@@ -1,4 +1,4 @@
-"""`history` and `usage` of `skep secret` and `skep config`: the versions and their users."""
+"""The `history` and `usage` subcommands of `skep secret` and `skep config`."""
 
 from __future__ import annotations
 

@@ -1,11 +1,11 @@
 """Convert a project's bind mounts so that they work on nodes that lack the client's files.
 
-    an absolute path                    a path on the node, created if the form is short
+    an absolute path                    a path on the node; the short syntax creates it
     a missing or empty folder           created on the node, in the stack's own directory
     small files that tasks only read    configs and secrets; a tmpfs hides the image's folder
     anything else                       must exist on the node, and gets a hazard
 
-The result is a model without further special cases: the files become ordinary definitions.
+The files become ordinary config and secret definitions, so later steps need no special cases.
 """
 
 from __future__ import annotations
@@ -45,11 +45,11 @@ def iterate_local_binds(model: Section, origin: str = "project") -> Iterator[Sec
 
 @dataclass(slots=True)
 class BindPlacer:
-    """Places the bind mounts of one model.
+    """Converts the bind mounts of one model to node paths, configs and secrets.
 
     directory:  the project's folder on the client.
     stored:     the project settings that earlier deploys have stored.
-    trees:      the sources of `iterate_local_binds`.
+    trees:      the local contents of each bind source from `iterate_local_binds`.
     vacant:     the sources in the home folder that are missing or empty.
     contents:   receives the data of each new definition's `file`.
     """
@@ -113,7 +113,7 @@ class BindPlacer:
         if "read_only" in mount:
             return not mount["read_only"]
         path, tree = self._get_path(mount), self.trees[mount["source"]]
-        # A client on the node sees the files that tasks have written: they are not settings.
+        # A client on the node sees files that tasks wrote; do not mistake them for config files.
         if tree is None or tree.is_empty or tree.obstacle or path in self.stored.Folders:
             return True
         return not is_only_read(path, mount["target"], tree)
@@ -138,12 +138,12 @@ class BindPlacer:
             return [placed]
         if obstacle := self._find_obstacle(path, tree):
             self._report_obstacle(name, mount, path, source, obstacle)
-            # An empty folder in its place would look like a success.
+            # Create only known data directories: an empty one would hide that files are missing.
             return [_on_node(mount, source, creates=path in self.stored.Folders)]
         return self._send(service, original, mount, path, tree)
 
     def _is_new_folder(self, mount: Section) -> bool:
-        """Return whether nodes create a folder that is as empty as the client's."""
+        """Return whether the source is a missing or empty directory that nodes will create."""
         is_file = _FILE_NAME.fullmatch(posixpath.basename(mount["source"]))
         return mount["source"] in self.vacant and mount["is_short"] and not is_file
 
@@ -159,7 +159,7 @@ class BindPlacer:
     def _find_obstacle(self, path: str, tree: LocalTree) -> str:
         if tree.obstacle:
             return tree.obstacle
-        # Its readers must see the writes of another mount that overlaps it.
+        # Do not send a copy if a writable mount overlaps the path: readers must see its writes.
         if path in self._written or (
             tree.is_folder
             and any(_contains(other, path) or _contains(path, other) for other in self._written)
@@ -217,7 +217,8 @@ class BindPlacer:
             return []
         names = [*tree.files, *tree.folders]
         empty = [f for f in tree.folders if not any(_contains(f, name) for name in names)]
-        # A write must fail, not vanish with the task. But entrypoints generate files in `conf.d`.
+        # Default to read-only, so that writes fail instead of being lost with the task.
+        # Directories like `conf.d` stay writable, because entrypoints generate files there.
         is_read_only = mount.get("read_only", not target.endswith(".d"))
         return [
             Section(
@@ -235,7 +236,7 @@ class BindPlacer:
         self, service: Section, mount: Section, path: str, target: str, file: LocalFile
     ) -> None:
         kind = "secrets" if is_secret(path, file) else "configs"
-        key = f"\0{path}"  # no key of a file can collide with it
+        key = f"\0{path}"  # cannot collide with a key from a compose file
         self.contents[key] = file.data or _EMPTY_TEMPLATE
         self.namespace.model[kind][key] = Section(
             mount.location,
@@ -245,7 +246,7 @@ class BindPlacer:
             file=key,
             template_driver="" if file.data else "golang",
         )
-        # Checkouts differ in their owners and umasks, which must not replace tasks.
+        # Normalize the mode: owner and umask differences between checkouts must not replace tasks.
         reference = Section(mount.location, source=key, target=target, mode=file.mode & 0o755)
         if file.is_private:
             uid, _, gid = service.get("user", "").partition(":")
