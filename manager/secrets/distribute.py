@@ -120,7 +120,7 @@ def _rotate_service(
         with_new_spec(service, _with_new_ids(service.spec, new_ids), tx.now_ns), job=service.job
     )
     if rollout is None and author == SYSTEM.author and _has_failed_change(service):
-        # Resuming would give the failed change to one more batch at each sync.
+        # Stay paused: resuming would roll the failed change out to one more batch on every sync.
         updated = _keep_rollback_target(service, updated, new_ids)
         updated = replace(updated, update_status=service.update_status)
     elif rollout is None and has_unfinished_update(service):

@@ -1,4 +1,4 @@
-"""Findings of `skep status` about secrets and configs: expiries, and problems of sources."""
+"""`skep status` findings for secrets and configs: expiry, and problems with secret sources."""
 
 from __future__ import annotations
 

@@ -56,7 +56,7 @@ from skep.api.types.secrets import SecretSpec
 async def create_object(
     env: ClusterEnv, kind: SecretOrConfigKind[T], spec: Spec, author: str = ""
 ) -> IDResponse:
-    """Create a secret or config. Errors: InvalidSpec, a NameConflict subclass, a source's."""
+    """Create a secret or config. Errors: InvalidSpec, a NameConflict subclass, source errors."""
     spec = normalize_labels(spec)
     check_and_log_labels(spec.Labels, LabelScope.SECRET, level=get_level(env.store.view()))
     check_changed_labels(spec, {})
@@ -184,7 +184,7 @@ async def update_secret_or_config(
     spec: Spec,
     principal: Principal,
 ) -> None:
-    """Update the labels. New data, or a request for another value, may create a version.
+    """Update the labels. New data or changed driver settings may create a new version.
 
     Errors:  those of `update_object`, of a rotation, and of the secret's source.
     """
@@ -232,7 +232,7 @@ async def _update_with_driver(
 
 
 def _check_may_change(stored: Secret, spec: SecretSpec) -> None:
-    """Reject a new value that the user may not expect. Another driver counts as new data."""
+    """Reject a value change that the user may not expect. A driver change counts as new data."""
     if is_older_version(stored):
         raise InvalidSpec("the value of an older version cannot change")
     has_same_driver = (spec.Driver and spec.Driver.Name) == (

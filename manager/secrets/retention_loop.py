@@ -44,7 +44,7 @@ _MAX_REMOVALS: Final = 50
 
 
 class RetentionLoop(Generic[T]):
-    """Checks a name when it gets a new version or policy, or a user of a surplus version ends."""
+    """Rechecks a name when it gets a new version or policy, or a surplus version is released."""
 
     def __init__(self, store: ReplicatedStore, clock: Clock, table: Table[T]) -> None:
         self._store = store
@@ -54,7 +54,7 @@ class RetentionLoop(Generic[T]):
         self._needed: dict[str, str] = {}
         """The name of each surplus version that is still needed, by id."""
         self._held_until_s: dict[str, float] = {}
-        """For these versions, the end of the delay after the last change of a user."""
+        """The earliest removal time of such a version. Each change to a referrer postpones it."""
 
     async def run(self) -> None:
         """Remove versions until cancelled."""

@@ -38,7 +38,7 @@ async def roll_back_secret_or_config(
 ) -> RotateResponse:
     """Return to the content of a version, by default (0) the one before the current version.
 
-    The labels and the driver stay as they are now, except for a date of expiry.
+    The labels and the driver stay as they are now, except for an expiry date.
     Errors:  a NotFound subclass, AmbiguousRef, Conflict, and the errors of a service update.
     """
 

@@ -69,7 +69,7 @@ async def prepare_rotation(
     *,
     expires: str = "",
 ) -> Rotation:
-    """Get the value of a rotation, and return the change that stores it."""
+    """Obtain the new value, and return the transaction function that stores it."""
     view = await env.store.read_current()
     newest = resolve_newest(kind, view.rows(kind.table), ref)
     source = find_source(newest.spec)
@@ -93,7 +93,7 @@ async def prepare_rotation(
 
 
 def resolve_newest(kind: SecretOrConfigKind[T], rows: Rows[T], ref: str) -> T:
-    """Return the current version of a reference, or the named version if that has been removed."""
+    """Resolve `ref` to the current version, or to the version it names if none is current."""
     requested = resolve(kind.table, rows, ref)
     return rows.find(name=get_original_name(requested)) or requested
 
@@ -114,7 +114,7 @@ def _store_version(
     Unchanged data creates no version, but services that went back to an older version are still
     updated. Empty data always creates a version: each task then fetches its value again.
 
-    labels:   the labels of the new version; None keeps the current labels, except a date of expiry.
+    labels:   the labels of the new version; None keeps the current labels, except an expiry date.
     expires:  a new value for the label `skep.expires`.
     Errors:   a NotFound subclass, AmbiguousRef, InvalidSpec, and those of a service update.
     """

@@ -1,4 +1,4 @@
-"""Admit the secret variables of a service, and compare the versions of a secret of variables.
+"""Validate a service's secret variables, and compare the versions of an env-file secret.
 
 The results of a comparison contain no values.
 """
@@ -32,7 +32,7 @@ _MAX_ENV_FILES: Final = 20
 _MAX_QUOTED_LENGTH: Final = 100
 _MAX_LISTED_TARGETS: Final = 10
 
-# In a damaged file, a line of a key can look like a name.
+# Messages show only names like these: in a malformed file, key material can be parsed as a name.
 _USUAL_NAME: Final = re.compile(r"[A-Z_][A-Z0-9_]{0,49}|[a-z_]{1,30}")
 _URL_WITH_PASSWORD: Final = re.compile(r"://[^:/@\s]{0,200}:[^@\s]{1,500}@")
 _MAX_LISTED_NAMES: Final = 10
@@ -100,7 +100,7 @@ def _find_file_faults(spec: ServiceSpec) -> dict[tuple[str, str], str]:
 def check_variable_values(tx: Transaction, spec: ServiceSpec) -> None:
     """Reject a stored secret or config that cannot be a variable. Errors: InvalidSpec.
 
-    The node checks the other values: those of templates, drivers and leases.
+    Values that come from templates, drivers and leases are checked on the node.
     """
     total_bytes = 0
     for name, source in find_sources(spec.TaskTemplate, spec.Labels).items():
@@ -174,7 +174,7 @@ def list_reverted_credentials(versions: Iterable[Secret], current: Secret, new: 
 
 
 def join_variable_names(names: list[str]) -> str:
-    """Return names for a message."""
+    """Format variable names for a message, omitting any that could be secret data."""
     shown = [name for name in names if _USUAL_NAME.fullmatch(name)][:_MAX_LISTED_NAMES]
     others = len(names) - len(shown)
     return ", ".join([*shown, f"{others} not named here"] if others else shown)
@@ -183,5 +183,5 @@ def join_variable_names(names: list[str]) -> str:
 def _parse(data: bytes) -> dict[str, str]:
     try:
         return parse_env_secret(data)
-    except InvalidArgument:  # the check of the services reports it
+    except InvalidArgument:  # reported by `check_variable_values`
         return {}

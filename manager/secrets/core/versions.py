@@ -3,7 +3,7 @@
 Numbers are stored once all managers can read them. Until then, `list_versions` derives them.
 
 A value that a rotation has replaced is recognized even after its version has been removed.
-A removed version leaves a digest with another version of its name. No route shows these digests:
+A removed version's digest is kept on another version of that name. No route shows these digests:
 only a reader of the cluster's state, who has the secrets anyway, could test guesses against them.
 
 A version is *surplus* if its name has more versions than `skep.keep-versions` asks for. It is
@@ -41,10 +41,10 @@ from skep.api.types.contents import Cause
 RECORDS_SCHEMA: Final = FIELDS[Secret]["records"]
 _REMOVED_VALUES_SCHEMA: Final = FIELDS[Secret]["removed_values"]
 _MAX_RECORDS: Final = 10
-"""The records that one object keeps, however often rollbacks return to it."""
+"""Maximum number of history records per object. Each rollback to the object adds a record."""
 
 MAX_REMOVED_VALUES: Final = 50
-"""The digests that a name keeps of the values of stack files, and as many of other values."""
+"""Maximum number of digests per name, applied separately to rotated values and to all others."""
 _DIGEST_BYTES: Final = 16
 
 DEFAULT_KEEP_COUNT: Final = 10
@@ -59,9 +59,9 @@ def make_current(
     author: str,
     cause: Cause,
 ) -> T:
-    """Give a new object or an older version the name, these labels and the next number.
+    """Make a new object or an older version current, with `labels` and the next version number.
 
-    The version that had the name is retired, and a new object inherits its owner.
+    The previously current version is retired, and a new object inherits its owner.
     Services are not updated.
     """
     rows, name = tx.rows(table), get_original_name(version)
@@ -141,8 +141,8 @@ def _store_numbers(tx: Transaction, table: Table[T], name: str) -> int:
 def find_replaced_number(rows: Rows[Secret], current: Secret, data: bytes) -> int:
     """Return the number of the version before `current` that had this data, or 0.
 
-    A value that came after the current one, and that a rollback has taken back, does not count:
-    to deploy it again undoes no rotation.
+    A newer value that was rolled back does not count, because redeploying it would not undo a
+    rotation.
     """
     versions = list_versions(rows, current.spec.Name)
     origins = {v.id: (v.meta.created_ns, v.records[0].number) for v in versions}
@@ -159,7 +159,7 @@ def find_replaced_number(rows: Rows[Secret], current: Secret, data: bytes) -> in
 def merge_removed_values(heir: Secret, removed: Secret) -> list[RemovedValue]:
     """Return the digests that `heir` keeps once another version of its name is removed."""
     values = [*heir.removed_values, *removed.removed_values]
-    if removed.spec.Driver is None and removed.spec.Data:  # no file has the value of a driver
+    if removed.spec.Driver is None and removed.spec.Data:  # driver values are never in stack files
         record = removed.records[0]
         value = RemovedValue(
             number=record.number,
@@ -169,7 +169,7 @@ def merge_removed_values(heir: Secret, removed: Secret) -> list[RemovedValue]:
             is_rotated=record.cause is Cause.ROTATED,
         )
         values.append(value)
-    # Frequent rotations must not displace the first value, which a stack's file may have for years.
+    # Frequent rotations must not evict the original value, which a stack file may hold for years.
     return [*_select_newest(values, is_rotated=False), *_select_newest(values, is_rotated=True)]
 
 
@@ -194,7 +194,7 @@ def split_surplus(view: View | Transaction, table: Table[T], name: str) -> tuple
         # A gateway serves the previous version of a certificate until its key is rotated too.
         needed_ids.update(collect_label_uses(view))
     newest = versions[-1]
-    # A sync recognizes the value that a rollback has left, and does not store it again.
+    # Keep the rolled-back version, so that a sync recognizes its value and does not store it again.
     has_source = isinstance(newest, Secret) and newest.spec.Driver is not None
     if has_source and (rolled_back := find_rolled_back(rows, newest)):
         needed_ids.add(rolled_back.id)

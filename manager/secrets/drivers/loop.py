@@ -74,7 +74,7 @@ class DriverLoop:
             await run_controller(self, self._store, self._clock, WatchFilter(TASKS))
 
     def resync(self, view: View) -> None:
-        """Track the tasks with secrets of drivers, and forget those that are gone."""
+        """Track the tasks that use driver-backed secrets, and forget deleted tasks."""
         secrets = (secret for secret in view.secrets.scan() if is_plugin_secret(secret.spec))
         task_ids = (task.id for secret in secrets for task in view.tasks.by(content=secret.id))
         for task_id in {*self._values.task_ids, *task_ids}:
@@ -87,7 +87,7 @@ class DriverLoop:
         self._track(event.object.id, self._store.view())
 
     async def reconcile(self) -> float:
-        """Do nothing: the workers run beside the controller."""
+        """Do nothing: the workers run as background tasks."""
         return NEVER
 
     def _track(self, task_id: str, view: View) -> None:
@@ -104,7 +104,7 @@ class DriverLoop:
             self._group.create_task(self._serve(scope), name=f"driver:{scope.secret_id}")
 
     async def _serve(self, scope: ReuseScope) -> None:
-        """Ask the driver until no task of a scope waits."""
+        """Call the driver until no task in the scope is waiting for a value."""
         changed, failures, last_reason = self._workers[scope], 0, ""
         try:
             while waiting_ids := self._values.list_waiting(scope):
@@ -132,7 +132,7 @@ class DriverLoop:
         except PluginError as error:
             await self._report(scope, secret, error.message)
             return error.message
-        # Clear the error first: a node takes over the status that it gets with a task.
+        # Clear the error first: a node adopts the status that arrives with a task.
         await self._report(scope, secret, "")
         is_reusable = not response.DoNotReuse
         for served_id in self._values.put(scope, task_id, response.Value, is_reusable=is_reusable):

@@ -1,5 +1,5 @@
 """Generated secrets: the leader draws a random value, and renews it on a schedule.
 
-A renewal is due at a time that follows from the newest version alone, and nothing else is stored.
-Renewals that were missed therefore happen once, and a new leader neither repeats nor loses one.
+The due time is derived from the newest version alone; no other state is stored. Missed renewals
+are therefore coalesced into one, and a new leader neither repeats nor loses a renewal.
 """

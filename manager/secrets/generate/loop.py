@@ -39,7 +39,7 @@ log = structlog.get_logger(__name__)
 
 _BATCH_SIZE: Final = 50
 _RETRY_NS: Final = 5 * SECOND_NS
-# Timers use the monotonic clock. Waking regularly notices a step of the wall clock.
+# Timers use the monotonic clock. Wake up regularly to detect wall-clock jumps.
 _MAX_SLEEP_S: Final = 60.0
 
 
@@ -104,7 +104,7 @@ class RenewalLoop:
             log.warning("secret.not_renewed", secret_id=secret_id, reason=reason)
 
     def _renew_if_due(self, secret_id: str, tx: Transaction) -> str:
-        """Store a new version, unless another has replaced this one. Return why it must wait."""
+        """Store a new version if the renewal is still due. Return the reason if it is blocked."""
         secret = tx.secrets.get(secret_id)
         if secret is None or not 0 < compute_renewal_ns(secret) <= tx.now_ns:
             return ""

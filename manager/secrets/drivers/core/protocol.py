@@ -65,7 +65,7 @@ class DriverRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class DriverResponse(Struct, frozen=True, kw_only=True):
-    """A value. With DoNotReuse, it is for the task of the request only."""
+    """A secret's value. With DoNotReuse, it is valid only for the requesting task."""
 
     Value: bytes = b""
     DoNotReuse: bool = False
@@ -96,7 +96,7 @@ def build_request(secret: Secret, task: Task) -> DriverRequest:
 
 
 def check_plugin_secret(spec: SecretSpec) -> None:
-    """Reject an invalid name of a plugin, and data beside it. Errors: InvalidSpec.
+    """Reject an invalid plugin name, or a spec that also contains data. Errors: InvalidSpec.
 
     The plugin need not run yet: it is looked up when a task needs the secret.
     """

@@ -1,4 +1,4 @@
-"""Decide when a generated secret is renewed, and report the renewals that wait or are overdue."""
+"""Decide when a generated secret is renewed, and report blocked or overdue renewals."""
 
 from __future__ import annotations
 
@@ -43,9 +43,9 @@ def compute_renewal_ns(version: Secret) -> int:
 def describe_obstacle(view: View | Transaction, secret: Secret) -> str:
     """Return why a renewal must wait, or "" if it need not.
 
-    A renewal waits until every service runs with the current version. Otherwise a value that breaks
-    a service would be followed by ever more, and tasks would fall several versions behind. Jobs
-    never delay it: their tasks finish with the version that they have.
+    A renewal waits until every service runs with the current version. Otherwise renewals would
+    continue after a value broke a service, and its tasks would fall several versions behind. Jobs
+    never delay a renewal: their tasks finish with the version that they have.
     """
     older_ids = {older.id for older in list_older_versions(view.secrets, secret.spec.Name)}
     for service in list_services_using(view, {secret.id, *older_ids}):

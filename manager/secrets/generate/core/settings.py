@@ -74,7 +74,7 @@ def check_generated_secret(spec: SecretSpec) -> None:
 
 
 def check_has_driver(spec: SecretSpec | ConfigSpec, stored: Mapping[str, str]) -> None:
-    """Reject settings without the driver, unless they are stored already. Errors: InvalidSpec."""
+    """Reject new or changed generator labels without the generate driver. Errors: InvalidSpec."""
     if isinstance(spec, SecretSpec) and is_generated(spec):
         return
     for label in _LABELS_BY_OPTION.values():
