@@ -30,7 +30,7 @@ from skep.process.times import SECOND_NS, to_api_time
 
 log = structlog.get_logger(__name__)
 
-# Schedules follow the wall clock, which may be set while the loop waits.
+# Cap the wait, because schedules follow the wall clock, which may jump while the loop sleeps.
 _MAX_WAIT_S = 60.0
 _STOPPED_PREFIX = "schedule stopped: "
 

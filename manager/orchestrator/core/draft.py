@@ -35,7 +35,7 @@ from manager.state.queries.node_status import is_up
 from skep.api.types.tasks import PORT_TIMEOUT_LABEL, TaskState
 
 _NONE_OMITTED = OmittedSlots()
-"""Shared by all drafts that have all tasks; never change it."""
+"""Shared by all drafts that omit no slots; must not be mutated."""
 
 
 def get_slot_key(task: Task) -> SlotKey:
@@ -101,7 +101,7 @@ class ServiceDraft:
     def include_batch(self, keys: Iterable[SlotKey]) -> list[SlotKey]:
         """Include the slots that a step fills or removes, and return them.
 
-        A large service takes only the first of them, and is then reconciled again.
+        A large service is limited to `MAX_SLOTS_PER_PASS` slots, and is then reconciled again.
         """
         limit = None if self.view.omitted is None else MAX_SLOTS_PER_PASS
         batch = list(islice(keys, limit))
@@ -134,7 +134,7 @@ class ServiceDraft:
         return is_up(self.nodes.get(old.node_id)) or new.node_id in ("", old.node_id)
 
     def find_replaced_task(self, task: Task) -> Task | None:
-        """Return the task that still runs because this one, its replacement, has to start later."""
+        """Return the old task that keeps running while `task`, its replacement, waits to start."""
         if not task.replaced_task_id or task.desired_state is not TaskState.READY:
             return None
         old = self._tasks.get(task.replaced_task_id)
@@ -198,8 +198,8 @@ class ServiceDraft:
     def successor_for(self, task: Task) -> Service:
         """Return the version of the service that restarts a task, or moves it to another node.
 
-        While an update waits for dependencies, that is the task's own, so that the old release
-        keeps serving.
+        While an update waits for dependencies, the task keeps its own version, so that the old
+        release keeps serving.
         """
         service = self.service
         is_update_held = self.view.unmet_dependencies and service.job is None
@@ -326,7 +326,7 @@ class ServiceDraft:
     def plan(self) -> ReconcilePlan:
         """Return the actions: changes of desired states first, then task creations.
 
-        Reloads come last, so that none is committed without the status of its update.
+        Reloads come last, so that no reload is committed before its update status.
         """
         state_changes: list[Action] = []
         creations: list[Action] = []

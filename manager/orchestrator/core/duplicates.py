@@ -16,7 +16,7 @@ def stop_duplicates(draft: ServiceDraft) -> None:
 
     An old task and its replacement are not duplicates. They overlap during a start-first update,
     while a task moves to another node for a drain or to balance the load, when a lease ends,
-    and while the old task's node is down, but serves.
+    and while the old task's node is down but still serving.
     """
     for tasks in draft.slots().values():
         runnable = [task for task in tasks if draft.is_runnable(task)]
@@ -43,9 +43,9 @@ def stop_duplicates(draft: ServiceDraft) -> None:
 
 
 def _is_waiting_copy(task: Task, kept: Task) -> bool:
-    """Return whether a task was to replace one whose node has returned, and never started.
+    """Return whether a task is an unstarted replacement for a task whose node has reconnected.
 
-    As the slot's newest task, it would go on saying that it waits for that node.
+    If kept, it would be the slot's newest task, and would still report waiting for that node.
     """
     is_copy = task.replaced_task_id == kept.id and task.spec_version == kept.spec_version
     return is_copy and task.desired_state is TaskState.READY

@@ -1,8 +1,8 @@
 """Replace tasks whose leased secrets are about to expire, by the service's update policy.
 
 A node reports `LEASE_ENDING` for a task that cannot take new credentials while it runs. The
-replacement has the same spec. It keeps its place in the batch until it runs, so if Vault fails, the
-other tasks go on. Nothing here counts as an update of the service.
+replacement has the same spec. It blocks the batch until it runs, so if Vault fails, the remaining
+tasks keep running. Nothing here counts as an update of the service.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ def has_ending_lease(task: Task) -> bool:
 
 
 def _stop_replaced_tasks(draft: ServiceDraft) -> None:
-    """Stop each old task whose replacement runs. One that has no room beside it stops first."""
+    """Stop each old task whose replacement runs. Use stop-first if the replacement does not fit."""
     runnable = {task.id: task for task in draft.tasks if draft.is_runnable(task)}
     for task in runnable.values():
         old = runnable.get(task.ending_task_id)

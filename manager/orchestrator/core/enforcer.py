@@ -61,7 +61,7 @@ def enforce_constraints(
 
 
 def _meets_constraints(node: Node, task: Task, service: Service | None) -> bool:
-    """Return whether a task may stay. An update to new constraints replaces it in its turn."""
+    """Return whether a task may stay. During an update, its old constraints are accepted too."""
     specs = [task.spec] if service is None else [service.spec.TaskTemplate]
     if service is not None and task.slot and is_updating(service):
         specs.append(task.spec)

@@ -5,7 +5,7 @@
 
 A task with data cannot overlap with its replacement, which waits for the data as in any stop-first
 handover. If the node returns first, the replacement is a duplicate, and the old task stays. A task
-with a claim also stays wanted while its node is out of reach, since stopping it would gain nothing.
+with a claim also keeps its desired state while its node is unreachable: stopping it gains nothing.
 """
 
 from __future__ import annotations

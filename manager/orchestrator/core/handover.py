@@ -5,7 +5,7 @@
 
 Updates, rollbacks, rotations and drains all replace a task this way, unless they start it first.
 The replacement names the old task in `replaced_task_id`, which keeps it in READY, and lets the
-scheduler count the room that the old task will free.
+scheduler count the resources that the old task will free.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from skep.process.times import SECOND_NS
 
 _BUDGET_POLL_NS: Final = SECOND_NS
 _SLOW_START_NS: Final = 10 * SECOND_NS
-"""A replacement that has no problem is named in the update's status only after this time."""
+"""How long a replacement may take to start before the update status reports it as waiting."""
 
 
 def replace_stop_first(
@@ -64,7 +64,7 @@ def replace_stop_first(
 def fall_back_to_stop_first(
     draft: ServiceDraft, old_tasks: list[Task], new: Task, version: Service | None = None
 ) -> bool:
-    """Turn a start-first replacement without room into a stop-first one; return whether it did."""
+    """Fall back to stop-first if a start-first replacement does not fit; return True if so."""
     if new.replaced_task_id or not _lacks_room(new) or _must_defer(draft, old_tasks, version):
         return False
     draft.set_desired_state(new, TaskState.SHUTDOWN)
@@ -78,7 +78,7 @@ def list_handovers(draft: ServiceDraft, tasks: list[Task]) -> list[tuple[Task, T
 
 
 def hand_over(draft: ServiceDraft) -> None:
-    """Stop the tasks whose replacements can start, within the budget. Drains stop their own.
+    """Stop the tasks whose replacements can start, within the budget. Drains are excluded.
 
     A down node cannot stop its task, which therefore serves until the replacement does.
     """
@@ -135,7 +135,7 @@ def explain_wait(draft: ServiceDraft, new: Task) -> str:
 def _must_defer(draft: ServiceDraft, old_tasks: list[Task], version: Service | None) -> bool:
     """Return whether a replacement must not be created before its dependencies are met.
 
-    While an older manager is a member, the old task stops as soon as its replacement exists.
+    With an older manager in the cluster, the old task stops as soon as its replacement exists.
     """
     return (
         not draft.view.may_hand_over
@@ -149,7 +149,7 @@ def _lacks_room(task: Task) -> bool:
 
 
 def _waits_for_cluster_volume(old: Task, new: Task) -> bool:
-    """Return whether a replacement can get no node before the old task releases its volumes."""
+    """Return whether a replacement is unschedulable until the old task releases its volumes."""
     needed = {mount.Source for mount in list_cluster_mounts(new.spec)}
     held = {mount.Source for mount in list_cluster_mounts(old.spec)}
     return bool(needed & held) and _lacks_room(new)

@@ -1,7 +1,7 @@
 """Keep a service's current secrets in a rollback. Configs count as code, and are rolled back.
 
-This applies to the services of stacks with the defaults 0.4.0. Other services return to the
-versions in their earlier spec, as Docker's do, and get a warning.
+This applies to the services of stacks with the defaults 0.4.0. Other services revert to the
+secret versions in their earlier spec, as in Docker, and get a warning.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ def keeps_secrets(view: View | Transaction, service: Service) -> bool:
 def with_present_secrets(
     view: View | Transaction, service: Service, target: ServiceSpec
 ) -> ServiceSpec:
-    """Return an earlier spec with the versions that the service has, or else the current ones.
+    """Return an earlier spec with the secret versions now in use, falling back to the latest.
 
     Versions that an unfinished update has introduced are rolled back: they may be why it fails.
     """
@@ -51,7 +51,7 @@ def with_present_secrets(
 
 
 def find_rollback_spec(view: View | Transaction, service: Service) -> ServiceSpec:
-    """Return the spec that undoes a service's last update. A mere rotation is undone completely."""
+    """Return the spec that undoes a service's last update. A pure rotation is fully reverted."""
     previous = service.previous_spec
     assert previous is not None
     if not keeps_secrets(view, service):
@@ -63,7 +63,7 @@ def find_rollback_spec(view: View | Transaction, service: Service) -> ServiceSpe
 def with_rotations_of(
     view: View | Transaction, canary: ServiceSpec, stable: ServiceSpec
 ) -> ServiceSpec:
-    """Return a rollout's stable spec with the versions of its canary, if only these differ."""
+    """Return a rollout's stable spec with the canary's secret versions, if nothing else differs."""
     present = _index_by_name(view, canary)
     old_ids = _index_by_name(view, stable)
     rotated = _with_ids(stable, {id_: present.get(name, id_) for name, id_ in old_ids.items()})
@@ -90,7 +90,7 @@ def list_secret_references(spec: ServiceSpec | None) -> list[SecretReference]:
 
 
 def _index_by_name(view: View | Transaction, spec: ServiceSpec | None) -> dict[str, str]:
-    """Return the id of each secret, by name. An older version that has its own name is pinned."""
+    """Return the id of each secret, by name. Skip references pinned to an older version."""
     return {
         reference.SecretName: reference.SecretID
         for reference in list_secret_references(spec)

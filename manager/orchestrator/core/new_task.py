@@ -24,7 +24,7 @@ from skep.vault.core.sources import is_leased
 NO_ENDPOINT = EndpointSpec()
 
 _SECRET_KINDS: Final[Mapping[Callable[[SecretSpec], bool], int]] = {is_leased: 2}
-"""Tests for the kinds of secrets that older nodes cannot use, with the wire version they need."""
+"""Maps a predicate for each kind of secret that older nodes cannot use to its wire version."""
 _NODE_LOCAL_NETWORK_VERSION: Final = 2
 
 
@@ -66,7 +66,7 @@ def new_task(
 def with_wire_version(tx: Transaction, task: Task) -> Task:
     """Return a task with the wire version that its secrets and networks need, for the scheduler.
 
-    It also gets the names of its network drivers.
+    The task is also labelled with the drivers of its node-local networks.
     """
     container = task.spec.ContainerSpec
     if container is None or not (container.Secrets or task.spec.Networks):

@@ -22,7 +22,7 @@ class OmittedSlots:
     filled:    the slots with one runnable task, each with the task's node; "" until it runs.
     starting:  the filled slots whose task does not run yet.
     outdated:  the filled slots that wait for their turn in an update.
-    updated:   the filled slots with which the current update has finished.
+    updated:   the filled slots that the current update has finished replacing.
     canaries:  the filled slots that have a runnable canary task, usually beside a stable task.
     missing:   the eligible nodes that have no task of a global service.
 
@@ -40,7 +40,7 @@ class OmittedSlots:
         self.missing: set[SlotKey] = set()
 
     def include(self, keys: Iterable[SlotKey]) -> list[Task]:
-        """Include slots; return the tasks of those that were omitted."""
+        """Include slots, and return the tasks of the slots that were omitted until now."""
         tasks = []
         for key in [key for key in keys if key not in self.included]:
             self.forget(key)

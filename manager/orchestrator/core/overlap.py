@@ -49,13 +49,13 @@ from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskSpec
 
 _CLOCK_FILES: Final = ("/etc/localtime", "/etc/timezone")
-"""Compose files often mount them without `ro`. Other system paths, such as devices, do conflict."""
+"""Not treated as data, since Compose files often omit `ro` for them. Devices, for example, are."""
 
 
 def with_safe_order(state: State, service: Service) -> Service:
-    """Return a service as its updates must see it: stop-first, if its data allows only one writer.
+    """Return the service with the order forced to stop-first if its data allows only one writer.
 
-    The stored spec keeps its order, since the data may become known later, as an image's does.
+    The stored spec keeps its order, since some data, such as image volumes, is only found later.
     """
     if service.is_removed or not find_exclusive_source(state, service):
         return service
@@ -75,7 +75,7 @@ def starts_first_by_default(state: State, service: Service) -> bool:
 
 
 def overlaps_by_default(view: View | Transaction, service: Service) -> bool:
-    """Return whether a service starts first without an order, or in an immediate rollback."""
+    """Return whether start-first applies when no order is set, or in an immediate rollback."""
     spec = service.spec
     if is_rushed(service):
         parallelism = update_policy(spec, is_rollback=False).parallelism
@@ -167,7 +167,7 @@ def check_overlap(state: State, service: Service, user: VolumeUser | None = None
 
 
 def find_exclusive_source(state: State, service: Service) -> str:
-    """Return a volume or folder with a home that only one task may write to; "" if none."""
+    """Return a node-bound volume or directory that allows only one writer; "" if none."""
     user = get_service_user(state, service) if may_have_claims(state, service) else None
     return "" if user is None else _find_exclusive(state, service, user)
 
@@ -186,7 +186,7 @@ def _find_exclusive(state: State, service: Service, user: VolumeUser) -> str:
 
 
 def _is_exclusive(state: State, service: Service, mount: DataMount) -> bool:
-    """Return whether a mount may have only one writer, which is assumed without evidence."""
+    """Return whether a mount may have only one writer, which is the default assumption."""
     if not mount.is_written or mount.is_shared:
         return False
     return mount.is_per_slot or not (
@@ -261,8 +261,8 @@ def find_shared_sources(view: View | Transaction, service: Service) -> set[str]:
     """Return the volumes that an application server and its worker write at the same time.
 
     Such a program expects other writers. A database that shares its volume, as with a backup, does
-    not. So the other writer must be a running service of the same image that does not depend on
-    this one, and this one must have an HTTP port, or depend on a service such as its database.
+    not. So the other writer must be a non-job service with the same image that does not depend on
+    `service`, and `service` must have an HTTP port, or depend on a service such as its database.
     """
     spec = service.spec
     is_client = any(other.job is None for other in _list_dependencies(view, spec))

@@ -1,6 +1,6 @@
-"""Decide whether a change reaches a task by a reload, and plan the reloads.
+"""Decide whether a spec change can be applied by reloading a task, and plan the reloads.
 
-They run in the batches in which the orchestrator would replace the tasks.
+Reloads are batched in the same way as task replacements.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from skep.api.types.tasks import UNHEALTHY, TaskSpec, TaskState
 
 
 def is_reload(old: ServiceSpec, new: ServiceSpec) -> bool:
-    """Return whether a change of a service's spec lets its running tasks stay, by reloads."""
+    """Return whether a spec change can be applied by reloading tasks instead of replacing them."""
     template = _with_new_references(old.TaskTemplate, new.TaskTemplate, old.Labels)
     return template is not None and has_same_tasks(replace(old, TaskTemplate=template), new)
 

@@ -18,7 +18,7 @@ from skep.api.types.tasks import NODE_RESTARTED, UNHEALTHY, TaskSpec, TaskState
 
 
 def request_reload(task: Task, spec: TaskSpec, spec_version: int, now_ns: int) -> Task:
-    """Return a task with a spec that names other versions, and the request to switch to them."""
+    """Return a task with the new spec, and a request to reload its secrets and configs."""
     reload = TaskReload(
         number=get_reload_number(task) + 1,
         requested_ns=now_ns,
@@ -47,7 +47,7 @@ def get_reload_number(task: Task) -> int:
 
 
 def list_notified_ids(task: Task) -> list[str]:
-    """Return the ids of the secrets and configs of a task's start or last completed switch."""
+    """Return the secret and config ids that a task received at startup or in its last reload."""
     return secret_and_config_ids(task.spec) if task.reload is None else task.reload.notified_ids
 
 
@@ -69,7 +69,7 @@ def is_reloading(task: Task) -> bool:
 def get_ready_ns(task: Task) -> int:
     """Return when a task's last reload had a result, or else when the task began to run.
 
-    For a task that ended before that, return when it ended. Delays and monitors count from here.
+    If the task ended first, return its end time. The update delay and monitor period start here.
     """
     if task.reload is None:
         return task.running_ns or task.ended_ns

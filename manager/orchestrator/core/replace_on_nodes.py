@@ -151,7 +151,7 @@ def _is_unschedulable(draft: ServiceDraft, node: _NodeTasks, task: Task) -> bool
 
 
 def _stop_replaced_tasks(draft: ServiceDraft, node: _NodeTasks) -> None:
-    """Stop the outdated tasks once the new task runs. If it has no room, they stop first."""
+    """Stop the outdated tasks once the new task runs. Use stop-first if it does not fit."""
     if any(task.status.State is TaskState.RUNNING for task in node.current):
         for task in node.outdated:
             draft.set_desired_state(task, TaskState.SHUTDOWN)

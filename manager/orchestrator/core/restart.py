@@ -3,7 +3,7 @@
 An ended task is replaced according to its restart policy. A task is *displaced* when its node is
 down, drained or removed, and is then replaced regardless of its policy. If no other node is
 eligible, it stays assigned to the down node, where its container may still be running. Healthy
-tasks leave a drained node in their turn (drain/core/moves.py), and are displaced at its deadline.
+tasks leave a drained node gradually (drain/core/moves.py), and are displaced at the drain deadline.
 Tasks of a down node that other nodes still reach serve until they are replaced (failover.py).
 
 A replacement is created immediately in the same slot (replica), so that it is scheduled and pulls
@@ -241,7 +241,7 @@ def _restart(draft: ServiceDraft, task: Task) -> None:
     consecutive_early_exits = (
         task.consecutive_early_exits + 1 if has_same_spec and _exited_early(task) else 0
     )
-    # Such a task has waited for its node, and is no crash that the delay should slow down.
+    # Skip the restart delay: the task did not crash, and has already waited for its node.
     has_waited = task.status.Err.endswith(NODE_RESTARTED) and has_claim(draft, task)
     delay_ns = 0 if has_waited else policy.delay_ns
     draft.create(

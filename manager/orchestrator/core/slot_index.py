@@ -62,7 +62,7 @@ class SlotIndex:
         return self._update is not None
 
     def is_valid_for(self, service: Service, stable: Service | None = None) -> bool:
-        """Return whether the index still applies: the service was at most scaled since."""
+        """Return whether the index is still valid: only the replica count may have changed."""
         if service.is_removed is not self._is_removed or not _differ_only_in_replicas(
             self._spec, service.spec
         ):
@@ -74,7 +74,7 @@ class SlotIndex:
     def record_task_change(self, old: Task | None, task: Task) -> bool:
         """Record a task's change; return True if it needs no reconciliation.
 
-        That is so while a task in an omitted slot passes through the usual states of a start.
+        This is the case while a task in an omitted slot goes through a normal startup.
         old: None for a new task, and `task` itself for a deleted task.
         """
         key = get_slot_key(task)

@@ -23,7 +23,7 @@ def is_global(service: Service) -> bool:
 
 
 def list_eligible_node_ids(view: View | Transaction, service: Service) -> list[str]:
-    """Return the nodes of a global service, also those not yet registered with a new leader."""
+    """Return a global service's nodes, including any that have yet to reconnect to a new leader."""
     return [
         node.id
         for node in restrict_nodes(view, service, view.nodes)

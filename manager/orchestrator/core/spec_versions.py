@@ -1,4 +1,4 @@
-"""Give a service a new spec: keep the current one for a rollback, and its autoscaled count."""
+"""Change a service's spec, keeping the old spec for rollback and the autoscaled replica count."""
 
 from __future__ import annotations
 

@@ -80,7 +80,7 @@ class RunningUpdate(Struct, frozen=True):
         return _find_task_created_by_update(draft, tasks, self.started_ns)
 
     def has_passed(self, draft: ServiceDraft, task: Task) -> bool:
-        """Return whether a task of the update runs, and has outlasted the delay and the monitor."""
+        """Return whether an updated task still runs after the update delay and monitor period."""
         until_ns = get_ready_ns(task) + max(self.policy.delay_ns, self.policy.monitor_ns)
         is_running = task.status.State is TaskState.RUNNING and not is_reloading(task)
         return is_running and until_ns <= draft.now_ns and not _failed_early(task, self.policy)
@@ -175,7 +175,7 @@ def _report_reason(draft: ServiceDraft, status: UpdateStatus, suffix: str) -> Up
 
 
 def _describe_wait(draft: ServiceDraft, slots: dict[SlotKey, _Slot]) -> str:
-    """Return the end of the update's message if no replacement of a running task can start."""
+    """Return the status message suffix to use if no replacement of a running task can start."""
     suffixes = []
     for key in sorted((key for key, s in slots.items() if s.dirty and s.clean), key=slot_order):
         old, new = slots[key].dirty[0], slots[key].clean[-1]
@@ -206,7 +206,7 @@ def _cancel_replacements_of_other_order(draft: ServiceDraft) -> None:
 
 
 def _cancel_starting_replacements(draft: ServiceDraft) -> None:
-    """Cancel the replacements that began before the awaited node was lost. Later ones wait."""
+    """Cancel replacements that were starting when the awaited node was lost; newer tasks wait."""
     if not draft.view.awaits_node:
         return
     for slot in _classify_slots(draft).values():
@@ -216,7 +216,7 @@ def _cancel_starting_replacements(draft: ServiceDraft) -> None:
 
 
 def _make_room(draft: ServiceDraft) -> None:
-    """Stop first where start-first is only the default, and no node has room for both tasks."""
+    """Fall back to stop-first if start-first is only the default and both tasks do not fit."""
     running = get_running_update(draft.service)
     if running is None or not any(map(is_refused_by_scheduler, draft.tasks)):
         return
@@ -277,7 +277,7 @@ def _classify_slots(draft: ServiceDraft) -> dict[SlotKey, _Slot]:
 
 
 def _has_given_up(draft: ServiceDraft, task: Task) -> bool:
-    """Return whether a replacement could not be prepared, and its restart policy allows no more."""
+    """Return whether a replacement could not be prepared, and may not be restarted."""
     return (
         bool(task.replaced_task_id)
         and task.spec_version == draft.service.spec_version

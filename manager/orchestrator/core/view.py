@@ -25,15 +25,15 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     history_limit:       ended tasks kept per slot; a negative number keeps all.
     should_rebalance:    running tasks may be moved to balance the load.
     unmet_dependencies:  describes the dependencies that block the current spec's tasks; "" if none.
-    awaits_node:         that dependency is a node without its daemon (anchors.py).
+    awaits_node:         the unmet dependency is a node whose daemon is down (anchors.py).
     held_versions:       the earlier spec versions whose tasks wait for dependencies too.
     started_release:     the current release, if it has run and the service should store that.
     rollout, stable:     during a rollout, its state and the service with its stable spec.
     aborted_ns:          when a global service's rollout was aborted, if that was its last update.
     blocked_update:      why a start-first update cannot proceed; "" if it can.
     may_store_reloads:   all managers can read a task's `reload`.
-    may_store_crashes:   the same for its `crashes`.
-    drains_stop_first:   by the compatibility level, only a label makes a drain start first.
+    may_store_crashes:   all managers can read a task's `crashes`.
+    drains_stop_first:   the compatibility level makes drains stop-first unless a label overrides.
     may_hand_over:       all managers can read a task's `replaced_task_id`.
     has_new_defaults:    the service's stack has the defaults of release 0.4.0.
     overlaps_by_default: without an order of its own, the service is replaced start-first.

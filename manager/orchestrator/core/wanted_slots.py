@@ -28,7 +28,7 @@ def count_wanted_tasks(view: View | Transaction, service: Service) -> int:
 
 
 def _runs_on_demand(view: View | Transaction, job: Service) -> bool:
-    """Return whether a schedule, or the rollout of another service, starts a job's real runs."""
+    """Return whether a job runs on a schedule, or as the smoke test of another service."""
     testers = view.services.by(label=ROLLOUT_SMOKE.name)
     names = ((s.spec, ROLLOUT_SMOKE.read(s.spec.Labels)) for s in testers if not s.is_removed)
     return SCHEDULE.is_set(job.spec.Labels) or any(

@@ -50,9 +50,9 @@ def list_exposed_volumes(state: View | Transaction, service: Service, slot: int 
 def list_own_copies(
     state: View | Transaction, service: Service, slot: int, name: str
 ) -> list[VolumeCopy]:
-    """Return the copies of a volume that hold a slot's data, the last used first.
+    """Return the copies of a volume that hold a slot's data, most recently used first.
 
-    If several slots have this volume's name, only the slot's tasks can tell which are its own.
+    If several slots use the same volume name, only copies used by this slot's tasks count.
     """
     tasks = state.tasks.by(slot=slot_key(service.id, slot))
     has_one_user = get_replicas(service.spec) <= 1 or all(

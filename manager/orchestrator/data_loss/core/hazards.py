@@ -31,7 +31,7 @@ _HOMES_SCHEMA: Final = 4
 def list_data_hazards(
     state: View | Transaction, services: Sequence[Service], placed: Iterable[Task] = ()
 ) -> list[Hazard]:
-    """Return the hazards of some services' volumes, the certain ones first.
+    """Return the volume hazards of some services, with actual losses before potential risks.
 
     placed:  new tasks, each with the node that the scheduler would give it.
     """
@@ -50,7 +50,7 @@ def list_risks(state: View | Transaction, services: Sequence[Service]) -> list[H
 
 
 def list_service_hazards(state: View | Transaction, service: Service) -> list[Hazard]:
-    """Return the hazards of one service's volumes, with those of sharing them."""
+    """Return one service's volume hazards, including hazards from sharing its volumes."""
     names = {mount.name for mount in list_exposed_mounts(state, service)}
     sharing = {other.id: other for name in sorted(names) for other in state.services.by(mount=name)}
     splits = _iter_splits(state, sharing.values(), names)
@@ -150,7 +150,7 @@ def format_adoption(service: Service, node_name: str = "") -> str:
 
 
 def check_left_data(view: View) -> Iterator[Finding]:
-    """Report the services that run beside another copy of their volume."""
+    """Report the services that have left a copy of their volume on another node."""
     for service in _list_services_with_volumes(view):
         if (hazard := find_left_data(view, service)) is not None:
             yield FindingSubject("service", service.spec.Name).report(
@@ -167,7 +167,7 @@ def list_cluster_risks(view: View) -> list[Hazard]:
 
 
 def _is_in_use(state: View | Transaction, node_id: str, name: str, task: Task) -> bool:
-    """Return whether a copy is that of another service, or of a task that has not stopped."""
+    """Return whether a volume copy is used by another service, or by a task that has not ended."""
     return any(
         (other.service_id != task.service_id or not other.ended_ns)
         and any(mount.name == name for mount in list_task_mounts(other))
