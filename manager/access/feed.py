@@ -1,4 +1,4 @@
-"""The leader's feed of the access policy, users and credentials to the nodes."""
+"""Stream the access policy, users and credentials from the leader to the nodes."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from skep.process.notifier import Notifier
 
 @dataclass(slots=True, eq=False)
 class _Subscriber:
-    """A node's stream. Changes merge in `pending`, so a slow node needs no more than the state."""
+    """A node's stream. Changes coalesce in `pending`, which bounds a slow node's backlog."""
 
     needs_all: bool = True
     has_node_changed: bool = False
@@ -62,7 +62,7 @@ class AccessFeed:
         self._sequence = 0
 
     async def run(self) -> None:
-        """Publish changes from the first policy on, until cancelled."""
+        """Wait for the first policy, then publish changes until cancelled."""
         await wait_for_object(self._store, ACCESS_SETTINGS, lambda _: True)
         try:
             while True:
@@ -99,7 +99,7 @@ class AccessFeed:
             self._progress.notify()
 
     async def wait_confirmed(self, node_ids: Collection[str], timeout_s: float) -> list[str]:
-        """Wait until some nodes enforce the current state; return those that do not in time."""
+        """Wait for nodes to enforce the current state; return the ids of any that time out."""
         self._catch_up()
         sequence, behind = self._sequence, list(node_ids)
         is_enabled = get_access_policy(self._store.view()) is not None
@@ -161,7 +161,7 @@ class AccessFeed:
             subscriber.wakeup.notify()
 
     def _take_update(self, node_id: str, subscriber: _Subscriber) -> AccessUpdate:
-        self._catch_up()  # so that the documents and the node's scopes are of one policy
+        self._catch_up()  # so that the documents and excluded scopes come from the same policy
         is_complete = subscriber.needs_all
         documents = {**self._documents} if is_complete else subscriber.pending
         may_scopes_differ = subscriber.has_node_changed or POLICY_KEY in documents

@@ -50,7 +50,7 @@ def list_grants(env: AccessEnv, rights: Rights | Unrestricted) -> list[Grant]:
 
 
 def list_scopes(env: AccessEnv) -> list[ScopeStatus]:
-    """Return the scopes whose stacks the user may list, with their use. Errors: NoAccessPolicy."""
+    """Return the scopes that the user may list, with their quota usage. Errors: NoAccessPolicy."""
     view, rights = env.store.view(), env.rights
     usages = (
         (scope, compute_scope_usage(view, scope))

@@ -1,4 +1,4 @@
-"""Wait until the nodes enforce a change of the policy, of a user or of a credential."""
+"""Wait until the nodes enforce a policy, user or credential change."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ class NodeConfirmations(Protocol):
     """Waits until nodes confirm that they enforce the policy."""
 
     async def wait_confirmed(self, node_ids: Collection[str], timeout_s: float) -> list[str]:
-        """Wait until some nodes enforce the current state; return those that do not in time."""
+        """Wait for nodes to enforce the current state; return the ids of any that time out."""
         ...
 
 
 @dataclass(frozen=True, kw_only=True)
 class AccessEnv(ClusterEnv):
-    """A `ClusterEnv` with the nodes' confirmations of the access policy, on the leader."""
+    """A `ClusterEnv` that, on the leader, can wait for nodes to confirm access changes."""
 
     access_feed: Callable[[], NodeConfirmations | None] = lambda: None
 

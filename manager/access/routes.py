@@ -1,4 +1,4 @@
-"""Routes of the access policy and of `skep audit`. Not in Docker's API."""
+"""Routes for the access policy and `skep audit`. Not in Docker's API."""
 
 from __future__ import annotations
 

@@ -13,7 +13,7 @@ from protos.skep.v1 import access_pb2 as wire
 from skep.api.access.documents import AccessUpdate
 from skep.transport.server import ServerCall
 
-# With the largest policy on top, a message stays below gRPC's limit of 4 MiB.
+# A message can exceed this by one document; even the largest policy keeps it under gRPC's 4 MiB.
 _MESSAGE_BYTES: Final = 1 << 20
 
 

@@ -1,4 +1,4 @@
-"""Enforce the policy in a manager's own state."""
+"""Enforce the access policy on a manager, reading it from the local store."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ def _import_find_owner() -> Callable[[View, AccessRequest], OwnedObject]:
 
 @dataclass(frozen=True, slots=True)
 class ManagerAccess:
-    """The parts of a manager's access check."""
+    """A manager's access control components."""
 
     source: StoreAccessSource
     enforcer: PolicyEnforcer
@@ -85,7 +85,7 @@ class ManagerAccess:
 
     @staticmethod
     def create(audit_dir: Path, control: AccessControl | None = None) -> ManagerAccess:
-        """Return a check by the stored policy, with its audit log, unless `control` replaces it."""
+        """Create the policy enforcer and audit recorder. `control` overrides the default check."""
         source = StoreAccessSource()
         enforcer = PolicyEnforcer(source, source.find_owner)
         audit_env = AuditEnv(

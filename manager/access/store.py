@@ -41,18 +41,18 @@ log = structlog.get_logger(__name__)
 R = TypeVar("R")
 
 Check = Callable[[Transaction, Change[Any]], Any]
-"""Runs a change, and returns its result. Raises if the state that it leaves is not allowed."""
+"""Runs a change, and returns its result. Raises if the resulting state is not allowed."""
 E = TypeVar("E", bound=ClusterEnv)
 
 FORCE_QUERY = {"force": (bool, "Proceed even if the sender is no administrator afterwards.")}
-"""The parameter of each change of users, credentials, grants or the policy."""
+"""Query parameter of the routes that change users, credentials, grants or the policy."""
 
 _CONTENT_TABLES: Final[tuple[tuple[Table[Any], Resource], ...]] = (
     (SECRETS, "secret"),
     (SYNC_PROBLEMS, "secret"),
     (CONFIGS, "config"),
 )
-"""An operation on another kind, such as the overview, reads these only with the right to list."""
+"""Tables that other operations, such as the overview, see only if the user may list them."""
 
 _MAX_WRITES_IN_LOOP: Final = 8
 
@@ -100,7 +100,7 @@ class CheckedStore:
 def limit_env(env: ClusterEnv, request: Request) -> ClusterEnv:
     """Return the environment in which a request's route runs."""
     if (annotations := get_annotations(request.scope)) is not None:
-        # Beneath a restricted user's store, so that it sees only the changes that are admitted.
+        # Wrap this store first, so that only changes that pass admission are audited.
         env = replace(env, store=AuditedStore(env.store, annotations))
     checked = get_access_request(request.scope)
     if checked is None or _concerns_stacks(checked.operation):
@@ -112,7 +112,7 @@ def restrict_env(env: E, rights: Rights, operation: Operation) -> E:
     """Return the environment in which a restricted user's request runs.
 
     A read sees the stacks in which the user has the operation's right. A write sees all objects,
-    since it must avoid their names and ports.
+    since it must detect name and port conflicts.
     """
     store = ScopedStore(env.store, rights, operation)
     return replace(env, store=store, rights=rights)

@@ -45,18 +45,18 @@ DERIVED_KINDS: Final = frozenset(
     {"task", "revision", "rollout", "stack_revision", "sync_problem", "used_id_token"}
     | {"node_volume", "volume_inventory"}
 )
-"""Objects of these kinds only follow from another change, or from the operation itself."""
+"""Kinds that are not audited: they change only as a side effect of another change or operation."""
 
 _MOUNT_KINDS: Final = {"bind": "host-path", "volume": "volume", "cluster": "volume"}
 
 
 def describe_writes(view: View, writes: Sequence[Difference]) -> list[ObjectChange]:
-    """Return the changes of a transaction. `view` gives names to the ids in them."""
+    """Return the changes of a transaction. `view` is used to resolve ids to names."""
     describer = _ChangeDescriber(view)
     revisions = {new.service_id: new.number for _, _, new in writes if isinstance(new, Revision)}
     changes = []
     for table, old, new in writes:
-        # The record of a login or a new token names the credential.
+        # Skip new credentials: the audit record of the login or token already names them.
         if table.kind in DERIVED_KINDS or isinstance(new, StoredCredential):
             continue
         before, after = describer.describe(table.kind, old), describer.describe(table.kind, new)
@@ -194,7 +194,7 @@ def _list_policy_fields(policy: AccessPolicy) -> dict[str, Any]:
 
 
 def _iter_policy_entries(policy: AccessPolicy) -> Iterator[str]:
-    """Yield each permission of a policy, so that a wider policy differs from a narrower one."""
+    """Yield each permission of a policy, so that a diff shows which were added or removed."""
     for scope in policy.Scopes:
         for field, value in msgspec.to_builtins(replace(scope, Name="")).items():
             yield from (f"scope {scope.Name}: {format_key(field)} {v}" for v in _list_values(value))

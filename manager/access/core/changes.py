@@ -44,7 +44,7 @@ def _compare(old: Mapping[str, object], new: Mapping[str, object]) -> Iterator[s
 
 
 def _describe_change(old: object, new: object) -> str:
-    """Return a grant's entitlements, or the keys in which another entry has changed."""
+    """Return a grant's entitlements, or the changed keys of any other kind of entry."""
     if isinstance(new, set) and new:
         return f", with {', '.join(sorted(new))}"
     if old is None:

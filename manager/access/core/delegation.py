@@ -1,4 +1,4 @@
-"""Limits on changes of access: nobody passes on more than they have, or locks themselves out."""
+"""Prevent privilege escalation through grants, and keep administrators from losing access."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ _KEEP_GRANT: Final = "keep a grant of admin in the scope '*' for yourself or one
 
 
 def with_grant(policy: AccessPolicy, grant: Grant, rights: Rights | Unrestricted) -> AccessPolicy:
-    """Return the policy with a grant, in place of one that differs only in its entitlements.
+    """Return the policy with a grant added, replacing any that differs only in entitlements.
 
-    rights: those of the user who grants.
+    rights: the granting user's rights.
     Errors:  InvalidArgument, PermissionDenied.
     """
     if rights is not UNRESTRICTED:
@@ -56,7 +56,7 @@ def without_grant(
 
 
 def may_manage(rights: Rights | Unrestricted, verb: Action, scope: str) -> bool:
-    """Return whether a user has a right on the grants of a scope."""
+    """Return whether a user may perform `verb` on a scope's grants."""
     return (
         rights is UNRESTRICTED
         or (verb, "access") in rights.by_scope.get(scope, rights.cluster).rights
@@ -83,7 +83,7 @@ def _require_permissions(policy: AccessPolicy, rights: Rights, grants: list[Gran
 
 
 def _split(policy: AccessPolicy, grant: Grant) -> tuple[list[Grant], list[Grant]]:
-    """Return the grants of the same role to the same subject in the same scope, and the others."""
+    """Partition a policy's grants by whether they match `grant` in role, subject and scope."""
     same: list[Grant] = []
     others: list[Grant] = []
     for existing in policy.Grants:
@@ -111,7 +111,7 @@ def run_without_lockout(
 ) -> R:
     """Run a change, and check the resulting state. Errors: Lockout, and those of the change.
 
-    has_logged_in:  the sender is a stored user, and not an account or a certificate of a node.
+    has_logged_in:  the caller is a stored user, not a node's own account or certificate.
     """
     earlier_policy = get_access_policy(tx)
     result = change(tx)
@@ -126,7 +126,7 @@ def run_without_lockout(
 
 
 def _require_login(tx: Transaction, name: str) -> User:
-    """Return a user who has a valid credential, or a provider that gives one."""
+    """Return a user who can still log in, with a valid credential or through a provider."""
     if get_access_policy(tx) is None:
         outcome = "lose your login, since a cluster without a policy accepts none"
         raise Lockout(name, outcome, "do this at a manager's socket")

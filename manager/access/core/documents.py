@@ -1,4 +1,4 @@
-"""Encode the stored state of access control as the documents that nodes keep."""
+"""Encode the access control state as the documents that are distributed to nodes."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def encode_all(view: View) -> dict[str, bytes]:
 
 
 def encode_object(item: AccessObject) -> dict[str, bytes]:
-    """Return an object's documents. A removed policy has none: session messages report that."""
+    """Return an object's documents. A removed policy has none: session messages report removal."""
     match item:
         case StoredUser():
             return {USER_PREFIX + item.id: msgspec.json.encode(item.user)}
@@ -43,5 +43,5 @@ def encode_object(item: AccessObject) -> dict[str, bytes]:
 
 
 def encode_excluded_scopes(policy: AccessPolicy, node: Node) -> bytes:
-    """Return the document with the scopes that may not use a node."""
+    """Return a document that lists the scopes excluded from a node."""
     return msgspec.json.encode([s.Name for s in policy.Scopes if not may_run_on(s, node)])

@@ -1,4 +1,4 @@
-"""Warnings, findings and events about the access policy, and about sockets that it omits."""
+"""Warnings, findings and events about the access policy, and about sockets without rights."""
 
 from __future__ import annotations
 

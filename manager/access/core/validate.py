@@ -86,7 +86,7 @@ def _naming(entry: str) -> Iterator[None]:
 
 
 def _check_names(noun: str, names: Iterable[str]) -> None:
-    """Names must differ in more than their case, as the names of a stack's objects do."""
+    """Reject invalid or duplicate names. As for a stack's objects, case is ignored."""
     seen: set[str] = set()
     for name in names:
         if not _NAME.fullmatch(name):

@@ -1,8 +1,8 @@
-"""A view of the cluster that has only the objects of some stacks.
+"""A view of the cluster state, filtered to the objects of certain stacks.
 
-Every read is filtered, and a list costs as much as the stacks have objects. A table that is not
-named here is empty. Code that follows a visible object's reference, as to the ingress network,
-reads `unfiltered`.
+Every read is filtered, and listing takes time proportional to the number of visible objects.
+Tables not named in this module appear empty. To follow a reference from a visible object, for
+example to the ingress network, read `unfiltered`.
 """
 
 from __future__ import annotations
@@ -42,12 +42,12 @@ from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.types.access import AccessScope
 
 Stacks = Collection[str] | Unrestricted
-"""The names of some stacks, or all of them."""
+"""A set of stack names, or `UNRESTRICTED` for all stacks."""
 
 _COMMON_KINDS: Final = frozenset(
     table.kind for table in (CLUSTERS, NODES, ACCESS_SETTINGS, SIGNING_KEYS)
 )
-"""No stack owns these, and the status of each stack depends on them."""
+"""Kinds that are always visible: no stack owns them, and every stack's status depends on them."""
 _OWNED_KINDS: Final = frozenset(
     table.kind
     for table in (SERVICES, NETWORKS, SECRETS, CONFIGS, CLAIMS, SYNC_PROBLEMS, NODE_VOLUMES)
@@ -71,9 +71,9 @@ def list_shared_names(scope: AccessScope, kind: str) -> list[str]:
 
 
 class ScopedView(View):
-    """The objects of `stacks`, those that their `scopes` share, and the cluster's common ones.
+    """A view of the objects owned by `stacks` or shared with `scopes`, plus cluster-wide ones.
 
-    narrower:  by a table's kind, the stacks that replace `stacks` for that table.
+    narrower:  per-table overrides of `stacks`, keyed by table kind.
     """
 
     def __init__(
@@ -200,7 +200,7 @@ class _VisibleSource(Generic[T]):
 
 
 def hide_service_names(message: str, state: View | Transaction, rights: Rights) -> str:
-    """Return an error message that names no service which the user may not list."""
+    """Redact from an error message the names of services that the user may not list."""
 
     def hide(match: re.Match[str]) -> str:
         service = state.services.find(name=match[1])

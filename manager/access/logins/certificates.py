@@ -1,4 +1,4 @@
-"""Log a user in: sign a request, and store the certificate's digest as a credential.
+"""Log a user in: sign a CSR, and store the certificate's digest as a credential.
 
 Users' certificates have their own CA, which port 2377 does not trust.
 A certificate holds only a name. Its rights come from the stored credential with its digest.
@@ -89,7 +89,7 @@ async def issue_certificate(
 ) -> LoginResponse:
     """Return a certificate for the user that `authenticate` returns, once all nodes accept it.
 
-    `authenticate` runs in the same transaction, so a failed login uses nothing up.
+    `authenticate` runs in the same transaction, so a failed login does not consume a token.
     Errors:  those of `authenticate`; InvalidArgument; Conflict without a policy, or at a limit.
     """
     kind = CredentialKind.CERTIFICATE

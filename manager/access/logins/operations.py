@@ -1,4 +1,4 @@
-"""Operations on users and tokens. Each write returns once the nodes have it, or with warnings.
+"""User and token operations. Each write waits for the nodes to apply it, and warns on timeout.
 
 The leader also removes expired credentials. Nodes refuse them whether or not they are removed.
 """
@@ -82,7 +82,7 @@ async def revoke_user(env: AccessEnv, name: str) -> AccessChangeResponse:
 
 
 async def remove_user(env: AccessEnv, name: str) -> AccessChangeResponse:
-    """Remove a user, with the credentials and grants. Errors: NotFound."""
+    """Remove a user, along with their credentials and grants. Errors: NotFound."""
     return await _apply(env, lambda tx: users.remove_user(tx, users.require_user(tx, name)))
 
 

@@ -1,4 +1,4 @@
-"""Routes of logins, users and tokens. Not in Docker's API."""
+"""Login, user and token routes. Not in Docker's API."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ _USER_QUERY = {"user": (str, "List only the credentials of this user.")}
 
 
 def limit_failed_logins(request: Request) -> AbstractAsyncContextManager[None]:
-    """Return `limit_failures` for the address of a login's client."""
+    """Return a context manager that rate-limits failed logins by client address."""
     principal = get_principal(request.scope)
     return limit_failures(request.app.state.login_failures, principal.address or principal.name)
 

@@ -1,4 +1,4 @@
-"""The verifier of ID tokens, which fetches the keys of providers over HTTPS."""
+"""The ID token verifier, which fetches providers' keys over HTTPS."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def create_verifier(clock: Clock) -> KeyCache:
 
 
 async def _fetch_document(provider: Provider, url: str, access_token: str = "") -> bytes:
-    """Return up to a megabyte, without following redirects. Errors: ProviderUnavailable."""
+    """Fetch up to 1 MB from a URL, without following redirects. Errors: ProviderUnavailable."""
     headers = (("Authorization", f"Bearer {access_token}"),) if access_token else ()
     credentials = HttpCredentials(headers=headers, ca_certificates=provider.CA)
     try:

@@ -25,9 +25,9 @@ log = structlog.get_logger(__name__)
 
 MIN_FETCH_INTERVAL_S: Final = 2.0
 REFRESH_AFTER_S: Final = 300.0
-"""After this time, a key that the provider has withdrawn is no longer accepted."""
+"""Cached keys are refetched after this time, so that withdrawn keys stop being accepted."""
 MAX_KEY_AGE_S: Final = 3600.0
-"""The limit for keys that cannot be refreshed."""
+"""How long stale keys remain usable while refreshing them fails."""
 _MAX_KEYS: Final = 100
 
 
@@ -71,7 +71,7 @@ class KeyCache:
 
 
 class _IssuerKeys:
-    """The keys of one issuer. Concurrent logins share a fetch, and wait if the last was recent."""
+    """The keys of one issuer. Fetches are rate-limited, and concurrent logins share one fetch."""
 
     def __init__(self, clock: Clock, fetch: FetchDocument) -> None:
         self.failure = ""

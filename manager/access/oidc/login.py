@@ -64,7 +64,7 @@ class IdTokenVerifier(Protocol):
 
 @dataclass(frozen=True, kw_only=True)
 class OidcEnv(AccessEnv):
-    """A `ClusterEnv` with the verifier of ID tokens."""
+    """A `ClusterEnv` with an ID token verifier."""
 
     id_tokens: IdTokenVerifier
 
@@ -78,7 +78,7 @@ def list_providers(env: OidcEnv) -> list[LoginProvider]:
 async def log_in_with_id_token(
     env: OidcEnv, request: IdTokenLoginRequest, annotate: Callable[..., None]
 ) -> LoginResponse:
-    """Return a certificate for a token's user. `annotate` adds facts to the audit record.
+    """Return a certificate for a token's user. `annotate` adds fields to the audit record.
 
     Errors:  Unauthenticated; UserRefused; ProviderUnavailable; those of `issue_certificate`.
     """
@@ -110,7 +110,7 @@ async def start_session_with_id_token(
 async def _add_userinfo(
     env: OidcEnv, provider: Provider, token: IdToken, access_token: str
 ) -> IdToken:
-    """Complete a person's token: in the code flow, a provider may keep claims for `/userinfo`."""
+    """Add claims from `/userinfo`, which a provider may omit from a code flow's ID token."""
     policy = get_access_policy(env.store.view()) or AccessPolicy()
     if not access_token or not needs_userinfo(policy, provider, token.claims):
         return token

@@ -1,4 +1,4 @@
-"""Routes of logins through an OpenID Connect provider. Not in Docker's API."""
+"""OpenID Connect login routes. Not in Docker's API."""
 
 from __future__ import annotations
 

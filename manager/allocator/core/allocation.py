@@ -35,7 +35,7 @@ from skep.api.types.gateway import gateway_id
 from skep.api.types.tasks import TaskState
 from skep.process.times import MINUTE_NS
 
-# A node's last change, such as being marked as down, may be this much later than its last update.
+# A node may be marked as down up to this long after it last received an update.
 _DETECTION_NS: Final = MINUTE_NS
 
 
@@ -79,7 +79,7 @@ class Allocation:
 
     @property
     def has_outdated_nodes(self) -> bool:
-        """Whether any node serves without receiving updates."""
+        """Whether any node is serving traffic without receiving updates."""
         return bool(self._outdated_since_ns)
 
     def record_network(self, network: Network, *, is_deleted: bool = False) -> None:
@@ -130,7 +130,7 @@ class Allocation:
         return len(self._quarantined) < count
 
     def has_quarantined(self, network_id: str) -> bool:
-        """Return whether some of a network's addresses wait for an outdated node."""
+        """Return whether any of a network's addresses are quarantined."""
         tasks = self._quarantined.values()
         return any(own.network_id == network_id for task in tasks for own in task.networks)
 

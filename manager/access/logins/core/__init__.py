@@ -1,1 +1,1 @@
-"""Rules for users and credentials, as changes of the cluster's state."""
+"""Rules for users and credentials, implemented as store transactions."""

@@ -90,7 +90,7 @@ def find_valid_credential(tx: Transaction, credential_id: str) -> tuple[Credenti
 
 
 def redeem_token(tx: Transaction, token_id: str) -> Login:
-    """Return a token's login, and use up a one-time token. Errors: Unauthenticated."""
+    """Return a token's login, consuming the token if it is one-time. Errors: Unauthenticated."""
     found = find_valid_credential(tx, token_id)
     if found is None or found[0].Kind not in _TOKEN_KINDS:
         raise Unauthenticated(
@@ -138,7 +138,7 @@ def remove_credentials(tx: Transaction, credentials: Iterable[Credential]) -> No
 
 
 def _make_room(tx: Transaction, kind: CredentialKind, login: Login) -> None:
-    """Enforce the limits. At a user's limit, a login revokes the oldest of its kind."""
+    """Enforce the limits. At a user's limit, a login evicts the oldest credential of its kind."""
     user, now_s = login.user, get_now_s(tx)
     credentials = list_credentials(tx, user.ID)
     remove_credentials(tx, (c for c in credentials if c.Expires <= now_s))

@@ -35,7 +35,7 @@ _MIN_PREFIX_CHARS: Final = 4
 
 
 class Caller(Struct, frozen=True):
-    """The sender of a request: the name in grants, and the credential if it used one."""
+    """The sender of a request: its name as used in grants, and its credential, if any."""
 
     name: str
     is_admin: bool
@@ -50,7 +50,7 @@ def add_token(
     validate_lifetime(kind, spec.TTL)
     if len(spec.Description) > MAX_DESCRIPTION_CHARS:
         raise InvalidArgument(f"a description has at most {MAX_DESCRIPTION_CHARS} characters")
-    # A one-time token yields a certificate that outlives it, so users could renew without end.
+    # A one-time token yields a certificate that outlives it, so users could renew indefinitely.
     if spec.OneTime and not caller.is_admin:
         raise AdminRequired(caller.name, "a one-time token")
     if (spec.User == "" and not spec.OneTime) or (spec.User == caller.name and not caller.is_admin):

@@ -29,7 +29,7 @@ _NAME: Final = re.compile(r"[a-z0-9][a-z0-9._@-]{0,62}")
 
 
 def find_user(state: View | Transaction, name: str) -> User | None:
-    """Return the user with a name, in any case, or None."""
+    """Look up a user by name, ignoring case; return None if there is no match."""
     stored = state.users.find(name=name)
     return None if stored is None else stored.user
 
@@ -86,7 +86,7 @@ def revoke_user(tx: Transaction, user: User) -> None:
 
 
 def remove_user(tx: Transaction, user: User) -> None:
-    """Remove a user with the credentials and grants, so that a namesake inherits nothing."""
+    """Remove a user, their credentials and their grants, so that reusing the name is safe."""
     revoke_user(tx, user)
     tx.users.remove(user.ID)
     settings = tx.access_settings.get(ACCESS_SETTINGS_ID)
@@ -107,7 +107,7 @@ def _normalize_groups(groups: Iterable[str]) -> list[str]:
 
 
 def validate_name(kind: str, name: str) -> None:
-    """Check the name of a user or group of the cluster. Errors: InvalidArgument."""
+    """Validate the name of a cluster user or group. Errors: InvalidArgument."""
     if not _NAME.fullmatch(name):
         raise InvalidArgument(
             f"invalid {kind} name {name[:200]!r}: use up to 63 lower-case letters, digits and the "

@@ -1,1 +1,1 @@
-"""The decisions of a login with an ID token, without I/O."""
+"""OIDC login logic, without I/O."""

@@ -74,14 +74,14 @@ def needs_userinfo(policy: AccessPolicy, provider: Provider, claims: Mapping[str
 
 
 def has_own_grant(policy: AccessPolicy, provider: Provider, claims: Mapping[str, Any]) -> bool:
-    """Return whether a token's person can log in without groups."""
+    """Return whether a token's user has a direct grant, and so can log in without groups."""
     name_claim, _ = get_person_claims(provider)
     name = _find_claim(claims, name_claim)
     return name is not None and any(g.User == f"{provider.Name}:{name}" for g in policy.Grants)
 
 
 def verify_access_token(claims: Mapping[str, Any], access_token: str) -> None:
-    """Reject the access token of another login, if the ID token's `at_hash` shows that.
+    """Reject an access token that does not match the ID token's `at_hash`, if present.
 
     Another application's token could yield other claims. Errors: InvalidIdToken.
     """
@@ -94,7 +94,7 @@ def verify_access_token(claims: Mapping[str, Any], access_token: str) -> None:
 
 
 def merge_userinfo(claims: Mapping[str, Any], userinfo: Mapping[str, Any]) -> dict[str, Any]:
-    """Add the claims that an ID token lacks, if `sub` is the same. Errors: InvalidIdToken."""
+    """Fill in missing claims from `userinfo`, whose `sub` must match. Errors: InvalidIdToken."""
     if userinfo and userinfo.get("sub") != claims["sub"]:
         raise InvalidIdToken("its access token belongs to another person")
     return {**userinfo, **{name: value for name, value in claims.items() if value is not None}}

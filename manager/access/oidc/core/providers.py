@@ -2,7 +2,7 @@
 
 A provider's rules turn the claims of a CI job's token into a user.
 One issuer signs the tokens of all repositories, and a job chooses its own audience. So only a
-rule's claims keep strangers out. The names are those of GitHub Actions and GitLab CI.
+rule's claims keep other repositories out. Claim names follow GitHub Actions and GitLab CI.
 """
 
 from __future__ import annotations
@@ -107,12 +107,12 @@ def get_lifetime_s(provider: Provider) -> int:
 
 
 def get_person_claims(provider: Provider) -> tuple[str, str]:
-    """Return the claim with a person's name, and the claim with the groups."""
+    """Return the names of the username claim and the groups claim."""
     return provider.NameClaim or "preferred_username", provider.GroupsClaim or DEFAULT_GROUPS_CLAIM
 
 
 def describe_provider(provider: Provider) -> LoginProvider:
-    """Return the settings that anybody may read, with their defaults. The rules stay private."""
+    """Return a provider's public settings, with defaults applied. The rules stay private."""
     if not provider.ClientID:
         return LoginProvider(
             Name=provider.Name, Issuer=provider.Issuer, CA=provider.CA, Audience=provider.Audience

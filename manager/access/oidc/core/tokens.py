@@ -1,6 +1,6 @@
 """Verify an ID token against its provider's settings and keys.
 
-The functions import joserfc, which the thread that read the keys has loaded.
+joserfc is imported lazily. This does not block: the thread that parsed the keys has loaded it.
 Source: OpenID Connect Core 1.0, section 3.1.3.7; RFC 8725.
 """
 
@@ -50,7 +50,7 @@ class UnknownSigningKey(InvalidIdToken):
 class IdToken(Struct, frozen=True):
     """A verified token.
 
-    digest:     of the claims, since the text of a signature can be changed without the key.
+    digest:     a hash of the claims, not of the token, whose signature is malleable.
     expires_s:  when managers stop accepting the token, in seconds since the epoch.
     """
 

@@ -62,14 +62,14 @@ def record_refused_login(tx: Transaction, claimed: ProviderUser, token: IdToken)
 
 
 def list_orphaned_users(state: View | Transaction, policy: AccessPolicy) -> list[User]:
-    """Return the users whose provider, issuer or job rule a policy lacks."""
+    """Return the users whose provider, issuer or job rule is missing from a policy."""
     providers = {provider.Name: provider for provider in policy.Providers}
     users = (stored.user for stored in state.users.scan() if stored.user.Issuer)
     return [u for u in users if not _is_user_of(u, providers.get(u.Name.partition(":")[0]))]
 
 
 def remove_orphaned_users(tx: Transaction, policy: AccessPolicy) -> None:
-    """Remove such users with their credentials. The policy keeps any grants to their names."""
+    """Remove orphaned users and their credentials. Grants to their names stay in the policy."""
     for user in list_orphaned_users(tx, policy):
         revoke_user(tx, user)
         tx.users.remove(user.ID)
@@ -105,7 +105,7 @@ def _find_by_subject(tx: Transaction, claimed: ProviderUser) -> User | None:
 
 def _use_token(tx: Transaction, token: IdToken) -> None:
     now_s = get_now_s(tx)
-    if token.expires_s <= now_s:  # while the login waited; its record may already be gone
+    if token.expires_s <= now_s:  # expired mid-login; its replay record may already be pruned
         raise InvalidIdToken("it has expired")
     if token.digest in tx.used_id_tokens:
         raise InvalidIdToken("it has already been used for a login: get a new token")
