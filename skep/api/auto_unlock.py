@@ -16,7 +16,7 @@ class _Settings(Struct, frozen=True, forbid_unknown_fields=True, rename="kebab")
 
 
 class VaultLoginSettings(_Settings, frozen=True, kw_only=True):
-    """A login at `path`. Its body has the `fields`, and a field for each of the `files`."""
+    """A Vault login at `path`. The request body holds `fields` and the contents of `files`."""
 
     path: str
     fields: dict[str, str] = {}

@@ -267,7 +267,7 @@ class QuorumLoss(FailedPrecondition):
 
 
 class ExecInterrupted(Unavailable):
-    """The answer to an inspect of an exec whose stream was cut.
+    """Returned when a client inspects an exec whose stream was interrupted.
 
     The Docker CLI inspects an exec when its stream ends. It would exit with 0 for a command that
     still runs, and for one that succeeded but whose output was lost.

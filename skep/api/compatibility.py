@@ -1,7 +1,7 @@
-"""Compatibility levels, and the table of everything that scripts notice between releases.
+"""Compatibility levels, and the table of changes between releases that can affect scripts.
 
 A cluster has the level of the release that it last ran, until an operator sets another. A change
-that is `kept` does not apply below its level. The code, `skep upgrade --check` and
+with `is_kept` does not apply below its level. The code, `skep upgrade --check` and
 docs/compatibility-levels.md all take the changes from this table.
 """
 
@@ -34,8 +34,8 @@ class BehaviorChange(Struct, frozen=True):
     """A difference between two releases.
 
     subject, before, after:  together they make one sentence for each release.
-    is_kept:  older levels have the behaviour `before`; otherwise the change applies to all levels.
-    needs_swarm:  it cannot concern a node outside a swarm.
+    is_kept:  older levels keep the behaviour `before`; otherwise the change applies to all levels.
+    needs_swarm:  the change does not affect nodes outside a swarm.
     """
 
     subject: str
@@ -282,7 +282,7 @@ HOST_SETTINGS: Final = _for_all_levels(
 )
 
 CHANGES: Final = tuple(value for value in [*vars().values()] if isinstance(value, BehaviorChange))
-"""All changes between 0.2.0 and 0.3.0, and the later ones that wait for a level."""
+"""All changes between 0.2.0 and 0.3.0, and later changes that are gated by a level."""
 
 FORCED_RUNS: Final = _for_all_levels(
     "`docker service update --force` on a scheduled job", "starts nothing", "runs the job"
@@ -477,4 +477,4 @@ CORRECTIONS: Final = (
         needs_swarm=False,
     ),
 )
-"""The wrong results of 0.3.0 whose correction scripts can notice."""
+"""Fixes of bugs in 0.3.0 that can affect scripts."""

@@ -109,7 +109,7 @@ def is_valid_template(text: str) -> bool:
 
 
 def map_templates(spec: ContainerSpec, expand: Expand) -> ContainerSpec:
-    """Return a spec with a function applied to each of its texts that is a template."""
+    """Return a spec with `expand` applied to each field that may contain a template."""
     return replace(
         spec,
         Hostname=expand(spec.Hostname),

@@ -9,7 +9,7 @@ DEFAULT_DATA_ROOT: Final = "/var/lib/skep"
 DOCKER_DATA_ROOT: Final = PurePosixPath("/var/lib/docker")
 
 JSON_LOGS_DIRECTORY: Final = "docker/containers"
-"""Relative to Skep's data root. It is apart from the CRI logs, so that no `*.log` matches both."""
+"""Relative to Skep's data root. Separate from the CRI logs, so no `*.log` glob matches both."""
 
 JSON_LOGS_MARKER: Final = ".skep"
 """A file in that directory, which distinguishes it from Docker's own."""

@@ -1,6 +1,7 @@
-"""Parse files of variables: Compose's `.env` format, and a secret whose lines become variables.
+"""Parse env files: Compose's `.env` format, and secrets whose lines become variables.
 
-Any part of such a file may be a secret, even a name in a broken one, so errors give only a line.
+Any part of such a file may be secret, even a name if the file is malformed, so errors report only
+the line number.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ _REFERENCE: Final = re.compile(
 
 
 class InvalidLine(InvalidArgument):
-    """A line of a file of variables is invalid."""
+    """A line of an env file is invalid."""
 
     def __init__(self, line: int, reason: str) -> None:
         super().__init__(f"line {line}: {reason}")
@@ -51,7 +52,7 @@ class Assignment(NamedTuple):
     """A variable of a `.env` file.
 
     value: without quotes and escapes; None for a bare name.
-    is_literal: the value was in single quotes, so a `$` in it starts no variable.
+    is_literal: the value was in single quotes, so `$` is not expanded in it.
     """
 
     line: int
@@ -71,7 +72,7 @@ def iter_assignments(text: str) -> Iterator[Assignment]:
 
 
 def parse_env_secret(content: bytes) -> dict[str, str]:
-    """Return the variables of a secret: a `.env` file, or a JSON object, as Vault's fields are.
+    """Return the variables of a secret: a `.env` file, or a JSON object of Vault fields.
 
     A value can refer only to earlier lines. Errors: InvalidArgument, with only the reason.
     """
@@ -139,7 +140,7 @@ def _parse_lines(text: str) -> dict[str, str]:
 def _expand(line: int, value: str, earlier: Mapping[str, str]) -> str:
     """Expand `$NAME`, `${NAME}`, `${NAME:-default}` and `$$`.
 
-    Compose would cut an unknown variable out, and so shorten a password such as `pa$sword`.
+    An unknown variable is an error. Compose would drop it, truncating a password like `pa$sword`.
     """
     length = 0
 

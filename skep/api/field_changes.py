@@ -31,7 +31,7 @@ def diff_values(old: object, new: object, path: str = "") -> list[FieldChange]:
 
 
 def get_variable_name(field: FieldChange) -> str:
-    """Return the name of the environment variable that a service's field is, or ""."""
+    """Return the variable's name if a changed field is an environment variable; otherwise ""."""
     prefix = "TaskTemplate.ContainerSpec.Env."
     return field.Path.removeprefix(prefix) if field.Path.startswith(prefix) else ""
 
@@ -47,7 +47,7 @@ def is_credential_name(variable: str) -> bool:
 
 
 def _drop_equal_fields(old: Any, new: Any) -> tuple[Any, Any]:
-    """Return two JSON values without their equal fields, which are most and slow to flatten."""
+    """Drop the equal fields of two JSON values: most fields are equal, and flattening is slow."""
     if old == new:
         return None, None
     if not (old and new and isinstance(old, dict) and isinstance(new, dict)):

@@ -66,7 +66,7 @@ class Redactor:
         """The user's clearance for objects without an owner."""
 
     def render(self, value: T) -> T:
-        """Return a response, or a part of it. Text outside a type has no class, so it is hidden."""
+        """Redact a response or part of it. Untyped text is unclassified, so it is hidden."""
         rendered: Any = value
         if isinstance(value, Struct):
             rendered = self._renderer.render(value, self.clearance)

@@ -1,8 +1,8 @@
 """The table of all operations of the daemon and the managers.
 
-The daemon forwards requests by this table, managers route them to the leader by it, policies decide
-by it, and it says which writes need newer managers. A test fails for a route without a row, and for
-a row without a route.
+The table determines which requests the daemon forwards, which go to the leader, which rights they
+require, and which writes need newer managers. A test fails for a route without a row, and for a row
+without a route.
 """
 
 # ruff: noqa: E501 - each row is one line
@@ -165,7 +165,7 @@ SKEP_OPERATIONS: Final = (
     Operation("StackHistory", "GET /stacks/{name}/revisions", "inspect", "stack", MANAGER, reach=TARGET),
     Operation("StackSettings", "GET /stacks/{name}/settings", "inspect", "stack", LEADER, reach=TARGET),
     Operation("StackDiff", "GET /stacks/{name}/diff", "inspect", "stack", MANAGER, reach=TARGET),
-    # A plan shows whether a secret has the data that the client sent, so it needs a deploy's right.
+    # A plan reveals whether a secret matches the data sent, so it needs the same right as a deploy.
     Operation("StackPlan", "POST /stacks/{name}/plan", "update", "stack", LEADER, reach=TARGET, since=_STACKS),
     Operation("StackDeploy", "POST /stacks/{name}/deploy", "update", "stack", LEADER, reach=TARGET, since=_STACKS),
     Operation("StackRollbackPlan", "POST /stacks/{name}/rollback/plan", "update", "stack", LEADER, reach=TARGET, since=_ROLLBACK_PLANS),

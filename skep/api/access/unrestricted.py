@@ -1,4 +1,4 @@
-"""The explicit value for a request that nothing limits."""
+"""The sentinel value for unrestricted access."""
 
 from __future__ import annotations
 
@@ -16,5 +16,5 @@ UNRESTRICTED: Final[Literal[Unrestricted.UNRESTRICTED]] = Unrestricted.UNRESTRIC
 """Stands for the rights of an administrator, of Skep itself, and of anyone without a policy; and
 for the stacks or scopes of a right in the whole cluster.
 
-None never has this meaning, and no parameter has this default: a forgotten argument must not allow.
+None never means this, and no parameter defaults to it: a forgotten argument must not grant access.
 """

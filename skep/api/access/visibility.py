@@ -22,9 +22,9 @@ class Visibility(Enum):
 
 
 class FieldClass(Struct, frozen=True):
-    """A field's visibility, and the function that gives other readers a substitute.
+    """A field's visibility, and the function that masks it for readers without that right.
 
-    mask:  takes the field's value, which is not empty, and the object that has the field.
+    mask:  takes the field's non-empty value and the object that contains the field.
     """
 
     visibility: Visibility
@@ -70,5 +70,5 @@ class ObjectKind(Struct, frozen=True):
 
 
 def classify(public: str = "", **others: FieldClass) -> Mapping[str, FieldClass]:
-    """Return the classes of a type's fields; `public` has names, separated by spaces."""
+    """Return the classes of a type's fields; `public` is a space-separated list of field names."""
     return dict.fromkeys(public.split(), PUBLIC) | others

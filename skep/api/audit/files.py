@@ -23,7 +23,7 @@ _BLOCK_BYTES: Final = 256 << 10
 
 @dataclass(frozen=True, slots=True)
 class Series:
-    """The files with one process's refusals, or with its other records."""
+    """A set of rotated files that holds either one process's refusals or its other records."""
 
     directory: Path
     name: str
@@ -45,7 +45,7 @@ class Series:
 
 
 class Position(Struct, frozen=True):
-    """A place in a series: the number of a file, and an offset in it."""
+    """A position in a series: a file number and a byte offset."""
 
     number: int = 0
     offset: int = 0

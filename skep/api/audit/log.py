@@ -65,7 +65,7 @@ class AuditLogFull(Unavailable):
 
 
 class AuditLog:
-    """Implements the methods of `AccessRecorder` that `AuditRecorder` passes on."""
+    """Implements the `AccessRecorder` methods that `AuditRecorder` delegates."""
 
     def __init__(self, env: AuditEnv) -> None:
         self._env = env
@@ -81,7 +81,7 @@ class AuditLog:
             return
         if self._requests.is_full and not request.principal.is_local_root:
             raise AuditLogFull(self._node)
-        # Look now, since the request may remove or rename its object.
+        # Look up the object now, since the request may remove or rename its object.
         known = request.annotations = self._create_annotations(request)
         known.old_state = self._describe(request.operation, known.owned)
 
@@ -117,7 +117,7 @@ class AuditLog:
             await self._write(request, known, outcome)
 
     def list_problems(self) -> list[str]:
-        """Return the reasons why records are not in the files."""
+        """Return the errors that currently prevent records from being written."""
         return [writer.problem for writer in (self._requests, self._refusals) if writer.problem]
 
     async def close(self) -> None:
@@ -144,7 +144,7 @@ class AuditLog:
         return known
 
     def _find_created(self, request: AccessRequest, known: AuditAnnotations) -> OwnedObject | None:
-        """Look up a new object as a request to remove it would."""
+        """Look up a newly created object through the route of its DELETE operation."""
         collection, _, action = request.operation.path.rpartition("/")
         reference = find_created_reference(known.exchange) if action == "create" else ""
         match = find_operation("DELETE", f"{collection}/{reference}") if reference else None
@@ -163,13 +163,13 @@ class AuditLog:
         )
 
     def _name_container(self, operation: Operation, known: AuditAnnotations) -> None:
-        """Add the name of a container that the details have only by its id."""
+        """Add the name of a container that the details identify only by id."""
         ref = find_container_reference(operation, known.exchange)
         match = find_operation("DELETE", f"/containers/{ref}") if ref else None
         owned = None if match is None else self._find_object(*match)
         if owned is None or owned.name in {"", ref}:
             return
-        # The admins of one stack must not learn the names in another.
+        # The admins of one stack must not learn the container names of another stack.
         if known.owned is None or known.owned.stack in {"", owned.stack}:
             known.details["container_name"] = owned.name
 
@@ -180,7 +180,7 @@ class AuditLog:
         scope = next((scope for scope in scopes if owned.stack in scope.stacks), None)
         try:
             return self._env.describe_object(operation.resource, owned, scope)
-        except Exception:  # the request must run, and get the rest of its record
+        except Exception:  # the request must still run and be recorded
             log.exception("audit.change_not_described", operation=operation.name)
             return None
 

@@ -44,7 +44,7 @@ class AuditEnv:
 
     process:         DAEMON or MANAGER. Both share a node's directory.
     describe_object: returns the state of an object of a kind, where no store reports changes.
-    retried_errors:  the request had no effect, and is sent again; only that attempt is recorded.
+    retried_errors:  the request had no effect, and will be retried; only the retry is recorded.
     unknown_errors:  the request may or may not have had an effect.
     """
 
@@ -92,7 +92,7 @@ class AuditRecorder:
         return page
 
     def list_problems(self) -> list[str]:
-        """Return the reasons why records of this process are not in its files."""
+        """Return the errors that currently prevent this process from writing records."""
         return [] if self._log is None else self._log.list_problems()
 
     async def close(self) -> None:

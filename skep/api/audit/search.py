@@ -1,4 +1,4 @@
-"""Search the audit files of this node, and read a search from a request's parameters."""
+"""Search the audit files of this node, and parse search queries from request parameters."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ _DEFAULT_LIMIT: Final = 100
 _MAX_SERIES_BYTES: Final = 512 << 10  # the page of four series must fit into a gRPC message
 _MAX_TIME_NS: Final = 253_402_300_799 * SECOND_NS  # the end of the year 9999
 _DECODER: Final = msgspec.json.Decoder(AuditRecord)
-# One search at a time, since decoding competes with the event loop for the interpreter.
+# One search at a time, since decoding competes with the event loop for the GIL.
 _THREAD: Final = ThreadPoolExecutor(1, thread_name_prefix="audit-search")
 
 
 def parse_query(arguments: Arguments) -> AuditQuery:
-    """Return the search that a request asks for. Errors: InvalidArgument."""
+    """Parse a search query from request parameters. Errors: InvalidArgument."""
     limit = arguments.integer("limit", _DEFAULT_LIMIT)
     if not 0 < limit <= MAX_RECORDS:
         raise InvalidArgument(f"invalid value for limit: expected 1 to {MAX_RECORDS}")
@@ -43,7 +43,7 @@ def parse_query(arguments: Arguments) -> AuditQuery:
 
 
 def encode_query(query: AuditQuery) -> bytes:
-    """Return the parameters from which `parse_query` reads a search."""
+    """Encode a search query as a query string; the inverse of `parse_query`."""
     times = {
         name: "{}.{:09}".format(*divmod(from_api_time(time), SECOND_NS))
         for name, time in (("since", query.since), ("until", query.until))
@@ -78,7 +78,7 @@ def _search(series: Series, query: AuditQuery) -> AuditPage:
 
 
 def _iter_lines(series: Series, query: AuditQuery) -> Iterator[tuple[int, bytes]]:
-    """Yield the lines, newest first, of the files that overlap the search's range of time."""
+    """Yield the lines, newest first, of the files that overlap the query's time range."""
     for number in reversed(series.list_numbers()):
         with suppress(FileNotFoundError), series.get_path(number).open("rb") as file:
             first = _decode(file.readline())

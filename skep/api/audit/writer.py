@@ -1,4 +1,4 @@
-"""Write the records of one series in a thread, and keep them in memory while the disk fails."""
+"""Write the records of one series in a thread, and buffer them in memory while writes fail."""
 
 from __future__ import annotations
 
@@ -23,16 +23,16 @@ _RETRY_INTERVAL_S: Final = 1.0
 
 
 class RecordWriter:
-    """A bounded queue of records, with the task that empties it.
+    """A bounded queue of records, with the task that drains it.
 
-    describe_loss: returns the record that reports a number of records that did not fit.
+    describe_loss: builds the record that reports how many records were dropped.
     """
 
     def __init__(self, series: Series, describe_loss: Callable[[int], AuditRecord]) -> None:
         self._series = series
         self._file = SeriesWriter(series)
         self._describe_loss = describe_loss
-        # Its own thread, so that a response never waits for other work in the default pool.
+        # Use a dedicated thread, so that a response never waits for other work in the default pool.
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="audit")
         self._backlog: list[bytes] = []
         self._backlog_bytes = 0
@@ -49,7 +49,7 @@ class RecordWriter:
 
     @property
     def problem(self) -> str:
-        """The reason why records are not in the files; "" if the last write succeeded."""
+        """A description of the current write failure; "" if the last write succeeded."""
         if not self._error:
             return ""
         lost = f", and {self._lost_count} are lost" if self._lost_count else ""

@@ -17,7 +17,7 @@ BACKLOG: Final = 1024
 
 
 class Acceptor:
-    """Gives each new connection a protocol, until `close`."""
+    """Creates a protocol instance for each accepted connection, until `close` is called."""
 
     def __init__(
         self, listening: socket.socket, create_protocol: Callable[[], asyncio.Protocol]

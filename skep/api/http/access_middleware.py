@@ -47,7 +47,7 @@ class AccessMiddleware:
         await response.release()  # only now, so that no acknowledged request lacks its record
 
     async def _receive_body(self, request: AccessRequest, receive: Receive) -> Message:
-        """Check the rights again at the body's end, which a client can delay for any time."""
+        """Reauthorize once the body is complete, since a client can delay it indefinitely."""
         message = await receive()
         authorizer = self._access.authorizer
         if authorizer is not None and not message.get("more_body"):

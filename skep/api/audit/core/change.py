@@ -1,7 +1,7 @@
 """Describe a change for its record, from an object's state before and after it.
 
-Fields reach the log only as paths, so a new field is recorded without a rule, and its value never
-is. References are the only values, and each is chosen by name.
+Only the paths of changed fields are logged, never their values, so a new field needs no rule.
+References are the only values logged, and each kind is selected explicitly.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from skep.api.field_changes import diff_values
 from skep.api.types.stacks import FieldChange
 
 CHANGE_KEYS: Final = ("changed", "references_added", "references_removed", "entitlements")
-"""The details that come from a change, and are lists."""
+"""The keys of the list-valued details that describe a change."""
 
 
 def name_references(kind: str, names: Iterable[object]) -> set[str]:
-    """Return references of one kind, without those that have no name."""
+    """Return `kind:name` references, skipping empty names."""
     return {f"{kind}:{name}" for name in names if name}
 
 
@@ -56,7 +56,7 @@ def compare_states(old: ObjectState | None, new: ObjectState | None) -> ObjectCh
 def summarize_changes(
     own: Iterable[ObjectChange], others: Iterable[ObjectChange], stack: str
 ) -> dict[str, Detail]:
-    """Return the details of a request that has changed its `own` object, and `others`.
+    """Summarize a request's changes to its target object (`own`) and to other objects.
 
     The admins of `stack` read the record, so it does not describe the objects of other stacks.
     """

@@ -72,7 +72,7 @@ _QUERY_TARGETS: Final[Mapping[str, Mapping[str, str]]] = {
     "SecretSummaryList": {"ref": "/secrets/{}"},
     "ImageCommit": {"container": "/containers/{}/json"},
 }
-"""The parameters that name an object, each with the path that inspects such an object."""
+"""By operation: maps each query parameter that names an object to that object's inspect path."""
 
 
 class _Effect(Struct):
@@ -106,7 +106,7 @@ def find_requested_name(operation: Operation, exchange: Exchange) -> str:
 
 
 def find_queried_path(operation: Operation, exchange: Exchange) -> str:
-    """Return the path that inspects the object in a request's parameters; "" if there is none."""
+    """Return the inspect path of the object named in the query string; "" if there is none."""
     paths = _QUERY_TARGETS.get(operation.name, {})
     refs = _pick_parameters(exchange, tuple(paths))
     return next((paths[name].format(ref) for name, ref in refs.items()), "")
@@ -126,7 +126,7 @@ def find_labelled_stack(exchange: Exchange) -> str:
 
 
 def describe_exec(request: ExecCreateRequest) -> Details:
-    """Return the details of an exec, without its variables."""
+    """Return the details of an exec, omitting its environment variables."""
     return _drop_empty(
         {"command": request.Cmd or [], "as": request.User, "privileged": request.Privileged}
     )

@@ -1,4 +1,4 @@
-"""A search of the audit log: its filters, and the merge of several logs' results."""
+"""Filter audit records, and merge the search results of several logs."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ _MIN_ID_PREFIX_LENGTH: Final = 12
 
 
 class AuditQuery(Struct, frozen=True, kw_only=True):
-    """Selects the newest `limit` records that have one of the values of each filter.
+    """Selects the newest `limit` records that match at least one value of every filter.
 
-    since, until: times in the format of records, or "". Records at `until` are excluded.
+    since, until: timestamps in the record format, or "". Records at `until` are excluded.
     """
 
     limit: int
@@ -36,7 +36,7 @@ class AuditQuery(Struct, frozen=True, kw_only=True):
     until: str = ""
 
     def matches(self, record: AuditRecord) -> bool:
-        """Return whether a record passes the filters and is in the range of time."""
+        """Return whether a record passes the filters and is within the time range."""
         if record.Time < self.since or (self.until and record.Time >= self.until):
             return False
         return all(

@@ -1,4 +1,4 @@
-"""Choose the requests that the audit log records, and build their records, with limited texts."""
+"""Choose which requests the audit log records, and build their records, truncating long text."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ _REFUSAL_PREFIX: Final = "permission denied: "
 
 
 def get_verb(request: AccessRequest) -> str:
-    """Return a record's verb. For two operations, the table has only the least right needed."""
+    """Return a record's verb. Two operations differ from the table, which lists minimum rights."""
     match request.operation.name:
         case "ServiceUpdate":
             return "update"
@@ -98,7 +98,7 @@ def is_end_recorded(opening: AccessResult | None, result: AccessResult) -> bool:
 
 
 def is_refusal(operation: Operation, result: AccessResult) -> bool:
-    """Return whether a client without rights can cause such a record, and so a flood of them."""
+    """Return whether a client without rights could flood the log with records like this one."""
     is_open = operation.reach in {Reach.PUBLIC, Reach.SELF}
     return result is AccessResult.REFUSED or (is_open and result is not AccessResult.SUCCEEDED)
 
@@ -164,7 +164,7 @@ def build_loss_record(record_id: str, count: int, node: str, time_ns: int) -> Au
 
 
 def _is_own(change: ObjectChange, request: AccessRequest, owned: OwnedObject, name: str) -> bool:
-    """Return whether a change is one of the object that a request names."""
+    """Return whether a change applies to the request's target object."""
     if change.id == owned.id or change.kind in _SINGLETON_KINDS:
         return True
     if request.operation.resource not in {change.kind, "access"}:
@@ -222,7 +222,7 @@ def _bound_detail(value: Detail, max_length: int) -> Detail:
 
 
 def _bound(text: str, max_length: int = MAX_NAME_LENGTH) -> str:
-    """Shorten a text, hide its tokens, and replace the surrogates that JSON cannot hold."""
+    """Truncate text, redact its tokens, and replace surrogates, which JSON cannot encode."""
     text = hide_tokens(text)
     bounded = text if len(text) <= max_length else text[:max_length] + _ELLIPSIS
     return bounded if bounded.isascii() else bounded.encode(errors="replace").decode()
