@@ -94,7 +94,7 @@ class OrchestrateLoop:
         self._triggers: TaskTriggers | None = None
         self._dependents = Dependents()
         self._indexes: dict[str, SlotIndex] = {}
-        # The uncommitted rest of each large plan.
+        # The changes of each large plan that are not committed yet.
         self._backlogs: dict[str, list[_Change]] = {}
         self._changed_node_ids: set[str] = set()
         # As of their last plans: the services that any node's change may affect, and the services
@@ -200,7 +200,7 @@ class OrchestrateLoop:
         return changes[:_CHANGES_PER_COMMIT]
 
     def _build_view(self, service_id: str) -> ServiceView | None:
-        """Return the input of a service's plan; None if its index needs another turn."""
+        """Return the input of a service's plan; None if its index is not fully refreshed yet."""
         view = self._store.view()
         service = get_service(view, service_id)
         if not self._is_large(view, service) or not may_omit_slots(view, service):
@@ -288,7 +288,7 @@ class OrchestrateLoop:
             and not index.is_updating
         )
         if index is not None and len(index.changed) == MAX_SLOTS_PER_PASS:
-            self._queue.add(service_id)  # or else the next relevant change would wait for them
+            self._queue.add(service_id)  # refresh now, so that the next real change is not delayed
         if self._dependents:
             if _may_unblock_dependents(event.old, task):
                 self._enqueue(self._dependents.find(task.service_name))
@@ -329,7 +329,7 @@ class OrchestrateLoop:
 
 
 def is_equivalent_for_tasks(old: Node, new: Node) -> bool:
-    """Return whether a node's change leaves its tasks alone, as its return to a new leader does."""
+    """Return whether a node change, such as reconnecting to a new leader, affects no tasks."""
     return (
         is_up(old) is is_up(new)
         and old.is_serving is new.is_serving

@@ -111,7 +111,7 @@ def get_service(view: View, service_id: str) -> Service:
 
 
 def is_scaled_to_zero(view: View, service_id: str) -> bool:
-    """Return whether a service wants no task, has none, and has no update or rollout to end."""
+    """Return whether a service has zero replicas, no tasks, and no update or rollout to finish."""
     service = view.services.get(service_id)
     if service is None or service.is_removed or service.update_status is not None:
         return False

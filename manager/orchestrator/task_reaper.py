@@ -53,7 +53,7 @@ class ReapLoop:
         await run_controller(self, self._store, self._clock, *filters)
 
     def resync(self, view: View) -> None:
-        """Enqueue all services that have tasks. In a large cluster, the agents return first."""
+        """Enqueue all services that have tasks. In a large cluster, let agents reconnect first."""
         delay_s = get_return_time_s(len(view.nodes))
         self._history_limit = get_history_limit(view)
         for service_id in view.list_keys(TASKS, "service"):

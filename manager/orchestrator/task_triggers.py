@@ -1,4 +1,4 @@
-"""Decide which changes of tasks the orchestrator must act on."""
+"""Decide which task changes the orchestrator must act on."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _FINISHED_STATES = frozenset({UpdateState.COMPLETED.value, UpdateState.ROLLBACK_
 
 
 class TaskTriggers:
-    """Filters task events by one version of the store, which includes them.
+    """Filters task events, using a store view that already includes those events.
 
     Most changes need no work: they are intermediate states of a starting task, or the
     orchestrator's own writes.

@@ -60,7 +60,7 @@ class HttpMetricsProvider:
             raise Unavailable(f"{_safe_host(server)} refuses access with status {status}")
         try:
             response = msgspec.json.decode(received.body, type=_QueryResponse)
-            # Gateways send JSON too, even with a field `error`.
+            # Tell Prometheus's errors from a gateway's, which may also be JSON with `error`.
             is_own = (
                 response.data is not None
                 or response.status == "error"

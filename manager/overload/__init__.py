@@ -1,6 +1,6 @@
-"""Overload slows a manager down, and never breaks the cluster.
+"""Overload protection: a busy manager slows down, but the cluster keeps working.
 
-Each part cuts one feedback loop, in which a delay causes more work:
+Each part breaks one feedback loop, in which a delay causes more work:
 
     a late heartbeat marks a node down      core/lag.py            the leader's delay does not count
     a busy leader is deposed                heartbeat_repeater.py  a thread repeats its heartbeats
@@ -13,7 +13,7 @@ Each part cuts one feedback loop, in which a delay causes more work:
 findings make overload visible, and `stop.py` bounds the time of a shutdown.
 
 Invariants:
-- A queue refuses work before any of it is done, and says when to try again.
-- A node that is dead is marked down in the end, however slow the leader is.
+- A queue rejects work before starting it, and tells the caller when to retry.
+- A dead node is eventually marked down, however slow the leader is.
 - Nothing here is stored except a node's status, so a new leader starts from the nodes alone.
 """

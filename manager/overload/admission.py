@@ -13,7 +13,7 @@ from skep.process.time_slice import TimeSlice
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class QueueLimits:
-    """How many callers may be in the block, how many may wait for it, and for how long."""
+    """Limits on active callers, waiting callers and waiting time."""
 
     max_active: int
     max_waiting: int

@@ -1,7 +1,7 @@
 """Repeat Raft's heartbeats from a thread, while the event loop is too busy to send them.
 
 A busy leader and a dead one are equally silent, but replacing a busy leader only adds work: every
-agent registers again. A thread gets the interpreter within a millisecond, even during a long
+agent registers again. A thread acquires the GIL within a millisecond, even during a long
 computation, so it can tell the peers that this manager is alive. A frozen process stays silent.
 
 The thread only sends copies of messages that Raft has already sent. Raft tolerates duplicates, so
@@ -26,13 +26,14 @@ from skep.process.tasks import finish_in_thread, wait_first
 _CHECK_INTERVAL_S: Final = 0.1
 _OVERDUE_HEARTBEATS: Final = 1.5
 MAX_STALL_S: Final = 15.0
-"""A manager whose event loop has stood still for this long is stuck, and should be replaced."""
+"""A manager whose event loop has stalled for this long is stuck, and should be replaced."""
 
 
 class HeartbeatRepeater:
-    """Implements `RaftTransport` by wrapping one. The thread has a second one, on its own loop.
+    """Wraps a `RaftTransport`. The repeater thread runs a second transport on its own event loop.
 
-    The thread calls the three functions. `get_leader` returns the Raft id of the known leader.
+    `create_transport`, `get_leader` and `get_heartbeat_interval_s` are called from that thread.
+    `get_leader` returns the Raft id of the known leader.
     """
 
     def __init__(
@@ -48,7 +49,7 @@ class HeartbeatRepeater:
         self._get_heartbeat_interval_s = get_heartbeat_interval_s
         self._get_leader = get_leader
         self._now_s = now_s
-        # The thread reads these two, so they are replaced and never changed in place.
+        # The thread reads these two mappings, so replace them instead of mutating them.
         self._addresses: Mapping[int, str] = {}
         self._last_sent: Mapping[int, tuple[Message, float]] = {}
         self._has_peers = asyncio.Event()
@@ -84,7 +85,7 @@ class HeartbeatRepeater:
         await self._transport.send_snapshot(message, chunks)
 
     async def run(self, events: TransportEvents) -> None:
-        """Send messages until cancelled. The only manager of a cluster starts no thread."""
+        """Send messages until cancelled. The thread starts only once there are peers."""
         await wait_first(self._transport.run(events), self._run_thread())
 
     def list_overdue(self) -> list[Message]:

@@ -41,8 +41,8 @@ def stop_on_signal(timeout_s: float = STOP_TIMEOUT_S) -> asyncio.Event:
 def exit_without_finalization(exit_code: int) -> NoReturn:
     """Exit after the event loop has ended.
 
-    Python's finalization is slow with a large state. It also removes the handler of the stop's
-    deadline, which would then kill the process.
+    Python's finalization is slow with a large state. It also removes the SIGALRM handler, so the
+    shutdown timer would kill the process.
     """
     with suppress(OSError):
         sys.stdout.flush()

@@ -14,8 +14,8 @@ Invariants:
 - Nothing is acknowledged before its fsync.
 - A new commit index alone causes no write, but is stored with the next write (docs/decisions/0011).
 - A read joins the next ReadIndex round, never a round that is already in flight.
-- During a burst of writes, followers learn of a commit up to 20 ms later, and the followers beyond
-  the quorum also of the entries (append_batcher.py).
+- During a burst of writes, followers learn of a commit up to 20 ms later, and followers that the
+  quorum does not need also receive the entries that much later (append_batcher.py).
 - A new leader accepts no proposals before it has applied an entry of its own term.
 - A snapshot is on disk before the log is compacted. While it is being sent to a slow follower, it
   is retained together with the entries that follow it.

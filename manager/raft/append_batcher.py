@@ -1,4 +1,4 @@
-"""During a burst of writes, hold back and merge the appends for which no commit waits.
+"""During a burst of writes, delay and merge the appends that no commit is waiting for.
 
 These are commit notices, which are appends without entries, and appends to the followers beyond
 the quorum. With their replies, they make up three quarters of the messages of a write. Raft
@@ -21,7 +21,7 @@ MAX_HELD_BYTES: Final = 64 << 10
 
 
 class AppendBatcher:
-    """Passes messages on to `send`, in order. Any other message to a peer ends the delay.
+    """Passes messages on to `send`, in order. Any other message to a peer flushes its append.
 
     is_spare: returns whether the followers that are ahead of a member suffice for a quorum. If one
               of them stalls, the held appends let the member overtake it.
@@ -45,7 +45,7 @@ class AppendBatcher:
                     held, entries=held.entries + message.entries, commit=message.commit
                 )
             else:
-                self._send(held)  # the reply to a read, for example, is of no use without it
+                self._send(held)  # flush first: a read reply, for example, depends on it
         if self._bursts.is_bursting and self._may_wait(message):
             self._held[message.to] = message
             self._bursts.call(self._send_held)

@@ -14,9 +14,9 @@ from skep.api.swarm_errors import NoLeader
 
 _Waiter = asyncio.Future[None]
 
-# How many timeouts a reader waits for while there is a leader, which is then only slow.
+# How many timeout periods a reader waits while a leader exists and is merely slow.
 _MAX_TIMEOUTS = 7
-# After the first timeout, a reader checks this often in each whether there is still a leader.
+# After the first timeout, how many times per period a reader checks that a leader still exists.
 _CHECKS_PER_TIMEOUT = 6
 
 
@@ -49,7 +49,7 @@ class ReadBarriers:
         self._retry_s = retry_s
         self._timeout_s = timeout_s
         self.extension_s = 0.0
-        """How much longer than `timeout_s` a reader waits for a leader."""
+        """Extra time, on top of `timeout_s`, that a reader waits for a leader."""
         self._sequence = itertools.count(1)
         self._queued: list[_Waiter] = []
         self._in_flight: list[tuple[int, _Waiter]] = []  # each with the number of its first round
@@ -84,7 +84,7 @@ class ReadBarriers:
                 delay_s = self._timeout_s / _CHECKS_PER_TIMEOUT
                 timer = loop.call_later(delay_s, check, checks_left - 1)
 
-        # A timer that fails the waiter costs a third of `asyncio.wait`.
+        # Time out with a plain timer, which costs a third as much as `asyncio.wait`.
         checks = (_MAX_TIMEOUTS - 1) * _CHECKS_PER_TIMEOUT
         timer = loop.call_later(self._timeout_s + self.extension_s, check, checks)
         try:

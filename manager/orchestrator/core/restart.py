@@ -80,7 +80,7 @@ def _restart_slot(draft: ServiceDraft, tasks: list[Task]) -> None:
             continue
         if may_stand_in(draft, task) and not has_healthy_successor(draft, tasks):
             if task.id in draft.view.anchored_task_ids:
-                draft.wake_at(draft.now_ns + _ANCHOR_POLL_NS)  # its anchor is of another service
+                draft.wake_at(draft.now_ns + _ANCHOR_POLL_NS)  # the anchor is in another service
             elif not has_live_task and not _has_failover_failed(draft, task, tasks[-1]):
                 reschedule(draft, task, TaskState.READY, task.id)
             has_live_task = True

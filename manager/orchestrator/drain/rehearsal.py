@@ -37,12 +37,12 @@ _ROUND_NS: Final = MILLISECOND_NS
 _MAX_ROUNDS: Final = 5_000
 _MAX_VISITED_TASKS: Final = 500_000
 _MAX_IDLE_ROUNDS: Final = 30
-"""After so many timers without an effect, only the deadline can end the drain."""
+"""After this many rounds without a change, ignore other timers and skip to the drain deadline."""
 
 
 @dataclass(frozen=True, slots=True)
 class Stop:
-    """The stop of a task. was_replaced: another task of its slot already ran."""
+    """A simulated task stop. was_replaced: another task in its slot was already running."""
 
     round: int
     was_replaced: bool
@@ -60,7 +60,7 @@ class Outcome:
 def rehearse_drain(
     view: View, node_ids: Sequence[str], request: DrainRequest, now_ns: int
 ) -> Outcome:
-    """Return the outcome of draining these nodes together. It takes long in a large cluster."""
+    """Return the outcome of draining these nodes together. Slow in a large cluster."""
     return _Rehearsal(view.unfiltered, node_ids, now_ns).run(request)
 
 
@@ -121,7 +121,7 @@ class _Rehearsal:
         tx = self._tx
         for stored in [*self._nodes.values()]:
             node = stored
-            if node.status.Message == LEADER_CHANGED_MESSAGE:  # it is about to return
+            if node.status.Message == LEADER_CHANGED_MESSAGE:  # it is about to reconnect
                 node = replace(node, status=NodeStatus(State=NodeState.READY))
             if node.id in self._node_ids:
                 node = request_drain(node, request, tx.now_ns)
@@ -153,7 +153,7 @@ class _Rehearsal:
             )
 
     def _run_tasks(self, service_id: str, number: int) -> None:
-        """Bring each task to its desired state. The stops come first, as they were decided."""
+        """Bring each task to its desired state. Stops are applied before starts."""
         rows = self._view.tasks
         tasks = [
             task

@@ -1,7 +1,7 @@
 """Intervals and retry delays that keep the leader's work per second bounded in a large cluster.
 
 The intervals change only when the number of nodes doubles, since all agents must learn them.
-Refused callers get delays that make them return at the rate at which they are served.
+Rejected callers get retry delays that spread their retries to match the service rate.
 """
 
 from __future__ import annotations
@@ -46,12 +46,12 @@ def get_min_heartbeat_period_s(node_count: int) -> float:
 
 
 def get_reconnect_window_s(node_count: int) -> float:
-    """Return the time over which agents spread their return after they have lost a session."""
+    """Return the window over which agents spread their reconnects after losing a session."""
     return _round_size(node_count) / _REGISTRATIONS_PER_S
 
 
 def get_return_time_s(node_count: int) -> float:
-    """Return how long a new leader postpones work that is less urgent than the agents' return."""
+    """Return how long a new leader postpones non-urgent work, so that agents reconnect first."""
     return get_reconnect_window_s(node_count) * _RETURN_WINDOWS
 
 

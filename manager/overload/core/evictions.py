@@ -12,10 +12,10 @@ _FRACTION_PER_S: Final = 0.001
 
 
 class EvictionQueue:
-    """The lost nodes that wait to be marked down, behind a token bucket that starts full.
+    """Queue of lost nodes to mark down, rate-limited by a token bucket that starts full.
 
-    When many nodes are lost at once, the fault is usually the network's and their tasks still run.
-    A node that returns before its turn keeps them.
+    When many nodes are lost at once, the cause is usually the network, and their tasks still run.
+    A node that reconnects while still queued keeps its tasks.
 
     Units:   now_s is seconds of a monotonic clock.
     """

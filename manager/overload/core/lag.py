@@ -1,4 +1,4 @@
-"""Measure and report how far a manager is behind; pause the nodes' deadlines while it is late."""
+"""Measure and report a manager's lag, and pause node heartbeat deadlines while it lags."""
 
 from __future__ import annotations
 
@@ -47,9 +47,9 @@ class NodeClock:
 
 
 class LagMeter:
-    """Turns samples of how long work waits into the lag, which is the median of the latest ones.
+    """Computes the lag: the median of the latest wait time samples.
 
-    A single stall is no episode of overload, but the manager counts as behind for a while after it.
+    A single stall does not count as overload, but it sets `is_behind` for a while.
 
     Units:   now_s is seconds of a monotonic clock.
     """

@@ -12,13 +12,13 @@ class Lane(StrEnum):
     """A kind of request. The value names its queue in metrics and messages."""
 
     STATUS = "status requests"
-    """Shows what is wrong."""
+    """Status and health requests, which are needed to diagnose an overload."""
     RELIEF = "updates and removals"
-    """Takes load away, or is the read that such a command starts with."""
+    """Updates and removals that can reduce load, and the inspect calls that precede them."""
     PUBLIC = "logins"
-    """Needs no login, so anyone can send it."""
+    """Unauthenticated requests, which anyone can send."""
     LIST = "lists"
-    """Costs as much as there are objects."""
+    """List requests, whose cost grows with the number of objects."""
     STREAM = "streams"
     ORDINARY = "requests"
 

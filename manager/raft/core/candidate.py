@@ -42,7 +42,8 @@ def handle_vote_request(state: RaftState, message: Message) -> None:
     )
     # Learners vote too: a conf change that is not in their log yet may have promoted them.
     is_granted = may_vote and state.log.is_up_to_date(message.log_term, message.index)
-    # A removed member with a longer log never leads, so the candidate may depend on its commit.
+    # A removed member with a longer log can never lead, so it sends its commit index with the
+    # rejection: the candidate may need that index to make progress.
     commit = 0 if is_granted or state.is_promotable() else state.log.committed
     state.send_after_append(
         Message(

@@ -27,7 +27,7 @@ def tick(state: RaftState) -> bool:
     if state.election_elapsed < state.election_timeout:
         return False
     if not state.is_promotable():
-        forget_leader(state)  # a voter does so by campaigning
+        forget_leader(state)  # voters forget the leader when they campaign
         return False
     state.election_elapsed = 0
     return True

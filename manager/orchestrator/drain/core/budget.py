@@ -74,7 +74,7 @@ def _list_unavailable(draft: ServiceDraft, slots: Iterable[list[Task]]) -> list[
 
 
 def _is_recovering(draft: ServiceDraft, task: Task) -> bool:
-    """Return whether a task is likely to run soon; if so, wake up when that no longer holds."""
+    """Return whether a task is likely to run soon; if so, recheck at the move timeout."""
     until_ns = task.meta.created_ns + MOVE_TIMEOUT_NS
     is_stuck = task.running_ns or task.consecutive_early_exits or is_refused_by_scheduler(task)
     if is_stuck or draft.now_ns >= until_ns:

@@ -4,10 +4,10 @@
       │           │  └────► forced      the deadline stopped tasks
       └───────────┴───────► cancelled   the node became active or paused
 
-In `moving`, the tasks of replicated services leave. In `stopping`, no task may stay. Tasks of
+In `moving`, replicated tasks leave the node. In `stopping`, all remaining tasks stop. Tasks of
 global services therefore stop last: they often serve the other tasks, as proxies or log collectors.
 The drain ends once the node has also unmounted its cluster volumes: a node that is switched off
-earlier would keep them.
+earlier would leave them attached.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ def follow_availability(node: Node, availability: str, now_ns: int) -> NodeDrain
 def advance_drain(
     node: Node, tasks: Iterable[Task], volumes: Iterable[Volume], now_ns: int
 ) -> NodeDrain | None:
-    """Return a node's drain in the state that its tasks, its volumes and the time allow.
+    """Return a node's drain, advanced according to its tasks, its volumes and the deadline.
 
     The drain of a down node ends at once, since the node cannot report that its tasks have stopped.
     """

@@ -40,7 +40,7 @@ _RECONNECT_TIMEOUT_NS: Final = MINUTE_NS
 
 
 def move_drained_tasks(draft: ServiceDraft) -> None:
-    """Advance each move. In a rollout, a task stays on its side, and each side has the budget."""
+    """Advance each move. In a rollout, stable and canary tasks move under separate budgets."""
     if not any(is_moving_tasks(draft.nodes.get(task.node_id)) for task in draft.tasks):
         return
     draft.include(draft.omitted.starting)  # they count against the budget
@@ -83,7 +83,7 @@ def _spend_budget(
     stop_count = max(count_drain_stops(draft, side), 0)
     for old in due[:stop_count]:
         draft.set_desired_state(old, TaskState.SHUTDOWN)
-    # Replacements are created in their turn, since the budget depends on their age.
+    # Create replacements only as the budget allows, since it counts them by their age.
     start_count = stop_count - len(due) - preparing_count
     for old in waiting[: max(start_count, 0)]:
         if draft.view.may_hand_over and not is_stateful(draft.service_for(old).spec):
@@ -130,8 +130,8 @@ def _may_stop(draft: ServiceDraft, old: Task, new: Task) -> bool:
 def _waits_for_node(draft: ServiceDraft, old: Task, new: Task) -> bool:
     """Return whether a task runs until the deadline if no node can take its replacement.
 
-    In release 0.3.0 it never did, and scripts for maintenance rely on that. So without the newer
-    defaults, it waits only to delay an outage that no placement constraint explains.
+    Release 0.3.0 never waited, and maintenance scripts rely on that. So without the newer defaults,
+    a task waits only if stopping it would cause an outage not due to a placement constraint.
     """
     drain = draft.nodes[old.node_id].drain
     if drain is None or not drain.waits_for_jobs:  # the drain was started as in Docker

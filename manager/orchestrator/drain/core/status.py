@@ -136,9 +136,9 @@ def _describe_replacement(view: View, task: Task) -> str:
 
 
 def _list_waiting_services(view: View, node: Node, tasks: list[Task]) -> list[str]:
-    """Return the services whose new tasks wait for the home of their volumes on this node.
+    """Return the services whose new tasks are pending because their volumes are on this node.
 
-    Those with the label `skep.stateful` are left out: in release 0.3.0, their drain is a success.
+    Services labelled `skep.stateful` are omitted, since release 0.3.0 reports success for them.
     """
     slots = {slot_key(task.service_id, task.slot) for task in tasks if task.slot}
     pending = TaskStatus(State=TaskState.PENDING)  # also before it has its addresses
