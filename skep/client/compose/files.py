@@ -18,7 +18,7 @@ MAX_TOTAL_BYTES: Final = 64 << 20
 
 
 class Files:
-    """A cache of files by absolute path. It lets a second reading use a pipe's content again."""
+    """Caches files by absolute path, so that a second pass can reuse data read from a pipe."""
 
     def __init__(self, cwd: Path, stdin: BinaryIO | None) -> None:
         self._cwd = cwd

@@ -1,8 +1,8 @@
 """Find and read a stack's compose files, and return its spec.
 
 The files of an existing stack are read by the rules of `docker stack deploy`, so both produce the
-same tasks; at the first syntax that only Compose accepts, the reading restarts with Compose's
-rules. A new stack gets Compose's unless its files are written for a swarm, and stores the choice.
+same tasks; at the first syntax that only Compose accepts, loading restarts with Compose's
+rules. A new stack uses Compose's rules unless its files target a swarm, and stores that choice.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ class LoadedStack:
     """A stack's spec, and the warnings about its files: `FILE:LINE: KEY: text`.
 
     project: the project settings that the stack must store; None with the defaults 0.3.0.
-    commands: those that supply secrets, by name. They have not run, so these secrets are empty.
+    commands: maps each secret to the command that supplies it. Until it runs, the secret is empty.
     """
 
     spec: StackSpec
@@ -116,7 +116,7 @@ def _get_working_directory(environment: Mapping[str, str]) -> Path:
 
 
 def _find_name(request: _Request) -> str:
-    """Return the stack's name. Only Compose has `name:`, so its dialect serves for both."""
+    """Return the stack's name. Always uses Compose's dialect, as only it supports `name:`."""
     report = Report(Dialect.COMPOSE)
     return _choose_name(request, *_find_project(request, report), report)
 
@@ -156,7 +156,10 @@ def _load_new(request: _Request, settings: StackSettings) -> LoadedStack:
 
 
 def _is_for_swarm(request: _Request) -> bool:
-    """Errors: ComposeRequired, ComposeError: `docker stack deploy` would reject the files."""
+    """Return whether the files are written for a swarm.
+
+    Errors: ComposeRequired or ComposeError if `docker stack deploy` would reject them.
+    """
     if not request.paths or Path(request.paths[0]).stem == "compose":
         return False  # Docker needs -c, and this name comes from the Compose specification
     report = Report(Dialect.STACK)
@@ -243,7 +246,7 @@ def _split(text: str, separator: str) -> list[str]:
 
 
 def _find_files(cwd: Path) -> list[str]:
-    """Return the default file of the nearest folder that has one, and its override file."""
+    """Search upward from `cwd` for the default compose file and its override file."""
     for directory in (cwd, *cwd.parents):
         main, overrides = (
             [str(directory / name) for name in names if (directory / name).is_file()]

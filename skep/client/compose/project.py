@@ -1,4 +1,4 @@
-"""Assemble one model from compose files, and from those that they include or extend."""
+"""Assemble one model from compose files, following `include` and `extends`."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _VALUES_PER_FILE: Final = 20
 
 
 class Project:
-    """One reading of a stack's files, in one dialect."""
+    """Loads a stack's files in one dialect."""
 
     def __init__(self, files: Files, shell: Mapping[str, str], report: Report) -> None:
         self._files = files
@@ -57,7 +57,7 @@ class Project:
         return model
 
     def resolve_environments(self, model: Section, scope: Scope) -> None:
-        """Load the files of variables and labels into the model's services."""
+        """Load the env files and label files into the model's services."""
         services = model.get("services", {})
         for name, service in services.items():
             variables = self._included_variables.get(name, scope.variables)

@@ -1,4 +1,4 @@
-"""Run the commands whose output is the data of secrets. Only a plan and a deploy do."""
+"""Run the commands that supply secret data. They run only for a plan or a deploy."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from skep.client.compose.errors import ComposeError
 from skep.client.compose.files import MAX_FILE_BYTES
 
 TIMEOUT_S: Final = 300.0
-"""A password manager may wait for a person."""
+"""Generous, because a password manager may prompt the user."""
 
 
 def run_secret_commands(
@@ -59,7 +59,7 @@ def _run(
 
 
 def _capture(command: SecretCommand, timeout_s: float) -> tuple[bytes, int]:
-    """Return the output and the exit code. The terminal stays the command's, for its prompts."""
+    """Return the output and the exit code. The command inherits the terminal for prompts."""
     process = subprocess.Popen(command.arguments, cwd=command.directory, stdout=subprocess.PIPE)
     outputs: list[bytes] = []
 
@@ -68,7 +68,7 @@ def _capture(command: SecretCommand, timeout_s: float) -> tuple[bytes, int]:
         with process.stdout as pipe:
             outputs.append(pipe.read(MAX_FILE_BYTES + 1))
 
-    # A thread reads, since a pipe has no time-out on Windows, and a child may keep it open.
+    # Read in a thread: pipes have no timeout on Windows, and a child may keep the pipe open.
     reader = Thread(target=read, daemon=True)
     reader.start()
     try:

@@ -1,4 +1,4 @@
-"""Load the files of variables: `.env`, and a service's `env_file` and `label_file`."""
+"""Load `.env`, and a service's `env_file` and `label_file`."""
 
 from __future__ import annotations
 
@@ -42,9 +42,9 @@ def resolve_environment(
     files: Files,
     report: Report,
 ) -> Section:
-    """Return the service with its files of variables and labels loaded, and bare names resolved.
+    """Return the service with its env files and label files loaded, and bare names resolved.
 
-    shell: the variables without those of `.env`, which Docker does not read.
+    shell: the shell's variables only, excluding `.env`, which Docker does not read.
     """
     resolved = service.copy()
     own = {name: value for name, value in service.get("environment", {}).items() if value}

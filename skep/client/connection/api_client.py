@@ -29,7 +29,7 @@ from skep.client.core.endpoint import Endpoint
 T = TypeVar("T")
 
 DEFAULT_TIMEOUT_S = 60.0
-_MAX_IDLE_S = 3.0  # only a GET is repeated if the server has closed the connection meanwhile
+_MAX_IDLE_S = 3.0  # short, since only GETs are retried if the server closed an idle connection
 _CHUNK_BYTES = 1 << 20
 _MAX_ERROR_BYTES = 1 << 20
 _default_timeout_s = ContextVar("default_timeout_s", default=DEFAULT_TIMEOUT_S)
@@ -53,7 +53,7 @@ class RequestOptions(TypedDict, total=False):
     """Bytes are sent as they are, an iterator of bytes in chunks, and anything else as JSON."""
     headers: Mapping[str, str]
     timeout_s: float | None
-    """The longest time without data from the server; None for no limit."""
+    """The read timeout; None for no limit."""
 
 
 class ApiClient:
@@ -69,7 +69,7 @@ class ApiClient:
         self._headers = headers or {}
         self._ssh_relay = "docker"
         self._idle: tuple[DaemonStream, float] | None = None
-        """The connection of the last request, and when it ended. It saves a handshake or login."""
+        """The last connection and when it went idle. Reusing it avoids a handshake or login."""
         self._lock = threading.Lock()
         _clients.add(self)
 
@@ -118,7 +118,7 @@ class ApiClient:
             yield self._decode(line, line_type)
 
     def stream_lines(self, path: str, **options: Unpack[RequestOptions]) -> Iterator[bytes]:
-        """Yield each line of a response as it arrives, without its end. No time-out by default."""
+        """Yield each response line as it arrives, without the newline. No timeout by default."""
         options.setdefault("timeout_s", None)
         with self.open("GET", path, **options) as response:
             unfinished = b""
@@ -157,7 +157,7 @@ class ApiClient:
     def _send_until_admitted(
         self, method: str, path: str, options: RequestOptions
     ) -> tuple[DaemonStream, HTTPResponse]:
-        """Send a request; repeat it within its time-out while an overloaded manager refuses it."""
+        """Send a request, retrying until its timeout while an overloaded manager rejects it."""
         timeout_s = options.get("timeout_s") or _default_timeout_s.get()
         deadline_s = time.monotonic() + timeout_s
         while True:
@@ -241,7 +241,7 @@ def limit_requests(timeout_s: float) -> Iterator[None]:
 
 
 def api_path(*segments: object) -> str:
-    """Return the path of a route; each segment is quoted, so it may be a user's text."""
+    """Return the path of a route; each segment is quoted, so it may be user input."""
     return "".join(f"/{quote(str(segment), safe='', errors='replace')}" for segment in segments)
 
 
@@ -333,7 +333,7 @@ def check_status(response: HTTPResponse) -> None:
 
 
 def _get_retry_after_s(response: HTTPResponse) -> int | None:
-    """Return the delay after which a refused request may be repeated; None for other responses."""
+    """Return the Retry-After delay of a 503 response; None for other responses."""
     seconds = response.getheader("Retry-After", "")
     is_refusal = response.status == 503 and seconds.isdecimal() and len(seconds) < 6
     return max(int(seconds), 1) if is_refusal else None

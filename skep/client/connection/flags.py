@@ -1,4 +1,4 @@
-"""Docker's global flags that choose a daemon, which every command of the API accepts."""
+"""Docker's global flags that choose a daemon, accepted by every command that calls the API."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _COMMON_FLAGS = ("--host", "--context")
 
 
 def add_connection_flags(parser: argparse.ArgumentParser) -> None:
-    """Add the flags. Their values are None unless the command line has them."""
+    """Add the flags. Their values are None unless given on the command line."""
     for flag, (metavar, text) in VALUE_FLAGS.items():
         parser.add_argument(
             *(("-H", flag) if flag == "--host" else (flag,)),

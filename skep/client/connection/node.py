@@ -38,7 +38,7 @@ def fetch_node_level(api: ApiClient) -> CompatibilityLevel:
     except ErrorResponse as error:
         if error.http_status != 404:
             raise
-    # Releases before 0.4.0 have no levels. From 0.3.0 on, this field has Docker's version.
+    # Releases before 0.4.0 have no levels. From 0.3.0 on, this field holds Docker's version.
     return get_level_of_release(api.get("/version", dict[str, Any]).get("Version", ""))
 
 
@@ -54,7 +54,7 @@ def is_withheld(api: ApiClient, change: BehaviorChange) -> bool:
 def require_newer_manager(api: ApiClient, flags: Sequence[str]) -> None:
     """Fail if the manager would ignore flags of release 0.4.0. Errors: SkepError.
 
-    A manager of that release refuses their request itself while another manager is older.
+    A 0.4.0 manager itself rejects requests with these flags while any other manager is older.
     """
     try:
         if flags:

@@ -27,7 +27,7 @@ from skep.client.docker_config import (
 def resolve_endpoint(args: argparse.Namespace) -> Endpoint:
     """Return the daemon for the connection flags in `args`.
 
-    Errors:  SkepError. A missing or damaged context never leads to the local daemon.
+    Errors:  SkepError. A missing or damaged context never falls back to the local daemon.
     """
     context = choose_context(args)
     if context != DEFAULT_CONTEXT:

@@ -19,7 +19,7 @@ _MAX_QUEUED_CHUNKS = 8
 _EXIT_TIMEOUT_S = 5.0
 _MAX_MESSAGE_BYTES = 2000
 _COMMAND_NOT_FOUND = 127
-# Repeating such a login cannot succeed, and may get the client's address banned.
+# Retrying after these errors cannot succeed, and may get the client's address banned.
 _LOGIN_FAILURES = ("Permission denied (", "Host key verification failed", "Too many authentication")
 
 
@@ -51,7 +51,7 @@ class SshTransport:
         threading.Thread(target=self._read_output, daemon=True).start()
 
     def set_timeout(self, timeout_s: float | None) -> None:
-        """See Transport. Only reads time out; ssh's own probes end a blocked write."""
+        """See Transport. Only reads time out; ssh's keepalives end a blocked write."""
         self._timeout_s = timeout_s
 
     def recv(self, max_bytes: int) -> bytes:
@@ -87,7 +87,7 @@ class SshTransport:
         with suppress(OSError):
             self._input.close()
         self._messages.close()
-        with suppress(queue.Empty):  # make room for the thread, which may be waiting for it
+        with suppress(queue.Empty):  # drain the queue, in case the thread is blocked on it
             while True:
                 self._chunks.get_nowait()
         with suppress(queue.Full):  # wake a reader

@@ -26,7 +26,7 @@ class DaemonStream:
         self._endpoint = endpoint
         self._has_received = False
         self.read_ahead_bytes = 64 * 1024
-        """The buffer size of later responses; with 1, reading a head consumes nothing after it."""
+        """Read buffer size for later responses. Use 1 to avoid reading past the headers."""
         with self._translate_errors():
             connect_timeout_s = min(timeout_s or _CONNECT_TIMEOUT_S, _CONNECT_TIMEOUT_S)
             self._transport = _open_transport(endpoint, ssh_relay, connect_timeout_s)

@@ -1,4 +1,4 @@
-"""The token in the variable SKEP_TOKEN, which identifies `skep` on TCP."""
+"""The token in the variable SKEP_TOKEN, which authenticates `skep` over TCP."""
 
 # ruff: noqa: PLC0415 - the imports are slow, and rarely needed
 

@@ -15,7 +15,7 @@ class RelayNotFound(Unsupported):
 
 
 class UnverifiedServer(Unauthenticated):
-    """The daemon's certificate has another name, or an unknown issuer, or has expired."""
+    """The daemon's certificate has a hostname mismatch or an unknown issuer, or has expired."""
 
 
 class Transport(Protocol):
@@ -91,9 +91,9 @@ def _connect_tcp(endpoint: Endpoint, timeout_s: float) -> socket.socket:
     except UnicodeError as error:
         raise OSError("invalid host name") from error
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    # Streams have no time-out, so only probes reveal a machine that has vanished.
+    # Streams have no timeout, so enable TCP keepalive to detect a dead peer.
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for name, value in (("KEEPIDLE", 15), ("KEEPALIVE", 15), ("KEEPINTVL", 5), ("KEEPCNT", 6)):
-        if option := getattr(socket, f"TCP_{name}", None):  # each system has some of them
+        if option := getattr(socket, f"TCP_{name}", None):  # availability varies by platform
             sock.setsockopt(socket.IPPROTO_TCP, option, value)
     return sock

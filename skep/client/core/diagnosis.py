@@ -109,7 +109,7 @@ def is_known(finding: Finding, problems: Sequence[str]) -> bool:
 
 
 def explain_disk_problem(problem: str, findings: Sequence[Finding]) -> str:
-    """Return the line about free space with the node's finding about that disk, if it has one."""
+    """Append the node's finding about a disk, if any, to the low-space message for that disk."""
     directory = problem.partition(_FREE_AT)[2]
     for finding in findings if directory else ():
         if finding.Message.startswith(f"the disk of {directory} "):
@@ -123,7 +123,7 @@ def format_node_problem(finding: Finding) -> str:
 
 
 def add_node_problems(overview: Overview, findings: Sequence[Finding]) -> Overview:
-    """Return an overview with a node's own findings, apart from those that repeat `no-leader`."""
+    """Add a node's own findings to an overview, omitting duplicates of `no-leader`."""
     if any(problem.Reason in ("no-leader", "leader-unreachable") for problem in overview.Problems):
         findings = [f for f in findings if f.Reason not in ("no-session", "manager-unreachable")]
     levels = Counter(finding.Level for finding in findings)

@@ -25,7 +25,7 @@ class TlsFiles(Struct, frozen=True):
 
 
 class Endpoint(Struct, frozen=True):
-    """A daemon or manager, and the way to it."""
+    """The address and connection settings of a daemon or manager."""
 
     scheme: Literal["unix", "tcp", "ssh"]
     host: str = ""
@@ -73,7 +73,7 @@ def parse_endpoint(
         raise invalid
     path = url.path.rstrip("/")
     if scheme == "ssh" and host:
-        # urlsplit lowers the name, but the patterns of ssh's configuration are case-sensitive.
+        # Restore the case that urlsplit lowered: ssh_config host patterns are case-sensitive.
         host = url.netloc.rpartition("@")[2].lstrip("[")[: len(host)]
         return Endpoint("ssh", host, port, path, user)
     if scheme == "tcp" and not user and not rest.startswith("/"):

@@ -21,12 +21,12 @@ _read_arguments: Final = list_of(read_text)
 
 
 def read_command(value: Value) -> list[str]:
-    """Read a list of arguments, or a text that is split into them."""
+    """Read a list of arguments, or split a string into arguments."""
     return list(_read_arguments(value)) if value.is_list else _split_command(value)
 
 
 def read_health_test(value: Value) -> list[str]:
-    """Read the command of a health check; a text is run by a shell."""
+    """Read the command of a health check; a string is run by a shell."""
     return list(_read_arguments(value)) if value.is_list else ["CMD-SHELL", value.as_text()]
 
 

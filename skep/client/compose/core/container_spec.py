@@ -21,7 +21,7 @@ from skep.client.compose.core.values import Section
 def convert_container(
     service: Section, namespace: Namespace, contents: Mapping[str, bytes]
 ) -> ContainerSpec:
-    """Return the container spec of a service. `contents` has the files that it names, by path."""
+    """Return the container spec of a service. `contents` holds the referenced files by path."""
     report = namespace.report
     added, dropped = convert_capabilities(service)
     dns = DNSConfig(
@@ -94,7 +94,7 @@ def _convert_entrypoint(service: Section, report: Report) -> list[str]:
 def _convert_environment(service: Section, report: Report) -> list[str]:
     environment = service.get("environment", {})
     for name, value in environment.items():
-        # Projects for Compose list their optional settings so, often hundreds of them.
+        # Compose projects often list hundreds of optional variables this way, so do not warn there.
         if value is None and not (report.is_compose and report.acts_as_compose):
             report.warn(environment.locate(name), "has no value, and no such variable is set")
     return sorted(key if value is None else f"{key}={value}" for key, value in environment.items())

@@ -23,7 +23,7 @@ def is_active(service: Section, profiles: Collection[str]) -> bool:
 def resolve_dependencies(
     services: Mapping[str, Section], inactive: Collection[str], report: Report
 ) -> dict[str, dict[str, str]]:
-    """Return the condition for each dependency of each service, without those that cannot work."""
+    """Return each service's dependency conditions, omitting unsatisfiable dependencies."""
     graph: dict[str, dict[str, str]] = {name: {} for name in services}
     for name, service in services.items():
         for target, dependency in service.get("depends_on", {}).items():
@@ -70,6 +70,6 @@ def _report(location: Location, text: str, report: Report, effect: str = "ignore
 
 
 def list_label_entries(conditions: Mapping[str, str], written_label: str) -> list[str]:
-    """Return the entries that the label gains. An entry that the user wrote takes precedence."""
+    """Return the entries to add to the dependency label. The user's own entries take precedence."""
     written = set(re.findall(r"(?<![\w:-])[\w-]+", written_label))
     return [f"{name}:{conditions[name]}" for name in sorted(conditions) if name not in written]

@@ -1,4 +1,4 @@
-"""Parse files of variables, in Compose's format (`.env`) and in Docker's raw format."""
+"""Parse env files, in Compose's format (`.env`) and in Docker's raw format."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _AMBIGUOUS_VALUE: Final = re.compile(r"""^["'\s]|\$[\w{$]| #|\s$""")
 def parse_dotenv(
     text: str, file: str, variables: Mapping[str, str], report: Report
 ) -> dict[str, str]:
-    """Parse Compose's format, which has `export`, quotes, comments and variables.
+    """Parse Compose's format, which supports `export`, quotes, comments and variables.
 
     In a value, `variables` take precedence over the file's earlier lines. Errors: ComposeError.
     """

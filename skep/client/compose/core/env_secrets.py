@@ -30,7 +30,7 @@ class SecretCommand:
 
 
 def read_secret_command(value: Value) -> SecretCommand:
-    """Read a secret's command, which is written like that of a service."""
+    """Read a secret's command, which has the same syntax as a service's `command`."""
     arguments = read_command(value)
     if not arguments or not arguments[0]:
         raise InvalidValue("names no program")
@@ -40,7 +40,7 @@ def read_secret_command(value: Value) -> SecretCommand:
 
 
 def secret_or(read_file: r.Reader) -> r.Reader:
-    """Return a reader of an entry of `env_file` that names a secret, or else a file."""
+    """Return a reader for an `env_file` entry, which names either a secret or a file."""
 
     def read(value: Value) -> object:
         is_secret = value.is_mapping and "secret" in dict(value.iterate_entries())
@@ -59,7 +59,7 @@ def split_secrets(entries: list[Section], report: Report) -> tuple[list[Section]
 
 
 def attach_env_secrets(model: Section, report: Report) -> None:
-    """Replace the secrets in each service's `env_file` with references to them, and the label."""
+    """Convert each service's `env_file` secrets to secret references and the env-file label."""
     services = model.get("services", {})
     for name, service in services.items():
         if any("secret" in entry for entry in service.get("env_file", ())):

@@ -75,7 +75,7 @@ def read_gpus(value: Value) -> Any:
 
 
 def convert_host_access(service: Section, report: Report) -> dict[str, list[str]]:
-    """Return the entries of each label `skep.host.…` that a service's keys ask for."""
+    """Convert a service's host access keys to the entries of each `skep.host.*` label."""
     reservations = service.get("deploy", {}).get("resources", {}).get("reservations", {})
     devices, gpu_requests = list(service.get("devices", ())), list(service.get("gpus", ()))
     for request in reservations.get("devices", ()):

@@ -25,7 +25,7 @@ _SYNTAX_HINT: Final = "write ${NAME} or ${NAME:-default}, or $$ for a dollar sig
 def overlay(*variables: Mapping[str, str]) -> Mapping[str, str]:
     """Return a view in which earlier variables take precedence.
 
-    Unlike a copy, it ignores the case of the shell's names on Windows.
+    Unlike a copy, the view keeps environment variable names case-insensitive on Windows.
     """
     return ChainMap(*variables)  # type: ignore[arg-type]  # it is only read
 
@@ -38,9 +38,9 @@ def interpolate(text: str, variables: Mapping[str, str], location: Location, rep
 
 
 def interpolate_as_docker(text: str, variables: Mapping[str, str]) -> str | None:
-    """Expand a text that `interpolate` accepts by the rules of `docker stack deploy`.
+    """Expand variables as `docker stack deploy` does. The text must be valid for `interpolate`.
 
-    Returns None if the text has a nested default or an alternative, which only Compose has.
+    Returns None if the text has a nested default or an alternative, which only Compose supports.
     """
 
     def substitute(match: re.Match[str]) -> str:
@@ -111,7 +111,7 @@ class _Expansion:
 
     def _warn_unset(self, token: re.Match[str]) -> None:
         name = token["braced"] or token["bare"]
-        # In a password such as `pa$sword`, the name is part of the secret.
+        # Omit the name if it may be part of a secret, as in the password `pa$sword`.
         is_inside_word = token["bare"] and self._text[token.start() - 1 : token.start()].isalnum()
         if is_inside_word or not (token["braced"] or name.isupper()):
             text = "a $ starts a variable that is not set: write $$ for a dollar sign"

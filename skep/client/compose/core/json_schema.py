@@ -1,7 +1,7 @@
-"""Build the JSON Schema by which editors complete and check Skep's labels in a compose file.
+"""Build the JSON Schema that editors use to complete and validate Skep's labels in a compose file.
 
 It leaves all other keys to the schema of the Compose specification. It accepts every value that
-Skep does, and so also some that only the label's parser can refuse.
+Skep accepts, plus some invalid values that only the label's parser can detect.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ Schema: TypeAlias = dict[str, Any]
 _SCALARS: Final = ["string", "number", "boolean", "null"]
 _VARIABLE: Final = r"\$[{A-Za-z_]"
 _QUOTES: Final = r"""[\s"']*"""
-# The kinds of values that the schema checks, with the pattern of a value that is not a keyword.
+# The value kinds that the schema validates, each with the patterns for its non-keyword values.
 _PATTERNS: Final = {
     "choice": [],
     "switch": [],
@@ -54,7 +54,7 @@ def _describe_object(kind: str) -> Schema:
 
 
 def _describe_labels(scope: LabelScope) -> Schema:
-    """Describe a mapping of labels, or a list of `KEY=value`, of which it checks only the keys."""
+    """Describe labels as a mapping or a `KEY=value` list. In a list, only keys are validated."""
     labels = [label for label in LABELS.values() if scope in label.scopes]
     names = [_to_pattern(label.name) for label in labels]
     allowed = "|".join([rf"(?!{_to_pattern(PREFIX)})", *(f"{name}(=|$)" for name in names)])
@@ -121,7 +121,7 @@ def _refer_to(label: Label[Any]) -> Schema:
 
 
 def _to_pattern(name: str) -> str:
-    """Convert a label's name. JavaScript refuses some of the escapes that `re.escape` writes."""
+    """Convert a label name to a regex. JavaScript rejects some escapes that `re.escape` writes."""
     return re.sub("NAME$", ".+", name.replace(".", r"\."))
 
 

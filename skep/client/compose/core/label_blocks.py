@@ -26,7 +26,7 @@ LABEL_PATHS: Final[Mapping[str, Mapping[LabelScope, tuple[str, ...]]]] = {
     "secrets": {LabelScope.SECRET: ("labels",)},
     "configs": {LabelScope.SECRET: ("labels",)},
 }
-"""For each top-level key of a file: the keys that lead to an object's labels of each scope."""
+"""Maps each top-level key and label scope to the key path of those labels within an object."""
 
 _TYPO_SIMILARITY: Final = 0.8
 _MAX_COMPARED_KEYS: Final = 100
@@ -35,7 +35,7 @@ _MAX_COMPARED_LENGTH: Final = 50
 
 @cache
 def list_block_keys(kind: str, prefix: str = PREFIX) -> Mapping[str, Label[Any] | None]:
-    """Return the keys that may follow a prefix in a block: a label's row, or None for a group."""
+    """Map each key allowed after a prefix to its label definition, or to None for a group."""
     keys: dict[str, Label[Any] | None] = {}
     for name, label in LABELS.items():
         is_allowed = not label.is_internal and not LABEL_PATHS[kind].keys().isdisjoint(label.scopes)
@@ -48,13 +48,13 @@ def list_block_keys(kind: str, prefix: str = PREFIX) -> Mapping[str, Label[Any] 
 
 
 def label_block_of(kind: str) -> r.Reader:
-    """Return the reader of a block. Its result has each row's labels, by the row's name."""
+    """Return a reader for an `x-skep` block. It groups the labels by their definition's name."""
 
     def read(value: Value) -> Dictionary:
         reader = _BlockReader(kind, value)
         if _is_for_skep(value):
             reader.read_group(PREFIX, value)
-        elif value.is_mapping:  # releases up to 0.3.0 ignored the key, so it may serve other ends
+        elif value.is_mapping:  # releases up to 0.3.0 ignored the key, so it may have other uses
             for key, entry in _iterate_entries(value):
                 value.report.warn(entry.location, f"ignored: {reader.explain(PREFIX, key)}")
         else:
@@ -93,7 +93,7 @@ def _add_labels(
 
 
 def _is_for_skep(block: Value) -> bool:
-    """Return whether a key of the block starts like the name of a label, or almost."""
+    """Return whether any key of the block starts with a label group's name, allowing for typos."""
     entries = islice(_iterate_entries(block), _MAX_COMPARED_KEYS if block.is_mapping else 0)
     words = (key[:_MAX_COMPARED_LENGTH].partition(".")[0].lower() for key, _ in entries)
     return any(difflib.get_close_matches(word, GROUPS, 1, _TYPO_SIMILARITY) for word in words)

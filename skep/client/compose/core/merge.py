@@ -51,7 +51,7 @@ def _merge_values(key: str, old: Any, new: Any) -> Any:
 
 
 def remove_duplicates(service: Section) -> Section:
-    """Keep the last of a service's mounts, files and ports that are the same, as Compose does."""
+    """Deduplicate a service's mounts, files and ports. The last entry wins, as in Compose."""
     unique = service.copy()
     for key in service.keys() & {"volumes", "tmpfs", "secrets", "configs", "ports"}:
         unique[key] = _merge_values(key, [], service[key])

@@ -55,7 +55,7 @@ def _read_short_form(value: Value) -> Section:
         elif option in _PROPAGATIONS:
             mount["bind"] = Section(value.location, propagation=option)
         elif option in ("z", "Z"):
-            mount["relabel"] = option  # reported unless the source travels as configs
+            mount["relabel"] = option  # reported unless the source is sent as configs
         elif option not in _MACOS_OPTIONS:
             add = value.report.reject if value.report.is_compose else value.report.warn
             add(value.location, "an option is unknown: write ro, rw, nocopy or a propagation")
@@ -156,7 +156,7 @@ def convert_mounts(service: Section, namespace: Namespace) -> list[Mount]:
     if size := service.get("shm_size"):
         target = "/dev/shm"  # noqa: S108 - in the container
         mounts.append(Section(service.location, type="tmpfs", target=target, tmpfs={"size": size}))
-    if namespace.report.acts_as_compose:  # as in the engine, a mount hides `shm_size`
+    if namespace.report.acts_as_compose:  # as in the engine, a mount overrides `shm_size`
         first: dict[str, Section] = {}
         mounts = [mount for mount in mounts if first.setdefault(mount["target"], mount) is mount]
     return [_convert_mount(mount, namespace) for mount in mounts]
@@ -200,7 +200,7 @@ def _report_relabel(mount: Section, report: Report) -> None:
         return
     if not report.acts_as_compose:
         report.warn(mount.location, f"the option {option} is ignored: {_NO_SELINUX}")
-    elif mount["type"] == "bind":  # a node labels a volume without being asked
+    elif mount["type"] == "bind":  # nodes relabel volumes automatically
         text = "z and Z are ignored on bind mounts: if nodes have selinux-enabled, use volumes"
         report.warn_once(mount.location, text)
 

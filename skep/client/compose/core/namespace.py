@@ -1,4 +1,4 @@
-"""Give a stack's objects their full names and its label, and resolve references to them."""
+"""Qualify the names of a stack's objects, add the namespace label, and resolve references."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ class Namespace:
     def _make_valid(self, kind: str, key: str, name: str) -> str:
         if not self.report.acts_as_compose:
             return name
-        # A swarm compares names without case, so only one spelling can keep its name.
+        # Swarm names are case-insensitive: if two keys collide, rename the one with capitals.
         has_twin = key != key.lower() and key.lower() in self.model.get(kind, ())
         if has_twin and kind != "volumes" and name == self.qualify(key):
             return derive_name(name, name)
@@ -69,7 +69,7 @@ class Namespace:
 
 
 def _to_valid_name(kind: str, name: str) -> str:
-    """Return the name itself if objects of this top-level key may have it, else a derived one."""
+    """Return the name if it is valid for this kind of object; otherwise derive a valid name."""
     pattern = _DNS_NAME if kind in ("services", "networks") else _FILE_NAME
     return name if kind == "volumes" or pattern.fullmatch(name) else derive_name(name, name)
 

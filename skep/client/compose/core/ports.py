@@ -1,4 +1,4 @@
-"""Read a service's `ports`, and convert them to its endpoint and the label of their addresses."""
+"""Read a service's `ports`, and convert them to its endpoint and its publish address label."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _PROTOCOLS: Final = ("tcp", "udp", "sctp")
 _RANGE: Final = re.compile(r"([0-9]{1,5})(?:-([0-9]{1,5}))?")
 _MAX_PORT: Final = 65535
 _VALUES_PER_PORT: Final = 5
-_MAX_LISTED_PORTS: Final = 50  # the label of the addresses has a limited length
+_MAX_LISTED_PORTS: Final = 50  # the publish address label has a length limit
 _UNASSIGNED: Final = range(1)  # port 0: the managers choose
 
 
@@ -122,7 +122,7 @@ def convert_ports(ports: Sequence[Section]) -> list[PortConfig]:
 
 
 def list_publish_addresses(ports: Sequence[Section]) -> list[str]:
-    """Return the entries of the label that limits ports to addresses."""
+    """Return the entries of the label that binds published ports to specific host addresses."""
     addresses: dict[tuple[int, int, str], set[str]] = {}
     for port in ports:
         addresses.setdefault(identify_port(port), set()).add(port.get("host_ip", ""))

@@ -13,7 +13,7 @@ from skep.api.field_changes import get_variable_name, is_credential_name
 from skep.api.types.stacks import FieldChange, StackChange
 
 HIDDEN: Final = "(hidden)"
-# The fields of free text. Images, counts and ports are public, even if `.env` supplies them.
+# Matches free-text fields. Images, counts and ports are public, even if `.env` supplies them.
 _TEXT_PATH: Final = re.compile(
     r"\.(Env|Args|Command|Test|Options|DriverOpts)(\.|$)|(^|\.)Labels\.(?!com\.docker\.stack\.)"
 )
@@ -27,8 +27,8 @@ _MIN_PART_LENGTH: Final = 4
 class PrivateValues:
     """The variables that were found in files while a project was loaded.
 
-    names:   of the variables of `.env` and of each `env_file`.
-    values:  those of `.env`, which interpolation can put into any text.
+    names:   the variable names from `.env` and from each `env_file`.
+    values:  the values from `.env`, which interpolation can insert into any string.
     """
 
     names: set[str] = field(default_factory=set)
@@ -36,9 +36,9 @@ class PrivateValues:
 
 
 def hide_values(changes: Sequence[StackChange], private: PrivateValues | None) -> list[StackChange]:
-    """Return changes with `(hidden)` for each value that may come from a file of variables.
+    """Return changes with `(hidden)` for each value that may come from an env file.
 
-    private: None if no files were read, as in a rollback: then any text may come from one.
+    private: None if no files were read, as in a rollback: then all free text is hidden.
     """
 
     def hide(change: FieldChange) -> FieldChange:
@@ -56,11 +56,11 @@ def _is_private(change: FieldChange, private: PrivateValues | None) -> bool:
     if private is None:
         return True
     name = get_variable_name(change)
-    if change.New is None:  # its source is gone with it
+    if change.New is None:  # removed, so its source is no longer known
         return bool(name or private.names)
     if name in private.names or is_credential_name(name):
         return True
-    if change.Path.endswith(".Env") and private.names:  # a list, because a name repeats
+    if change.Path.endswith(".Env") and private.names:  # the whole list, as a name is duplicated
         return True
     texts = f"{change.Old or ''} {change.New}"
     return _contains_any(texts, private.values) or _contains_any(

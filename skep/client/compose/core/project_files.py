@@ -13,7 +13,7 @@ from typing import Final
 
 MAX_FILE_BYTES: Final = 500 * 1024 - 1  # the limit of a secret
 MAX_FOLDER_FILES: Final = 64
-# A deploy is one change of the cluster's state, which also has the specs.
+# A deploy is a single cluster state change, which must hold both the files and the specs.
 MAX_STACK_FILES: Final = 200
 MAX_STACK_BYTES: Final = 768 * 1024
 
@@ -24,7 +24,7 @@ _SETTINGS_FOLDER: Final = re.compile(
     r"|provisioning|dashboards|html|htdocs|healthchecks?|pipelines?"
 )
 _SETTINGS_TARGET: Final = re.compile(r"/docker-entrypoint.*|(/usr/local)?/etc/.+")
-# Images that keep their state beside their settings.
+# Directories in which images store mutable state next to their configuration.
 _STATE_FOLDER: Final = re.compile(
     r"/config|/data|/var/www/html|/etc/(letsencrypt|pihole|gitlab|wireguard|openvpn)(/.*)?"
 )

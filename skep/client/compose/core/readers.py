@@ -126,7 +126,7 @@ def read_file_mode(value: Value) -> int:
 
 
 def one_of(*choices: str) -> Reader:
-    """Return a reader of one of several words. An empty text stands for the default."""
+    """Return a reader that accepts one of `choices`. An empty string selects the default."""
 
     def read(value: Value) -> str:
         word = value.as_text().lower()
@@ -158,7 +158,7 @@ def list_of(read_item: Reader) -> Reader:
 
 
 def one_or_list_of(read_item: Reader) -> Reader:
-    """Return a reader of a list, which may be written as its only item."""
+    """Return a reader that accepts either a list or a single item."""
     read_list = list_of(read_item)
     return lambda value: read_list(value) if value.is_list else [read_item(value)]
 
@@ -178,7 +178,7 @@ def dictionary_of(read_entry: Reader) -> Reader:
 def section_of(
     keys: Mapping[str, Reader], *, required: Iterable[str] = (), docker_allows_others: bool = False
 ) -> Reader:
-    """Return a reader of a mapping with fixed keys, and any that start with `x-`."""
+    """Return a reader of a mapping with fixed keys. Extension keys (`x-`) are also allowed."""
 
     def read(value: Value) -> Section:
         section = Section(value.location)
@@ -259,12 +259,12 @@ def short_or_long(read_short: Reader, read_long: Reader) -> Reader:
 
 
 def shorthand_for(key: str, read_key: Reader = read_text) -> Reader:
-    """Return a reader of a short form that stands for a section with one key."""
+    """Return a reader that expands a short form to a section with one key."""
     return lambda value: Section(value.location, **{key: read_key(value)})
 
 
 def names_with(**defaults: Any) -> Reader:
-    """Return a reader of a list of names that stands for a mapping of them to sections."""
+    """Return a reader that expands a list of names to a mapping from name to default section."""
     read_list = list_of(lambda item: (item.as_text(), item.location))
 
     def read(value: Value) -> Dictionary:

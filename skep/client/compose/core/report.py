@@ -25,7 +25,7 @@ _MAX_COMPARISONS: Final = 20_000
 
 
 class Dialect(StrEnum):
-    """The program whose rules apply where the two read the same file differently."""
+    """Selects whose rules apply where `docker stack deploy` and `docker compose` differ."""
 
     STACK = auto()  # docker stack deploy
     COMPOSE = auto()  # docker compose
@@ -57,7 +57,7 @@ class Report:
     """The dialect, messages and remaining budget while a project is loaded.
 
     acts_as_compose:  the stack has the defaults 0.4.0, which enable Compose's behaviour.
-    is_pinned:        the stack has stored its dialect, so a key of Compose does not change it.
+    is_pinned:        the stack has stored its dialect, so a Compose-only key does not change it.
     """
 
     def __init__(
@@ -109,13 +109,13 @@ class Report:
         self._warnings.setdefault(_identify(location, text), location.describe(text))
 
     def warn_once(self, location: Location, text: str) -> None:
-        """Add a warning that holds for all the files, unless another place has it."""
+        """Add a project-wide warning, at its first occurrence only."""
         if text not in self._single_warnings:
             self._single_warnings.add(text)
             self.warn(location, text)
 
     def warn_of_dialect(self, location: Location, text: str) -> None:
-        """Warn that Docker's rule applies here, and that Compose has another."""
+        """Warn that Docker's rule applies here, and that Compose's rule differs."""
         self.warn(location, with_dialect_hint(text))
 
     def reject(self, location: Location, text: str) -> None:
@@ -125,7 +125,7 @@ class Report:
             self.check()
 
     def suggest(self, word: str, known: Collection[str], similarity: float = 0.6) -> str:
-        """Return the end of a message that names the nearest known word; "" if none is near."""
+        """Return a "did you mean" suffix with the closest known word; "" if nothing is close."""
         self._remaining_comparisons -= len(known)
         if self._remaining_comparisons < 0:
             return ""
@@ -154,7 +154,7 @@ def _identify(location: Location, text: str) -> tuple[str, int, str, str]:
 
 
 def with_dialect_hint(text: str) -> str:
-    """Add to a message that it follows Docker's rule, and how to get Compose's."""
+    """Append a hint that Docker's rule applies, and how to select Compose's rules instead."""
     return f"{text}, as with docker stack deploy; a top-level `name:` selects Compose's rules"
 
 

@@ -1,4 +1,4 @@
-"""The top-level keys of a compose file, and those of its networks, volumes, secrets and configs."""
+"""Schema of a compose file's top level, networks, volumes, secrets and configs."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def _read_variable(value: Value) -> tuple[str, str | None]:
 
 
 def _objects_of(kind: str, keys: dict[str, r.Reader]) -> r.Reader:
-    """Return the reader of a top-level key, whose objects have these keys and the common ones."""
+    """Return a reader for a top-level section whose objects accept `keys` and the common keys."""
     common = {"name": r.read_text, "external": _read_external, "labels": LABELS}
     return r.dictionary_of(r.section_of({**common, r.LABEL_BLOCK: label_block_of(kind), **keys}))
 

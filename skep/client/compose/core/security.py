@@ -53,7 +53,7 @@ def list_label_options(options: Iterable[Section]) -> list[str]:
 
 
 def convert_privileges(options: Iterable[Section], contents: Mapping[str, bytes]) -> Privileges:
-    """Return the privileges for `security_opt`. `contents` has the seccomp profiles by path."""
+    """Return the privileges for `security_opt`. `contents` holds seccomp profiles by path."""
     by_name = {option["name"]: option for option in options}
     is_unconfined = "apparmor" in by_name and by_name["apparmor"]["value"] == "unconfined"
     seccomp = selinux = None
@@ -76,7 +76,7 @@ def convert_privileges(options: Iterable[Section], contents: Mapping[str, bytes]
 
 
 def convert_capabilities(service: Section) -> tuple[list[str], list[str]]:
-    """Return the capabilities to add and to drop. Adding wins, and `ALL` hides the others."""
+    """Return the capabilities to add and to drop. Adding wins, and `ALL` subsumes the rest."""
     added = _normalize_capabilities(service.get("cap_add", ()))
     return sorted(added), sorted(_normalize_capabilities(service.get("cap_drop", ())) - added)
 

@@ -51,7 +51,7 @@ def _read_restart(value: Value) -> str:
 
 
 def _read_restart_condition(value: Value) -> str:
-    """Read a swarm's condition, or one of `restart`, which Compose accepts here too."""
+    """Read a swarm restart condition, or a `restart` value, which Compose also accepts here."""
     word = "no" if value.as_scalar() is False else value.as_text().lower()
     return _CONDITIONS.get(word) or r.one_of("none", "on-failure", "any")(value)
 

@@ -47,7 +47,7 @@ from skep.client.compose.core.values import Section
 from skep.process.times import MINUTE_NS, SECOND_NS
 
 START_PERIOD_NS: Final = 5 * MINUTE_NS
-"""Compose never stops an unhealthy container. This is half of a deploy's default deadline."""
+"""Generous, since Compose never stops an unhealthy container: half the default deploy deadline."""
 
 _START_INTERVAL_NS: Final = 5 * SECOND_NS  # the engine's default
 _SERVER_LABELS: Final = (AUTOSCALING.prefix, HTTP.prefix, ROLLOUTS.prefix)
@@ -56,7 +56,7 @@ _FIELD: Final = re.compile(
     r"(?<![\w.)])\$?\.(?:Service\.(?:ID|Name|Labels)|Node\.(?:ID|Hostname|Platform)"
     r"|Task\.(?:ID|Name|Slot))\b"
 )
-# The template's own way to write braces, `{{"{{"}}`, or else an action without braces inside.
+# Matches escaped braces, `{{"{{"}}`, or a template action that contains no braces.
 _ACTION: Final = re.compile(
     r"""(?P<escape>\{\{ ?(?=["`][^"`]*?[{}]{2})(?:"[^"\\\n]*"|`[^`]*`) ?\}\})|\{\{[^{}]*\}\}"""
 )
@@ -75,8 +75,8 @@ def convert_service(
 ) -> ServiceSpec:
     """Return the spec of a service.
 
-    conditions: the service's dependencies. must_complete: another service waits for its end.
-    aliases: its further names, by network.
+    conditions: the service's dependencies. must_complete: another service waits for it to exit.
+    aliases: its additional DNS names, by network.
     """
     report = namespace.report
     deploy, logging = service.get("deploy", {}), service.get("logging")
@@ -104,7 +104,7 @@ def convert_service(
 
 
 def _with_compose_behavior(spec: ServiceSpec, service: Section) -> ServiceSpec:
-    """Return a spec with the settings under which a swarm treats it as Compose would."""
+    """Adjust a spec so that the service behaves in a swarm as it would under Compose."""
     assert spec.TaskTemplate.ContainerSpec is not None
     container = _protect_container(spec.TaskTemplate.ContainerSpec)
     if "start_period" not in service.get("healthcheck", ()):
@@ -135,7 +135,7 @@ def _convert_labels(
 
 
 def _get_either(service: Section, key: str, path: str, report: Report) -> Any:
-    """Return a setting that has both a key of Compose and a path below `deploy`."""
+    """Return a setting that can be given either as a Compose key or under `deploy`."""
     value: Any = service.get("deploy", {})
     for part in path.split("."):
         value = None if value is None else value.get(part)
@@ -280,7 +280,7 @@ def _convert_networks(
 
 
 def _allow_exit(spec: ServiceSpec) -> ServiceSpec:
-    """Let a command end with 0, unless the service is a server: its end would be an outage."""
+    """Let tasks exit with 0, unless the service is a server, whose exit would be an outage."""
     is_job = spec.Mode.ReplicatedJob is not None or spec.Mode.GlobalJob is not None
     has_ports = spec.EndpointSpec is not None and bool(spec.EndpointSpec.Ports)
     is_server = has_ports or any(label.startswith(_SERVER_LABELS) for label in spec.Labels)
@@ -296,14 +296,14 @@ def _allow_slow_start(check: HealthConfig | None) -> HealthConfig:
     check = check or HealthConfig()
     if check.Test == ["NONE"] or check.StartPeriod:
         return check
-    # The start period must not make the first success come later.
+    # The start period must not delay the first successful check.
     is_frequent = check.Interval is not UNSET and check.Interval < _START_INTERVAL_NS
     interval_ns = check.StartInterval or (check.Interval if is_frequent else UNSET)
     return replace(check, StartPeriod=START_PERIOD_NS, StartInterval=interval_ns)
 
 
 def _protect_container(spec: ContainerSpec) -> ContainerSpec:
-    """Return a spec whose texts reach the container as they are, apart from placeholders."""
+    """Escape literal braces in a spec, so that templating expands only real placeholders."""
     if "{{" not in repr((spec.Hostname, spec.Env, spec.Mounts)):
         return spec
     from skep.api.container_templates import map_templates  # noqa: PLC0415 - slow to import
@@ -324,7 +324,7 @@ def protect_braces(text: str) -> str:
 
 
 def _escape(text: str) -> str:
-    """Quote the opening braces, and a last one, which would join those of a placeholder."""
+    """Escape `{{`, and also a trailing `{`, which would merge with the next placeholder."""
     return _OPENING.sub(lambda braces: '{{"' + braces[0] + '"}}', text)
 
 

@@ -61,7 +61,7 @@ def iterate_file_users(model: Section) -> Iterator[Section]:
 def convert_stack(
     namespace: Namespace, inactive: Collection[str], contents: Mapping[str, bytes]
 ) -> StackSpec:
-    """Return the spec of a stack. `contents` has the files of `iterate_file_users`, by path."""
+    """Return the spec of a stack. `contents` holds the files from `iterate_file_users`, by path."""
     model, report = namespace.model, namespace.report
     services = dict(sorted(model["services"].items()))
     if not services:
@@ -205,7 +205,7 @@ def _get_data(definition: Section, contents: Mapping[str, bytes], report: Report
 def collect_aliases(
     services: Mapping[str, Section], networks: Mapping[str, Collection[str]], namespace: Namespace
 ) -> dict[str, dict[str, list[str]]]:
-    """Return each service's aliases by network. `networks` has each service's networks.
+    """Return each service's aliases by network. `networks` lists each service's networks.
 
     A link's alias resolves for the whole network, so it must mean one service there.
     """
@@ -253,7 +253,7 @@ class _Names:
         self._owners = {(key, name.lower()): name for name in networks for key in networks[name]}
 
     def add(self, alias: str, service: str, network: str) -> str:
-        """Give a service an alias, unless it is taken; return the service that has it."""
+        """Give a service an alias, unless it is taken; return the alias's owner."""
         if (network, alias.lower()) not in self._owners:
             self._owners[network, alias.lower()] = service
             self.aliases[service].setdefault(network, []).append(alias)

@@ -35,12 +35,12 @@ def selects_compose(read: Reader) -> Reader:
 
 
 def by_defaults(old: Reader, new: Reader) -> Reader:
-    """Return a reader that gives a key to `new` in a stack with the defaults 0.4.0."""
+    """Return a reader that uses `new` for stacks with 0.4.0 defaults, and `old` otherwise."""
     return lambda value: (new if value.report.acts_as_compose else old)(value)
 
 
 def read_needless(_value: Value) -> Unsupported:
-    """Read a key whose purpose a stack fulfils anyway, or that does not concern a deploy."""
+    """Silently ignore a key that is redundant in a stack or irrelevant to a deploy."""
     return Unsupported()
 
 
@@ -56,12 +56,12 @@ def ignored_by_docker(read: Reader, *defaults: str) -> Reader:
 
 
 def ignored(reason: str, *defaults: str) -> Reader:
-    """Return the reader of a key without which the service still works as intended."""
+    """Return a reader that warns about an unsupported key which is safe to ignore."""
     return lambda value: Unsupported("" if _is_default(value, defaults) else f"ignored: {reason}")
 
 
 def refused(reason: str, *defaults: str, even_if_docker_ignores: bool = False) -> Reader:
-    """Return the reader of a key without which the service would be wrong.
+    """Return a reader that rejects an unsupported key which is unsafe to ignore.
 
     In a file that `docker stack deploy` accepts, the key gets a warning, and so the file deploys.
     """
@@ -77,7 +77,7 @@ def refused(reason: str, *defaults: str, even_if_docker_ignores: bool = False) -
 
 
 def _is_default(value: Value, defaults: tuple[str, ...]) -> bool:
-    """Return whether a value asks for nothing: it is empty, or one of the defaults."""
+    """Return whether a value is empty or equals one of the defaults."""
     if value.is_list or value.is_mapping:
         return not value.node.content
     return value.as_text().lower() in ("", *defaults)

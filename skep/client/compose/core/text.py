@@ -1,4 +1,4 @@
-"""Decode text files as editors and shells on any system save them."""
+"""Decode text files in UTF-8, UTF-16 or UTF-32, with any line endings."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Final
 from skep.client.compose.core.report import Location
 from skep.client.compose.errors import ComposeError
 
-# The little-endian mark of UTF-32 starts with that of UTF-16, so it comes first.
+# Check UTF-32 first: its little-endian BOM starts with the UTF-16 BOM.
 _ENCODINGS_BY_MARK: Final = (
     (codecs.BOM_UTF32_LE, "utf-32"),
     (codecs.BOM_UTF32_BE, "utf-32"),
@@ -18,7 +18,7 @@ _ENCODINGS_BY_MARK: Final = (
 
 
 def decode_text(data: bytes, file: str) -> str:
-    """Return a file's text, without a byte order mark and with Unix line ends.
+    """Return a file's text, without a byte order mark and with Unix line endings.
 
     Errors: ComposeError for a legacy encoding, which cannot be guessed safely.
     """

@@ -17,7 +17,7 @@ from skep.client.compose.core.yaml_nodes import Node
 
 @dataclass(frozen=True, slots=True)
 class Scope:
-    """The folder in which a file's relative paths start, and the variables that it can use."""
+    """The base directory for a file's relative paths, and the variables for its interpolation."""
 
     directory: PurePath
     variables: Mapping[str, str]
@@ -39,7 +39,7 @@ class Scope:
 
 @dataclass(slots=True)
 class Value:
-    """A YAML node at one place of the model; an anchor's node has one for each alias."""
+    """A YAML node with its location in the model. Each alias of an anchor gets its own Value."""
 
     node: Node
     location: Location

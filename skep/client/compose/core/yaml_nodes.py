@@ -1,4 +1,4 @@
-"""Parse YAML into nodes that keep their lines and their scalars' text.
+"""Parse YAML into nodes that keep line numbers and the original text of scalars.
 
 Only PyYAML's parser is used. Its composer recurses without a limit and accepts duplicate keys, and
 its resolver follows YAML 1.1, where `22:22` is a number and `no` a boolean.
@@ -82,12 +82,12 @@ def _describe_syntax_error(error: yaml.MarkedYAMLError, text: str, file: str) ->
 
 
 def _find_no_break_space(lines: list[str]) -> int:
-    """Return the number of the first line with a no-break space in its syntax; 0 if none has."""
+    """Return the number of the first line with a no-break space in its syntax, or 0."""
     return next((number for number, line in enumerate(lines, 1) if _NO_BREAK_SPACE.search(line)), 0)
 
 
 class _Composer:
-    """Builds nodes from the parser's events, and stops at the limits of depth and size."""
+    """Builds nodes from the parser's events, and enforces the depth and size limits."""
 
     def __init__(self, text: str, file: str) -> None:
         self._next_event = _Parser(text).get_event
