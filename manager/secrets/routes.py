@@ -127,7 +127,7 @@ def _add_version_routes(kind: SecretOrConfigKind[Any]) -> None:
         view, now_ns = env.store.view(), env.store.now_ns()
         return JsonResponse(await asyncio.to_thread(inspect_rotation, view, kind, ref, now_ns))
 
-    # A route of its own: an older leader would ignore a parameter of /rotate, and rotate.
+    # A separate route: an older leader would ignore a dry-run parameter on /rotate, and rotate.
     @router.post(f"{prefix}/{{ref}}/plan", openapi_extra=describe(RotationPlan))
     async def post_plan(ref: str, env: Cluster, version: _PlanBody) -> JsonResponse:
         """Validate a rotation and show its effects, without changing anything."""

@@ -1,4 +1,4 @@
-"""The table of the sources of secrets' values. No other module imports a source's folder.
+"""Registry of the sources of secret values. No other module imports a source's package.
 
 A source supplies the value when a create, a deploy or a rotation has no data.
 """
@@ -53,7 +53,7 @@ class SourceClient(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class SourceLoopEnv:
-    """The dependencies of the sources' loops. `clients` are by the name of their source."""
+    """The dependencies of the sources' loops. `clients` is keyed by source name."""
 
     store: ReplicatedStore
     clock: Clock
@@ -75,17 +75,17 @@ class SecretSource:
     fetch:           returns the next value. It writes nothing, because a dry run calls it too.
                      None if each task gets its own value, which the cluster does not store.
     cause:           the cause of a new version, in the history and in events.
-    refusal:         why the secret takes no value from a user; empty if it does.
+    refusal:         why a user-supplied value is rejected; empty if it is accepted.
     is_external:     the value is kept outside the cluster, and the spec says where.
     has_same_value:  returns whether a new spec asks for the same value as the stored spec.
     collect_labels:  returns a spec's settings as labels, which then replace its driver's options.
     check_labels:    rejects the source's labels on other objects, unless they are stored already.
     prepare_rotation:        replaces `fetch` in a rotation; it gets the author.
-    list_rollback_siblings:  returns the versions that go back together with the given version.
+    list_rollback_siblings:  returns the versions to roll back together with the given version.
     compute_renewal_ns:      returns when a version is due for renewal; 0 for never.
     list_findings:   returns problems for `skep status`, given the time.
     create_client:   returns the client that the loop and `ClusterEnv.secret_clients` share.
-    run_loop:        runs on the leader, from the first secret of this source on.
+    run_loop:        runs on the leader, once a secret with this source exists.
     """
 
     name: str
@@ -173,7 +173,7 @@ def find_source(spec: SecretSpec | ConfigSpec) -> SecretSource | None:
 
 
 def check_source_labels(spec: SecretSpec | ConfigSpec, stored: Mapping[str, str]) -> None:
-    """Reject new labels of a source that the object does not have. Errors: InvalidSpec."""
+    """Reject new labels that configure a source the object does not use. Errors: InvalidSpec."""
     for source in SOURCES:
         if source.check_labels is not None:
             source.check_labels(spec, stored)

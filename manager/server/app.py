@@ -36,7 +36,7 @@ def create_app(
     records it, and the leader proxy may retry. `ApiMiddleware` renders it last.
 
     forwarders:  middleware that may send a request elsewhere, outermost first. It runs before the
-                 access check, which is the job of the process that serves.
+                 access check, which is left to the process that serves the request.
     """
     app = FastAPI(
         openapi_url=None,  # the document is an operation like any other, with a row in the table
@@ -75,7 +75,7 @@ def list_leader_middleware(
 
 
 def _route_lifespan(app: ASGIApp, router: ASGIApp) -> ASGIApp:
-    """Send lifespan events, as of `TestClient`, past the middleware, which expects requests."""
+    """Let lifespan events (from `TestClient`) bypass the middleware, which expects requests."""
     return lambda scope, receive, send: (router if scope["type"] == "lifespan" else app)(
         scope, receive, send
     )

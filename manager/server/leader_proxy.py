@@ -26,7 +26,7 @@ from skep.process.streams import timeout_without_progress
 # By default an election takes a second or two; a longer wait means that there is no quorum.
 LEADER_WAIT_S = 4.0
 # Writes take milliseconds; this limit is for a leader that accepts requests but never responds.
-# It grows with the request, and begins again while the leader's entries arrive slowly.
+# It grows with the request size, and is reset while log entries still trickle in from the leader.
 _FORWARD_TIMEOUT_S = 30.0
 _MIN_FORWARD_BYTES_PER_S = 16 << 10
 _MAX_FORWARD_S = 600.0

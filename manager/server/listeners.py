@@ -52,7 +52,7 @@ async def serve_http(
     is_behind_daemon: bool = False,
     get_authority: GetAuthority = lambda: None,
 ) -> AsyncIterator[None]:
-    """Serve the application while the block runs. SIGHUP reloads the files of TLS ports."""
+    """Serve the application while the block runs. SIGHUP reloads the TLS certificates."""
     headers = build_default_headers(installed_version())
     server = ApiServer(app, listeners, headers, is_behind_daemon=is_behind_daemon)
     await server.start(get_authority)
@@ -85,7 +85,7 @@ async def serve_grpc(
 ) -> AsyncIterator[None]:
     """Serve peers and agents on host:port while the block runs. Errors: CannotListen.
 
-    services:  the servicer for each full name of a service.
+    services:  maps each fully qualified service name to its servicer.
     """
     server = RpcServer(
         tls_state.tls.get_context, tls_state.interceptor.intercept, load.record_handshake_wait

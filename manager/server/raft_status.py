@@ -82,15 +82,15 @@ class RaftStatusView:
         )
 
     async def remote_status(self, address: str) -> RaftMemberStatus:
-        """Return the status of the manager at this address. Waits longer if it is only slow."""
+        """Return the status of the manager at `address`; retry once if it is alive but slow."""
         try:
             return await self._client.status(address)
         except Unavailable:
-            if not self._is_heard(address):
+            if not self._has_recent_contact(address):
                 raise
         return await self._client.status(address, _BUSY_STATUS_TIMEOUT_S)
 
-    def _is_heard(self, address: str) -> bool:
+    def _has_recent_contact(self, address: str) -> bool:
         """Return whether Raft messages still arrive from the manager at this address."""
         max_age_s = _RECENT_CONTACT_S + self._meter.lag_s
         return any(

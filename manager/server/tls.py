@@ -36,7 +36,7 @@ def _build_context(credentials: Credentials, trust: TrustStore) -> ssl.SSLContex
     """
     context = create_cluster_context(is_server=True)
     context.verify_mode = ssl.CERT_REQUIRED
-    context.num_tickets = 0  # a resumed session would skip the check of the certificate
+    context.num_tickets = 0  # a resumed session would skip certificate verification
     context.load_verify_locations(cadata=trust.bundle().decode())
     load_credentials(context, replace(credentials, chain=credentials.chain + trust.roots_pem()))
     return context

@@ -139,14 +139,14 @@ async def _compute_statuses(
 
 
 async def _count_tasks(view: View, service: StoredService, time_slice: TimeSlice) -> ServiceStatus:
-    """Return a service's status, adding up its tasks in steps."""
+    """Return a service's status, counting its tasks in batches."""
     tasks = map(view.tasks.require, view.tasks.list_ids(service=service.id))
     total = empty = compute_service_status(service, (), view.nodes)
     while step := list(islice(tasks, _TASKS_PER_STEP)):
         status = compute_service_status(service, step, view.nodes)
         total = ServiceStatus(
             RunningTasks=total.RunningTasks + status.RunningTasks,
-            # The replicas of the spec are in every step's status.
+            # Every batch includes the spec's replica count, so subtract it to count it only once.
             DesiredTasks=total.DesiredTasks + status.DesiredTasks - empty.DesiredTasks,
             CompletedTasks=total.CompletedTasks + status.CompletedTasks,
         )

@@ -116,7 +116,7 @@ def _get_reference_name(stored: Secret | Config | None) -> str | None:
 
 
 def list_mount_type_warnings(tx: Transaction, task: TaskSpec) -> list[str]:
-    """Warn of mounts that name a cluster volume, but would get a volume of the node."""
+    """Warn of mounts that name a cluster volume, but would get a node-local volume."""
     return [
         f"the mount at {mount.Target} uses a volume of each node, not the cluster volume "
         f"{mount.Source}: give the mount the type cluster"

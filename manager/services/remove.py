@@ -17,7 +17,7 @@ async def remove_service(env: ClusterEnv, ref: str) -> None:
     """Remove a service. Users no longer see it, and its name and ports are released immediately.
 
     The orchestrator stops its tasks; the object is deleted after the last task. A stack's history
-    goes with its last service, since `docker stack rm` knows nothing of it.
+    is deleted with its last service, because `docker stack rm` is unaware of it.
     Errors:  NoSuchService, AmbiguousRef.
     """
 

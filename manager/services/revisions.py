@@ -93,7 +93,7 @@ async def roll_back_to_revision(
 
     The replica count and the service's labels, other than task labels, are preserved.
     restores_secrets: whether secrets return to the revision's versions; None for the default.
-    is_immediate: replace all tasks at once, and wait for no delay or stream of the old ones.
+    is_immediate: replace all tasks at once, without delays or draining the old tasks' streams.
     Errors:  NoSuchService, NoSuchRevision, ReferencesMissing, PublishedPortTaken, UntrustedImage.
     """
     image = await admit_revision(env, await find_current_service(env, ref), number)
@@ -148,7 +148,7 @@ def with_revision(
     """Return the service with the task template and endpoint spec of a revision.
 
     use_latest_secrets: use the newest versions of the revision's secrets and configs.
-    use_present_secrets: leave the secrets, but not the configs, as the service has them.
+    use_present_secrets: keep the service's current secrets; configs are still restored.
     Errors:  NoSuchRevision, ReferencesMissing, PublishedPortTaken.
     """
     revision = _get_revision(tx, service, number)

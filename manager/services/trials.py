@@ -1,7 +1,7 @@
-"""Admit a request early: before it reaches a registry, or an error quotes a hidden value.
+"""Authorize a request early, before it contacts a registry or an error leaks a redacted value.
 
 The store of a restricted user passes each draft to `admit_changes`. The request's own transaction
-is checked again, so a trial only keeps a refused request from having effects.
+is checked again, so this dry run only prevents a denied request from having side effects.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ async def _try_service(
 def try_hidden_update(
     view: View, rights: Rights, sent: ServiceSpec, stored: Service
 ) -> ServiceSpec:
-    """Return the spec of a user without the right `reveal`, with the values that were hidden.
+    """Restore the redacted values in a spec sent by a user without the `reveal` permission.
 
     A plaintext value counts as a change even if it is the stored one: it could be a guess.
     Errors:  PermissionDenied, InvalidArgument, and those of a missing network.

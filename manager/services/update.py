@@ -215,7 +215,7 @@ def _warn_if_blocked(tx: Transaction, service: Service) -> list[str]:
 
 
 async def find_current_service(env: ClusterEnv, ref: str) -> Service:
-    """Return a service before its transaction. Errors: NoSuchService, AmbiguousRef."""
+    """Look up a service ahead of an update. Errors: NoSuchService, AmbiguousRef."""
     if env.store.view().services.lookup(ref):
         return resolve_service(env.store.view().services, ref)
     # A new leader may not have applied the service's creation yet.

@@ -1,7 +1,7 @@
 """Stacks: plan, deploy and roll back a group of services, networks, secrets and configs as one.
 
     deploy.py        the operations: plan and deploy; rollback.py has the same for rollbacks
-    forecast.py      try the scheduler on their tasks, and predict downtime; homes.py adds hazards
+    forecast.py      simulate scheduling their tasks, and predict downtime; homes.py adds hazards
     apply.py         write a stack's spec, or an earlier snapshot, into a transaction
     services.py      ... its services
     contents.py      ... its secrets and configs
@@ -15,7 +15,7 @@
     status.py        list stacks, their progress and their history
 
 Invariants:
-- A plan is a deploy on a draft that is thrown away, so both make the same checks.
+- A plan is a deploy in a transaction that is discarded, so both run the same checks.
 - One transaction checks all changes of a deploy. One transaction writes each step's changes, with
   the revision that can undo them, and one undoes them all. Nothing depends on the client, or on a
   leader's memory.

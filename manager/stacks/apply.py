@@ -115,7 +115,7 @@ def apply_snapshot(changeset: Changeset, snapshot: StackSnapshot) -> None:
         spec = with_newest_contents(changeset.tx, saved.spec)
         present = changeset.tx.services.find(name=spec.Name)
         if present is not None and changeset.defaults is not StackDefaults.V0_3:
-            # An earlier count of forced updates would only restart the service, such as a database.
+            # Keep the current ForceUpdate: restoring it would needlessly restart, say, a database.
             count = present.spec.TaskTemplate.ForceUpdate
             spec = replace(spec, TaskTemplate=replace(spec.TaskTemplate, ForceUpdate=count))
         restore_service(changeset, replace(saved, spec=spec))
@@ -170,7 +170,7 @@ def _write_services(
     services: Iterable[SavedService],
     write: Callable[[Changeset, SavedService], None],
 ) -> None:
-    """Write services. One that takes a host name goes last: another may be giving that name up."""
+    """Write services. Retry host name conflicts last, as another service may release the name."""
     deferred = []
     for saved in services:
         with changeset.attempt("service", saved.spec.Name):

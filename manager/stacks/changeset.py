@@ -33,13 +33,13 @@ class Changeset:
 
     watched:     the services to wait for.
     pruned_ids:  the objects to remove once the deploy has succeeded.
-    adopted:     the new claims for data that exists.
+    adopted:     the new claims on existing volume data.
     stopped_first: the services that stop in the first step, since a new one takes their data.
-    admit: authorizes the writes for one object, where no request's store does.
-    defaults:    those of the stack, which the changeset's revision stores.
+    admit:       authorizes one object's writes when they are made outside an API request.
+    defaults:    the version of the stack's defaults, which is stored in the new revision.
     restores_secrets:  whether secrets may return to earlier values; None leaves it to `defaults`.
-    replaced:    the deploy in progress whose place this one takes.
-    steps:       those of a deploy that has several.
+    replaced:    the in-progress deploy that this one supersedes.
+    steps:       the steps of a multi-step deploy.
     target:      the stack after all steps, if their writes are not in the transaction.
     """
 
@@ -66,7 +66,7 @@ class Changeset:
     target: StackSnapshot | None = None
 
     def __post_init__(self) -> None:
-        # Before the first write, which makes a new stack look like one that Docker has created.
+        # Read this first: after any write, a new stack looks as if Docker had created it.
         self.defaults = get_defaults(self.tx, self.stack)
         latest = find_latest(self.tx, self.stack)
         self.project = None if latest is None else latest.project

@@ -144,7 +144,7 @@ class SyncLoop:
     ) -> None:
         interval_s = min(source.interval_s for source in sources.values())
         now_s, failures = self._clock.now_s(), 0
-        # A countdown that is shorter than the first delay is known only after a read.
+        # Read static roles at once: they may rotate before the initial delay ends.
         is_urgent = is_urgent or _STATIC_ROLE_MARK in group.path
         due_s = now_s if is_urgent else compute_first_read_s(group, now_s, interval_s)
         while True:

@@ -21,11 +21,11 @@ from skep.vault.core.settings import VaultSettings
 from skep.vault.core.values import UnusableValue, check_version, split_query
 from skep.vault.errors import VaultDenied, VaultError, VaultRefused, VaultUnreachable
 
-# Below the time for which a follower waits for the leader's response.
+# Shorter than a follower's timeout for a request that it forwards to the leader.
 _TIMEOUT_S: Final = 25.0
 _USED_SHARE_OF_TTL: Final = 0.8
 _MAX_TOKEN_AGE_S: Final = 3600.0
-# A denial may mean that the token was revoked, or that its role has got other policies since.
+# A denial may mean that the token was revoked, or that its role's policies have changed.
 _LOGIN_AFTER_DENIAL_S: Final = 30.0
 _MAX_LOGINS: Final = 10_000
 
@@ -105,7 +105,7 @@ class VaultReader:
     async def _request(
         self, connection: _Connection, login: _Login, path: str, is_polling: bool
     ) -> tuple[str, VaultResponse]:
-        """Read a path, after a denial with a new token too; return the token and the response."""
+        """Read a path, retrying a denial once with a new token; return the token and response."""
         started_s = self._clock.now_s()
         stale_before_s = started_s - (_LOGIN_AFTER_DENIAL_S if is_polling else 0.0)
         token, has_retried = await self._get_token(connection, login), False
@@ -140,7 +140,7 @@ class VaultReader:
 async def _revoke_lease(
     client: VaultClient, login: _Login, token: str, response: VaultResponse
 ) -> str:
-    """End an unwanted lease, and describe the outcome. Any token may end itself and its leases."""
+    """Revoke a lease, or else its token, which is always allowed; describe the outcome."""
     try:
         await client.revoke_lease(token, response.lease_id)
     except VaultError:

@@ -66,7 +66,7 @@ async def fetch_value(env: ClusterEnv, secret: Secret) -> bytes:
 async def prepare_sync(
     env: ClusterEnv, secret: Secret, author: str
 ) -> Callable[[Transaction], RotateResponse]:
-    """Read a secret's group on request; return the change that stores it, even after a rollback.
+    """Read a secret's group on demand; return a change that stores it, overriding any rollback.
 
     Errors:  InvalidArgument, Conflict, VaultError; in the change, those of `apply_plan`.
     """
@@ -93,7 +93,7 @@ def apply_plan(
 ) -> RotateResponse:
     """Store a plan's versions and problems, and update each service once.
 
-    requested: the secret of the response. Its services are updated even without a new version.
+    requested: the secret to report on. Its services are updated even without a new version.
     Errors:  SyncOutdated, and those of a service update.
     """
     currents = []
@@ -122,7 +122,7 @@ def apply_plan(
 
 
 async def _read(env: ClusterEnv, secret: Secret, group: SyncGroup) -> VaultReading:
-    """Read a secret's path, unless the user could not store the value."""
+    """Read a secret's path, after checking that the user is authorized to store the value."""
     if env.rights is not UNRESTRICTED:
         await _try_secret(env, secret.spec)
     clients = env.secret_clients()

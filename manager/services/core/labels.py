@@ -26,8 +26,8 @@ from skep.api.labels.table.services import SCHEDULE, SCHEDULES
 from skep.api.labels.volume_use import check_volume_labels, list_volume_label_warnings
 from skep.api.types.services import ServiceSpec
 
-# Checks of a feature's labels together, beyond what their rows say. An older release may have
-# stored invalid labels, so a fault is only a warning while these labels are unchanged.
+# Cross-label checks for each feature, in addition to the per-label checks. An older release may
+# have stored invalid labels, so a failure is only a warning while these labels are unchanged.
 _FEATURE_CHECKS: Mapping[Topic, Callable[[ServiceSpec], object]] = {
     SCHEDULES: cron_schedule.parse_schedule,
     IDENTITY: identity_token.check_identity_labels,
@@ -90,7 +90,7 @@ def _check_feature_labels(spec: ServiceSpec, stored: Sequence[ServiceSpec]) -> l
 def _check_unless_stored(
     check: _SpecCheck, spec: ServiceSpec, stored: Sequence[ServiceSpec]
 ) -> list[str]:
-    """Return a check's warnings, and its error too if a stored spec has the same fault."""
+    """Run a check; downgrade its error to a warning if a stored spec fails in the same way."""
     try:
         return check(spec) or []
     except InvalidSpec as error:

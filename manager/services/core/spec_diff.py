@@ -1,4 +1,4 @@
-"""Compare service specs field by field, after defaults: two specs, or those of two revisions."""
+"""Diff two service specs or two revisions field by field, with defaults filled in."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def keep_equivalent_tasks(old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:
 
 
 def _sort_unordered(spec: ServiceSpec) -> ServiceSpec:
-    """Sort the lists whose order means nothing, and varies with the run or release of `docker`."""
+    """Sort the unordered lists, whose order varies between runs and versions of `docker`."""
     template, endpoint = spec.TaskTemplate, spec.EndpointSpec
     if container := template.ContainerSpec:
         secrets, configs = sorted(container.Secrets, key=repr), sorted(container.Configs, key=repr)

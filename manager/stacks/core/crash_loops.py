@@ -33,7 +33,7 @@ def find_new_crash_loop(
 
 
 def is_any_absent(view: View | Transaction, service_ids: Iterable[str]) -> bool:
-    """Return whether any of these services is not yet available to the tasks that may need it."""
+    """Return whether any of these services is a job or has no running task."""
     return any(
         service.job is not None
         or all(t.status.State is not TaskState.RUNNING for t in view.tasks.by(service=service.id))

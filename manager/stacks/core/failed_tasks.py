@@ -22,7 +22,7 @@ from skep.api.types.tasks import TaskState
 from skep.process.printable import sanitize_line
 
 MAX_TASKS: Final = 5
-"""The most tasks for the failure of a deploy, and as many for that of its rollback."""
+"""Maximum number of tasks recorded for a failed deploy, and again for a failed rollback."""
 
 _MAX_TASKS_PER_SERVICE: Final = 2
 _BLAMED_STATES: Final = (ServiceState.FAILED, ServiceState.CRASHING)
@@ -38,14 +38,14 @@ class TaskOutput(Struct, frozen=True):
 
 
 def is_failure(before: StackRevision, after: StackRevision) -> bool:
-    """Return whether a step of a deploy is its failure, or that of its rollback."""
+    """Return whether a state transition means that the deploy or its rollback has just failed."""
     return after.state is not before.state and after.state in _FAILED_STATES
 
 
 def select_failed_tasks(
     view: View, revision: StackRevision, services: Sequence[ServiceProgress]
 ) -> list[Task]:
-    """Return the tasks whose output may explain a failure, those of the blamed services first."""
+    """Return the tasks whose output may explain a failure, starting with the failed services."""
     if view.schema < FIELDS[StackRevision]["failed_tasks"]:
         return []
     unready = [service for service in services if service.state is not ServiceState.READY]
@@ -64,7 +64,7 @@ def select_failed_tasks(
 
 
 def _find_suspect(view: View, revision: StackRevision, service_id: str) -> list[Task]:
-    """Return the deploy's newest task that hangs in its start, or was stopped, as a canary is."""
+    """Return the deploy's newest task that is stuck starting or was stopped, such as a canary."""
     tasks = [
         task
         for task in view.tasks.by(service=service_id)

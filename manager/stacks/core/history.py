@@ -1,4 +1,4 @@
-"""The revisions of a stack: find, add and limit them, their notes, and the target of a rollback."""
+"""Stack history: look up, add, annotate and trim revisions, and choose rollback targets."""
 
 from __future__ import annotations
 
@@ -96,10 +96,10 @@ def trim_history(tx: Transaction, stack: str) -> None:
 
 
 def list_predecessors(deployed: Sequence[StackRevision]) -> list[StackRevision]:
-    """Return the revisions before the newest one's release, oldest first.
+    """Return the revisions that precede the currently deployed release, oldest first.
 
-    A rollback stands for the revision that it has restored, so a second rollback goes further
-    back. With the defaults 0.3.0 it undoes the first, as scripts of that release expect.
+    A rollback counts as the revision that it restored, so a second rollback goes further back.
+    With the 0.3.0 defaults it undoes the first instead, as scripts written for 0.3.0 expect.
     """
     if deployed[-1].defaults is StackDefaults.V0_3:
         return [*deployed[:-1]]

@@ -1,7 +1,7 @@
 """Let a deploy replace the one in progress.
 
-The new deploy starts from the stack as it is, half changed, but inherits the baseline: if it fails,
-its rollback undoes both deploys. It never ends a job of the replaced deploy that is running.
+The new deploy starts from the partially updated stack, but inherits the baseline: if it fails,
+its rollback undoes both deploys. It never stops a running job of the replaced deploy.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ def is_running_job(view: View | Transaction, service: Service) -> bool:
 
 
 def end_replaced(revision: StackRevision, author: str, now_ns: int) -> StackRevision:
-    """Return a revision whose deploy the next revision replaces."""
+    """Return the revision, marked as superseded by the next revision."""
     reason = f"replaced by revision {revision.number + 1}" + (f" of {author}" if author else "")
     if revision.state is DeployState.ROLLING_BACK:
         reason = f"{revision.reason}; then its rollback was {reason}"
@@ -88,9 +88,9 @@ def take_over(tx: Transaction, replaced: StackRevision, revision: StackRevision)
 
 
 def with_rotations(tx: Transaction, revision: StackRevision) -> StackRevision:
-    """Return a revision whose baseline has the versions that other commands have made since.
+    """Return the revision, with rotations made since it started merged into its baseline.
 
-    Its successor starts later, and would take those for the writes of a deploy.
+    Otherwise the replacing deploy, which starts later, would mistake them for deploy writes.
     """
     baseline, new_ids, contents = revision.baseline, {}, []
     for saved in baseline.contents:

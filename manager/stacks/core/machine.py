@@ -76,7 +76,7 @@ def fail(
 
 
 def without_next_steps(revision: StackRevision) -> StackRevision:
-    """Return a revision that writes and pulls nothing more, and keeps only its step's name."""
+    """Return the revision without pending writes and pulls. Only the current phase is kept."""
     step = revision.step and DeployStep(revision.step.phase, [])
     return replace(revision, step=step, next_steps=[])
 
@@ -113,7 +113,7 @@ def _wait(
     revision: StackRevision, unready: Sequence[ServiceProgress], now_ns: int
 ) -> tuple[StackRevision, int]:
     states = {service.state for service in unready}
-    # A service that was created ahead of its step may need what a later step brings.
+    # A service that was created ahead of its step may crash until a later step is applied.
     later = {n for step in revision.next_steps if step.writes for n in step.services}
     crashing = _find([s for s in unready if s.name not in later], ServiceState.CRASHING)
     # A service may crash only because another one, which it needs, is still starting.

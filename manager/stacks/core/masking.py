@@ -1,4 +1,4 @@
-"""Turn a task's output into a short text without its secrets, which a revision may store."""
+"""Truncate a task's output and mask its secrets, so that it can be stored in a revision."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ _MIN_PART_LENGTH: Final = 4
 _MAX_SECRET_BYTES: Final = 64 << 10
 _MAX_SECRET_PARTS: Final = 2000
 _COLORS: Final = re.compile(r"\x1b\[[0-9;]*m")
-# The values in a secret that is a `.env`, YAML or JSON file, and the password in an address.
+# The values in a secret that is a `.env`, YAML or JSON file, and the password in a URL.
 _VALUE: Final = re.compile(
     r"""[=:](?=\s{0,8}(?:"((?:[^"\\]|\\.){1,400})"|'([^']{1,400})'|([^\s"',;@&]{1,400})))"""
 )
-# Managers do not keep a task's identity tokens.
+# Managers do not keep a task's identity tokens, so mask anything that looks like a JWT.
 _TOKEN: Final = re.compile(r"eyJ[\w-]{8,}\.[\w.-]*")
 
 
@@ -35,7 +35,7 @@ def is_maskable(values: Collection[bytes]) -> bool:
 
 
 def list_secret_texts(values: Iterable[bytes]) -> set[str]:
-    """Return the texts by which output would reveal these secrets, or a value inside them."""
+    """Return the strings to mask: each secret, the values inside it, and their encodings."""
     texts = set()
     for value in values:
         text = _decode(value).strip()
@@ -48,9 +48,9 @@ def list_secret_texts(values: Iterable[bytes]) -> set[str]:
 
 
 def summarize_output(output: bytes, secret_texts: Collection[str]) -> str:
-    """Return the last lines of some output, masked, cut, and with control characters escaped."""
+    """Return the last lines of some output, masked and truncated, with control codes escaped."""
     lines = output.rstrip().split(b"\n")[-MAX_LINES:]
-    # A secret that starts before the cut of a line must be seen whole, or it would not match.
+    # Search past the truncation point, so that a secret that straddles it still matches.
     reach = 2 * MAX_LINE_LENGTH
     texts = [_decode(line[: 8 * reach]).rstrip()[: reach + 1] for line in lines]
     joined = "\n".join(texts)

@@ -49,7 +49,7 @@ def take_snapshot(
     for service in list_services(view, stack):
         rollout = active_rollout(view, service.id) if uses_stable_side else None
         saved = service if rollout is None else stable_service(view, service, rollout)
-        if rollout is not None and keeps_secrets(view, service):  # a rotation is no canary's code
+        if rollout is not None and keeps_secrets(view, service):  # rotations apply to both sides
             saved = replace(saved, spec=with_rotations_of(view, service.spec, saved.spec))
         if service.id not in without_ids:
             spec = with_network_names(view, saved.spec)

@@ -5,7 +5,7 @@ all other changes, except for the changes of the services that they depend on:
 
     db <- migrate <- web, worker     [dependencies: db]  [jobs: migrate]  [services: web, worker]
 
-A service that the deploy does not change is in no step, but still passes its order on.
+An unchanged service belongs to no step, but transitive dependencies through it still apply.
 """
 
 from __future__ import annotations
@@ -71,8 +71,8 @@ def with_single_attempts(stack: StackSpec) -> StackSpec:
 def order_steps(graph: DependencyGraph, changed: Collection[str]) -> list[DeployStep]:
     """Return the steps for the changed services of a graph without cycles.
 
-    A gate runs as early as it can, so that its failure finds the fewest changes. The last step is
-    always of the phase `services`, and may be empty.
+    A gate runs as early as it can, so that a failure leaves the least to undo. The last step is
+    always in the `services` phase, and may be empty.
     """
     gates = graph.gates.intersection(changed)
     remaining = graph.list_needed(gates).intersection(changed) | gates

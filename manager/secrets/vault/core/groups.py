@@ -15,7 +15,7 @@ from skep.api.types.secrets import SecretSpec
 from skep.process.backoff import Backoff
 from skep.vault.core.sources import VaultSource, collect_labels, is_synced, parse_source_labels
 
-# The rest of the interval is the time for the request and the commit.
+# Poll after this fraction of the interval, which leaves time for the request and the commit.
 _PERIOD_SHARE: Final = 0.9
 _MAX_FIRST_DELAY_S: Final = 60.0
 _BACKOFF: Final = Backoff(initial_s=1.0, max_s=60.0)
@@ -98,7 +98,7 @@ def compute_next_read_s(started_s: float, interval_s: float, failures: int) -> f
 
 
 def _round_down(time_s: float, interval_s: float) -> float:
-    """Let reads share a wake-up, which halves their CPU time."""
+    """Round a time down to a tick, so that reads share a wake-up. This halves their CPU time."""
     tick_s = min(interval_s / _TICKS_PER_INTERVAL, _MAX_TICK_S)
     return time_s // tick_s * tick_s
 

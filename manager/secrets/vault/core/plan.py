@@ -27,11 +27,11 @@ class SyncMember(NamedTuple):
 
 
 class SyncPlan(Struct, frozen=True, kw_only=True):
-    """The result of one read. The maps are by name; with `values`, the others are empty.
+    """The result of one read, keyed by secret name. If `values` is set, the others are empty.
 
     values:     the data of the new versions.
     failures:   why a secret does not get Vault's value.
-    rollbacks:  why a secret keeps the value that a user has returned to.
+    rollbacks:  why a secret keeps the value that a user rolled back to.
     """
 
     values: dict[str, bytes] = field(default_factory=dict)
@@ -64,7 +64,7 @@ def build_data(spec: SecretSpec, source: VaultSource, fields: Mapping[str, Any])
 def plan_sync(
     view: View, members: Sequence[SyncMember], fields: Mapping[str, Any], *, keeps_rollbacks: bool
 ) -> SyncPlan:
-    """Return the new values of a group, if all its secrets can have theirs.
+    """Return a group's new values, or only the failures if any of its values is unusable.
 
     keeps_rollbacks: change nothing if Vault differs only by values that users have rolled back.
     """

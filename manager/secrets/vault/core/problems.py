@@ -1,4 +1,4 @@
-"""The problems of synced secrets: store their changes, and find values that differ at each read."""
+"""Record the sync problems of Vault secrets, and detect values that change on every read."""
 
 from __future__ import annotations
 
@@ -34,12 +34,12 @@ _UNSTABLE_VERSIONS: Final = 4
 
 
 def describe_outage(reason: str) -> Problems:
-    """Return the problem of a Vault that serves no secret."""
+    """Return the problem record for a Vault outage, which affects all secrets."""
     return {SERVER_PROBLEM_ID: SyncProblem(id=SERVER_PROBLEM_ID, reason=reason)}
 
 
 def describe_problems(secrets: Iterable[Secret], plan: SyncPlan) -> Problems:
-    """Return the problems of a group's secrets, after a read that was no outage."""
+    """Return the problems of a group's secrets, after a read that reached Vault."""
     problems: dict[str, SyncProblem | None] = {SERVER_PROBLEM_ID: None}
     for secret in secrets:
         name = secret.spec.Name

@@ -18,7 +18,7 @@ _MIN_REREAD_S: Final = 1.0
 class VaultReading(Struct, frozen=True):
     """The fields at a path.
 
-    is_stored:  users have stored them; an engine may make new ones for each read.
+    is_stored:  the data is static. Otherwise a secrets engine may generate it for each read.
     reread_s:  the time after which they must be read again, because they rotate or expire.
     """
 
@@ -36,7 +36,7 @@ class FieldSource(Protocol):
     async def read(self, stack: str, role: str, path: str, *, is_polling: bool) -> VaultReading:
         """Return the fields at a path. An empty role is the swarm's.
 
-        is_polling: no user waits, so a denial need not lead to a new login at once.
+        is_polling: a background read, for which a denial need not trigger an immediate re-login.
         Errors:  a subclass of VaultError; InvalidSpec for the swarm's settings.
         """
         ...
