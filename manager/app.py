@@ -80,7 +80,7 @@ ROUTERS = (
 
 @dataclass(frozen=True, kw_only=True)
 class AppEnv(CaEnv, LogsEnv, MonitoringEnv, RunsEnv):
-    """The components of all features. Each route declares only its own feature's part."""
+    """The combined environment of all features. Each route declares only the part it needs."""
 
 
 def create_manager_app(

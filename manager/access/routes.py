@@ -70,7 +70,7 @@ async def delete_policy(env: Env, request: Request) -> JsonResponse:
 
 @router.get("/cluster/access/scopes", openapi_extra=describe(list[ScopeStatus]))
 async def get_scopes(env: Env) -> JsonResponse:
-    """List the sender's scopes, with their limits and the use of their quotas."""
+    """List the caller's scopes, with their limits and quota usage."""
     return JsonResponse(list_scopes(env))
 
 
@@ -84,7 +84,7 @@ async def get_grants(env: Env, request: Request) -> JsonResponse:
 async def post_grant(
     env: Env, request: Request, grant: Annotated[Grant, body(Grant)]
 ) -> JsonResponse:
-    """Add a grant, or replace its entitlements. The sender must have all that it gives."""
+    """Add a grant, or replace its entitlements. The caller must hold every right it grants."""
     _annotate_grant(request, grant)
     return JsonResponse(await add_grant(env, grant, get_rights(request.scope)))
 
@@ -117,7 +117,7 @@ def _annotate_grant(request: Request, grant: Grant) -> None:
 async def get_cluster_audit(
     request: Request, arguments: Query, cluster: Cluster, call_locally: LocalApi
 ) -> JsonResponse:
-    """Search the audit logs of all managers and nodes. Warnings name those that did not respond."""
+    """Search the audit logs of all managers and nodes. Warn about nodes that do not respond."""
     query = audit.restrict_query(parse_query(arguments), get_rights(request.scope))
     env = audit.AuditSearchEnv(
         node_id=cluster.node_id,

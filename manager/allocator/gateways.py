@@ -141,7 +141,7 @@ class GatewayAllocator:
 
 
 def _iter_live_tasks(view: View, node: Node) -> Iterator[Task]:
-    """Read a node's tasks lazily, since most clusters need none of them here."""
+    """Yield a node's live tasks lazily, since in most clusters the caller never reads them."""
     yield from filter(is_member, view.tasks.by(node=node.id))
 
 

@@ -1,4 +1,4 @@
-"""The leader's records of the networks that nodes are on."""
+"""Record each node's host networks on the leader."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _NODES_PER_WRITE = 100
 
 
 class HostNetworkRecords:
-    """Stores each node's networks, and summarizes where the nodes are, for session messages."""
+    """Stores each node's networks, and aggregates the nodes' addresses for session messages."""
 
     def __init__(self, store: ReplicatedStore, clock: Clock) -> None:
         self._store = store
@@ -47,11 +47,11 @@ class HostNetworkRecords:
         return self._node_blocks
 
     def forget_blocks(self) -> None:
-        """Compute `node_blocks` again, after changes that were missed."""
+        """Invalidate the cached `node_blocks`, after store events were missed."""
         self._node_blocks = None
 
     def note_changes(self, events: Iterable[StoreEvent]) -> bool:
-        """Return whether these changes have changed `node_blocks`."""
+        """Update `node_blocks` from store events; return whether it changed."""
         for event in events:
             if isinstance(node := event.object, Node):
                 old = event.old if isinstance(event.old, Node) else None
@@ -69,7 +69,7 @@ class HostNetworkRecords:
         return bool(before) or not all(overlaps(block, self._node_blocks or ()) for block in blocks)
 
     def record(self, tx: Transaction, node_id: str, networks: HostNetworks | None) -> None:
-        """Store a node's networks, or keep them until the cluster's state can hold them."""
+        """Store a node's networks, or buffer them until the cluster's schema supports the field."""
         if tx.schema < _SCHEMA:
             self._unstored[node_id] = networks
             return
@@ -83,14 +83,14 @@ class HostNetworkRecords:
             while self._unstored and self._store.view().schema >= _SCHEMA:
                 node_ids = [*self._unstored][:_NODES_PER_WRITE]
                 try:
-                    await self._store.update(partial(self._store_kept, node_ids))
+                    await self._store.update(partial(self._store_buffered, node_ids))
                 except Unavailable as error:
                     log.info("sessions.networks_not_stored", reason=error.message)
                     break
                 for node_id in node_ids:
                     self._unstored.pop(node_id, None)
 
-    def _store_kept(self, node_ids: Iterable[str], tx: Transaction) -> None:
+    def _store_buffered(self, node_ids: Iterable[str], tx: Transaction) -> None:
         for node_id in node_ids:
             if node_id in self._unstored:
                 _store_networks(tx, node_id, self._unstored[node_id])

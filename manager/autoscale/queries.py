@@ -32,7 +32,7 @@ class _Poll:
 
 
 class QueryPoller:
-    """Polls each service's query in a task of its own, so that a slow server delays no other."""
+    """Polls each service's query in its own task, so that a slow server delays no other query."""
 
     def __init__(self, store: ReplicatedStore, clock: Clock, provider: MetricsProvider) -> None:
         self._store = store

@@ -72,11 +72,11 @@ class CAService:
     async def GetSourceAddress(
         self, request: GetSourceAddressRequest, context: ServerCall
     ) -> GetSourceAddressResponse:
-        """Return the caller's address, and those at which other nodes reach this manager."""
+        """Return the caller's source address, and this manager's direct addresses."""
         response = GetSourceAddressResponse(source=context.connection.peer_host)
         view = self._env.store.view()
         if is_withheld(view, JOINS_BEHIND_NAT):
-            return response  # without direct addresses, the caller has no proof of NAT, and joins
+            return response  # without direct addresses, the caller cannot detect NAT, so it joins
         node = view.nodes.get(self._env.node_id)
         if node is not None and node.manager is not None and has_engine(node.description):
             addresses = [node.manager.address]
@@ -134,7 +134,7 @@ class CAService:
     async def AdoptUnlockKey(
         self, request: AdoptUnlockKeyRequest, context: ServerCall
     ) -> AdoptUnlockKeyResponse:
-        """Lock this manager with the key that another manager has shown, or remove its lock."""
+        """Lock this manager with the unlock key that another manager issued, or remove its lock."""
         await self._env.autolock.adopt_locally(request.kek_digest)
         return AdoptUnlockKeyResponse()
 

@@ -1,4 +1,4 @@
-"""Probe the nodes that have no session, and withdraw the tasks that no node reaches."""
+"""Probe the nodes that have no session, and stop routing traffic to unreachable tasks."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class AbsentNodes:
     """Probe results for the nodes whose tasks get traffic although their daemons do not respond.
 
     now_s:        returns the time of the `NodeClock`.
-    on_host_up:   receives each node whose machine has answered.
+    on_host_up:   called with the id of each node whose host answers a probe.
     """
 
     def __init__(
@@ -73,12 +73,12 @@ class AbsentNodes:
         self._probed_s.pop(node_id, None)
 
     def is_reachable(self, node_id: str) -> bool:
-        """Return whether the last probe has found a node's tasks within reach."""
+        """Return whether the last probe found a node's tasks reachable."""
         absence = self._absences.get(node_id)
         return absence is not None and bool(absence.is_reachable)
 
     def list_unreachable(self) -> list[str]:
-        """Return the nodes that have been out of reach for long enough to lose their traffic."""
+        """Return the nodes that have been unreachable long enough to stop receiving traffic."""
         now_s = self._now_s()
         return [
             node_id
@@ -92,7 +92,7 @@ class AbsentNodes:
             is_host_up = node is not None and await self._is_host_up(node.status.Addr)
         finally:
             self._probing_ids.discard(node_id)
-        # A manager that is behind may have missed the answer.
+        # Ignore a failed probe while this manager is lagging: it may have missed the reply.
         if self._absences.get(node_id) is not absence or (self._meter.is_behind and not is_host_up):
             return
         if is_host_up:

@@ -119,7 +119,7 @@ async def post_user_revoke(env: Env, name: str) -> JsonResponse:
 
 @router.delete("/cluster/access/users/{name:path}", openapi_extra=_CHANGE)
 async def delete_user(env: Env, name: str) -> JsonResponse:
-    """Remove a user, with the credentials and the grants to the user's name."""
+    """Remove a user, along with their credentials and grants."""
     return JsonResponse(await remove_user(env, name))
 
 
@@ -145,7 +145,7 @@ async def get_credentials(env: Env, request: Request, query: Query) -> JsonRespo
 
 @router.delete("/cluster/access/credentials/{ref}", openapi_extra=_CHANGE)
 async def delete_credential(env: Env, request: Request, ref: str) -> JsonResponse:
-    """Revoke a token or certificate, and all that were obtained with it."""
+    """Revoke a token or certificate, and all credentials obtained with it."""
     return JsonResponse(await revoke(env, _get_caller(request), ref))
 
 

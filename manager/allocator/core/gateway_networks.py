@@ -141,7 +141,7 @@ class GatewayNetworks:
 
 
 def _recount(counts: Counter[str], old: frozenset[str], new: frozenset[str]) -> bool:
-    """Move a service's references; return whether a network got its first or lost its last."""
+    """Update the reference counts; return whether any network became used or unused."""
     added, removed = new - old, old - new
     counts.update(added)
     counts.subtract(removed)

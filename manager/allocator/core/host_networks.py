@@ -1,4 +1,4 @@
-"""Keep the cluster's subnets apart from the networks that its nodes are on."""
+"""Keep the cluster's subnets from overlapping its nodes' host networks."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ from skep.api.types.cluster_networks import MAX_HOST_NETWORKS, HostNetworks
 from skep.api.types.nodes import NodeState, has_engine
 
 DEFAULT_POOL: Final = "10.0.0.0/8"
-# For a machine that has a route to all of the default pool. The engine's bridges use neither; the
-# second is reserved for benchmarks (RFC 2544), and not routed.
+# Fallback pools for a host whose routes cover the whole default pool. The engine's bridges use
+# neither; the second is reserved for benchmarks (RFC 2544), and not routed.
 _SPARE_POOLS: Final = ("172.16.0.0/16", "198.18.0.0/15")
 # The prefix lengths of the network that is assumed around an address.
 _BLOCK_LENGTHS: Final = {4: 24, 6: 64}
@@ -29,7 +29,7 @@ _NO_NETWORKS: Final = HostNetworks()
 
 
 class HiddenNetwork(Struct, frozen=True):
-    """A network of some nodes that the containers of an overlay network cannot reach."""
+    """A host network that an overlay's containers cannot reach, because the subnets overlap."""
 
     network: Network
     subnet: str
@@ -57,7 +57,7 @@ def normalize_host_networks(networks: HostNetworks) -> HostNetworks:
 
 
 def choose_default_pools(first_node: HostNetworks) -> list[str]:
-    """Return the address pools of a new cluster whose user has named none."""
+    """Return the default address pools for a new cluster."""
     own = [*first_node.subnets, *first_node.routes]
     if not any(contains(subnet, DEFAULT_POOL) for subnet in summarize_subnets(own, len(own))):
         return [DEFAULT_POOL]
@@ -157,7 +157,7 @@ def _guess_neighbour_networks(addresses: tuple[str, ...], networks: HostNetworks
 
 
 def _list_overlay_subnets(network: Network) -> list[str]:
-    """Return no subnets for other drivers: a macvlan network is meant to be on the LAN."""
+    """Return an overlay's subnets; [] for other drivers, since macvlan is meant to share a LAN."""
     is_overlay = network.driver_state.Name == OVERLAY
     return list_subnets([network]) if is_overlay and not network.is_removed else []
 

@@ -28,7 +28,7 @@ _MAX_DIGITS = 8
 
 OVERLAY = "overlay"
 DEFAULT_VXLAN_PORT = 4789
-"""The driver option that carries a non-default VXLAN UDP port (`--data-path-port`)."""
+"""The default VXLAN UDP port. Any other `--data-path-port` is passed as a driver option."""
 INGRESS_SUBNET = "10.0.0.0/24"
 # The ingress network continues in an overflow subnet when its first subnet is full. The block is
 # reserved (RFC 1112) and not routed, so a million addresses take nothing from the address pools,
@@ -144,12 +144,12 @@ def allocate_network(
 
 
 def has_default_ipam(spec: NetworkSpec) -> bool:
-    """Return whether a network names no IPAM driver of its own."""
+    """Return whether a network uses the default IPAM driver."""
     return spec.IPAMOptions is None or spec.IPAMOptions.Driver.Name.lower() in {"", "default"}
 
 
 def _needs_cluster_addresses(spec: NetworkSpec, driver: str) -> bool:
-    """Return whether managers assign the addresses of a network that each node creates.
+    """Return whether managers must assign the addresses of a node-local network.
 
     Nodes that share a link and a subnet would otherwise all choose the same addresses.
     """

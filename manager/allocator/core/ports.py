@@ -150,7 +150,7 @@ def _target_key(port: PortConfig) -> tuple[str, int, str]:
 
 
 def check_address_label(spec: ServiceSpec) -> None:
-    """Reject an invalid label. Errors: InvalidSpec."""
+    """Validate the label that restricts the addresses of published ports. Errors: InvalidSpec."""
     check_publish_address(spec.Labels, _get_ports(spec))
 
 
@@ -168,7 +168,7 @@ def list_address_warnings(spec: ServiceSpec, nodes: Iterable[Node]) -> list[str]
 
 
 def list_ingress_warnings(spec: ServiceSpec, networks: Iterable[Network]) -> list[str]:
-    """Return a warning if the service has ports for the routing mesh, and there is none."""
+    """Return a warning if the service publishes ingress ports but no ingress network exists."""
     has_ports = any(map(_is_ingress, _get_ports(spec)))
     if not has_ports or any(network.spec.Ingress for network in networks):
         return []

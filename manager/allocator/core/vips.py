@@ -60,7 +60,7 @@ def has_vips(service: Service, ingress_id: str, node_local_ids: Container[str]) 
 def allocate_vips(
     service: Service, ingress_id: str, addresses: AddressAllocator, node_local_ids: Container[str]
 ) -> list[EndpointVirtualIP]:
-    """Allocate a service's VIPs, keeping those that it already has.
+    """Allocate a service's VIPs, keeping any existing VIPs.
 
     Errors:  AddressesExhausted, NetworkGone.
     """

@@ -1,4 +1,4 @@
-"""The decisions of autoscaling, without I/O.
+"""Autoscaling logic, without I/O.
 
     the labels' policy ───┐
     resources.py ─────────┤ one Reading        autoscaler.py              count.py

@@ -29,7 +29,7 @@ GROWTH_PERIOD_S: Final = 15.0
 
 
 class Evaluation(Struct, frozen=True, kw_only=True):
-    """The count that a service should have now.
+    """The result of one evaluation: a service's desired replica count.
 
     reason:   the cause of a change.
     message, problem:  as in `AutoscalerStatus`.
@@ -56,7 +56,7 @@ class _RecentCounts:
 
 
 class Autoscaler:
-    """The recent history of one service. It is lost with the leader's term."""
+    """Chooses one service's replica count. Its history is in memory, and lost on leader change."""
 
     def __init__(self) -> None:
         self._chosen: int | None = None
@@ -76,7 +76,7 @@ class Autoscaler:
         """Return the count for a service that has `replicas` now. Call it every few seconds."""
         keep_s = max(policy.up_window_s, policy.down_window_s)
         if replicas != self._chosen or policy.is_paused:
-            # A count that a user or an earlier leader has set lasts for one window.
+            # Hold a count set by a user or a previous leader for one stabilization window.
             self._recommended.add(replicas, now_s, keep_s)
         self._counts.add(replicas, now_s, GROWTH_PERIOD_S)
         self._chosen = replicas
@@ -131,7 +131,7 @@ class Autoscaler:
         window_s = policy.up_window_s if is_up else policy.down_window_s
         recent = self._recommended.since(now_s - window_s)
         if is_up:
-            # A service without tasks does not wait, since its first requests do.
+            # Scale from zero immediately, because the first requests are waiting.
             allowed = max(min(recent), replicas, 1)
             limit = MAX_GROWTH * max(min(self._counts.since(now_s - GROWTH_PERIOD_S)), 1)
             if limit < allowed:

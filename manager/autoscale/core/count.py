@@ -1,4 +1,4 @@
-"""The replica count of an autoscaled service, which outlasts updates and rollbacks.
+"""The replica count of an autoscaled service, which is preserved across updates and rollbacks.
 
 The count is in the spec, where Docker's clients read it. Only the autoscaler and an explicit
 request such as `docker service scale` change it.
@@ -35,7 +35,7 @@ def is_count_change(old: ServiceSpec, new: ServiceSpec) -> bool:
 
 
 def can_store_decisions(view: View) -> bool:
-    """Return whether all managers can read decisions; an older one may have stored the labels."""
+    """Return whether the schema supports decisions; an old manager may have stored the labels."""
     return view.schema >= FIELDS[Service]["scaling_decisions"]
 
 
@@ -79,7 +79,7 @@ def resolve_count(
 
 
 def describe_ignored_count(sent: ServiceSpec, stored: ServiceSpec) -> list[str]:
-    """Return a warning if a service is stored with another count than its client has sent."""
+    """Return a warning if the stored replica count differs from the requested count."""
     requested, count = _get_sent_count(sent), get_replicas(stored)
     if requested in (None, count):
         return []

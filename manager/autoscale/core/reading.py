@@ -31,7 +31,7 @@ class Reading(Struct, frozen=True, kw_only=True):
 
 
 def recommend(reading: Reading, replicas: int, tolerance: float) -> int:
-    """Return the count at which each task meets the target; `replicas` within the tolerance."""
+    """Return the count at which each task meets the target, or `replicas` if within tolerance."""
     capacity = replicas * reading.target
     if reading.low > capacity * (1 + tolerance + _ROUNDING_ERROR):
         return max(_count_tasks(reading.low, reading.target), 1)

@@ -16,12 +16,12 @@ from skep.api.types.gateway import GatewayReport, ServiceRequests
 WINDOW_S: Final = 5.0
 # The window ends a little earlier than now, since gateways report only twice a second.
 _LAG_S: Final = 0.75
-# The load of a service that has only long requests, in tasks: enough to keep one task.
+# Minimum load while requests are open, as a fraction of the target: it keeps one task running.
 _OPEN_REQUEST_LOAD: Final = 0.001
 
 
 class Gateways(NamedTuple):
-    """The ids of the nodes whose gateways work, and the names of nodes where they do not."""
+    """The ids of nodes with a working gateway, and the names of nodes without one."""
 
     working: frozenset[str]
     missing: tuple[str, ...] = ()
@@ -60,7 +60,7 @@ class RequestMeter:
         self._increases: deque[_Increase] = deque()
 
     def add(self, node_id: str, instance: str, requests: ServiceRequests, now_s: float) -> None:
-        """Record a node's total. Its first total, also after a reset, is only the baseline."""
+        """Record a node's counter. The first value, or the first after a reset, is a baseline."""
         previous = self._totals.get(node_id)
         self._totals[node_id] = _NodeTotal(instance, requests, now_s)
         if previous is not None and previous.instance == instance:

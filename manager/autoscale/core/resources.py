@@ -1,4 +1,4 @@
-"""Scale on CPU or memory: the targets in cores and bytes, and the load in the tasks' samples."""
+"""Scale on CPU or memory: resolve targets to cores and bytes, and derive load from samples."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ SATURATION_FACTOR: Final = 3
 
 
 class TaskTarget(Struct, frozen=True):
-    """A task's target for CPU or memory; `value` is 0 for a percentage of no reservation."""
+    """A task's CPU or memory target; `value` is 0 if it is relative and nothing is reserved."""
 
     metric: Metric
     value: float
@@ -42,9 +42,9 @@ class TaskUsage(Struct, frozen=True, gc=False):
 
 
 class ServiceUsage(Struct, frozen=True, kw_only=True):
-    """The usage of the tasks that get traffic, by side of the rollout; one side outside of one.
+    """The usage of serving tasks, split into canary and stable sides during a rollout.
 
-    `warming_up` and `unreported` count the other tasks that get traffic.
+    `warming_up` and `unreported` count the serving tasks that have no usable sample.
     """
 
     sides: Sequence[Sequence[TaskUsage]]
@@ -86,7 +86,7 @@ def read_resource(usage: ServiceUsage, target: TaskTarget, replicas: int) -> Rea
     """Return the reading for CPU or memory.
 
     A task without a usable sample counts as idle for scaling up, and as at the target for scaling
-    down. Tasks that do not run count for nothing, so crashes cannot drive a service to its maximum.
+    down. Tasks that are not running are ignored, so crashes cannot drive a service to its maximum.
     """
     metric = target.metric
     if not target.value:

@@ -37,7 +37,7 @@ def verify_join_token(token: str, root: RootCA, now_ns: int) -> NodeRole:
 
 
 def list_join_tokens(root: RootCA) -> dict[str, NodeRole]:
-    """Return the role of each current token, and of each earlier one that is yet to be removed."""
+    """Map each join token to its role, including superseded tokens that are not yet removed."""
     tokens = {root.worker_token: NodeRole.WORKER, root.manager_token: NodeRole.MANAGER}
     tokens |= {entry.token: entry.role for entry in root.expiring_tokens}
     return {token: role for token, role in tokens.items() if token}
@@ -72,7 +72,7 @@ def renew_tokens(
 
 
 def find_next_change_ns(root: RootCA, ttl_ns: int) -> int:
-    """Return when `renew_tokens` must run next, for a CA that it has returned."""
+    """Return when `renew_tokens` must run next. `root` must be the result of its last run."""
     current = (root.worker_token, root.manager_token)
     return min(
         entry.expires_ns - (ttl_ns // 2 if entry.token in current else 0)
