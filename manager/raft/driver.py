@@ -118,7 +118,7 @@ class RaftDriver:
                 if time.monotonic() >= deadline_s:
                     self.wake()
                     return
-            self._is_scheduled = False  # the work of any `wake` meanwhile is done
+            self._is_scheduled = False  # this loop has also handled any intervening `wake`
         except BaseException as error:
             self._has_stopped = True
             self._on_failure(error)
@@ -146,8 +146,9 @@ class RaftDriver:
         return True
 
     def _should_write_first(self) -> bool:
-        """Return whether a follower applies after its write, for which the leader's clients wait.
+        """Return whether a follower should postpone applying until its log write has finished.
 
-        An append often commits the previous entry. With a backlog, applying cannot wait.
+        An append often commits the previous entry, but the leader's clients wait only for the
+        write. Applying is not postponed if there is a backlog.
         """
         return not self._is_leader and self._writer.is_busy and self._applier.backlog == 1

@@ -59,7 +59,7 @@ class PeerReceiver:
         self._is_deactivated = False
         self._streams: set[_Stream] = set()
         self.slowly_received_bytes = 0
-        """A count that grows while messages arrive that take longer than a tick."""
+        """Progress counter: bytes received of messages that take longer than a tick to arrive."""
 
     def deactivate(self) -> None:
         """Stop participating: another member reported that this one was removed.
@@ -88,7 +88,7 @@ class PeerReceiver:
 
     @contextmanager
     def watch_stream(self, sender: int, count_unread_bytes: Callable[[], int]) -> Iterator[None]:
-        """Count the parts of an accepted stream's messages as contact, while the block runs."""
+        """Treat partial messages on an accepted stream as contact, while the context is open."""
         stream = _Stream(sender, count_unread_bytes)
         self._streams.add(stream)
         try:
@@ -97,7 +97,7 @@ class PeerReceiver:
             self._streams.remove(stream)
 
     def report_arriving_messages(self) -> None:
-        """Tell Raft of each peer from which more of a message has arrived since the last call."""
+        """Report contact with each peer whose partial message has grown since the last call."""
         for stream in self._streams:
             previous_bytes, stream.unread_bytes = stream.unread_bytes, stream.count_unread_bytes()
             if stream.unread_bytes not in {0, previous_bytes} and not self._is_deactivated:

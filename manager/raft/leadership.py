@@ -44,11 +44,11 @@ class Leadership(Protocol):
 
     @property
     def election_extension_s(self) -> float:
-        """How much longer than by default an election may take to begin."""
+        """Extra time, beyond the default, that may pass before an election starts."""
         ...
 
     def count_slowly_received_bytes(self) -> int:
-        """Return a count that grows while the leader's entries arrive on a slow link."""
+        """Return a byte counter that increases while entries are arriving over a slow link."""
         ...
 
     async def wait_leader_lost(self, address: str) -> None:

@@ -24,9 +24,9 @@ class ConsensusStatus:
     """One member's view: the Raft core's status, the leader, and the members.
 
     snapshot_index:  the last entry that the newest snapshot contains.
-    leader_round_trip_s:  0 on the leader, and without one.
+    leader_round_trip_s:  0 on the leader, or if there is no leader.
     saturated_peers:      the members whose links are too slow for this member's entries.
-    deposition_ages_s:    the time since each loss of leadership that was no transfer.
+    deposition_ages_s:    the time since each loss of leadership, excluding transfers.
     """
 
     raft_id: int
@@ -94,7 +94,7 @@ class StatusSource(Protocol):
 
 
 class LinkHistory:
-    """The links that are too slow for their data, and the times that this member was deposed."""
+    """Tracks saturated links, and the times at which this member was deposed."""
 
     def __init__(self) -> None:
         self._backlog_since_s: dict[int, float] = {}
@@ -122,9 +122,9 @@ class LinkHistory:
         self._depositions_s.append(now_s)
 
     def list_saturated_peers(self) -> tuple[int, ...]:
-        """Return the members for which data has recently waited for seconds."""
+        """Return the members whose links recently had a backlog for `_SATURATED_AFTER_S`."""
         return tuple(sorted(self._saturated_s))
 
     def list_deposition_ages_s(self, now_s: float) -> tuple[float, ...]:
-        """Return how long ago this member last lost leadership, for each recent time."""
+        """Return the time since each of this member's recent losses of leadership."""
         return tuple(now_s - at_s for at_s in self._depositions_s)

@@ -67,7 +67,7 @@ class MembershipManager:
 
     @property
     def is_transferring(self) -> bool:
-        """Whether a loss of leadership now is one that this member has asked for."""
+        """Whether this member has recently started a leadership transfer."""
         return self._clock.now_s() < self._transfer_end_s
 
     @property

@@ -186,7 +186,7 @@ class RaftNode:
         await self._barriers.wait_applied(self.status().commit_index)
 
     def store_commit_index(self) -> None:
-        """Make sure that a restart without a leader applies all that has been applied so far."""
+        """Persist the commit index, so that a restart restores the state even without a leader."""
         self._writer.store_commit_index()
 
     # Implementation of `Proposer`
@@ -238,7 +238,7 @@ class RaftNode:
 
     @property
     def election_extension_s(self) -> float:
-        """How much longer than by default an election may take to begin."""
+        """Extra time, beyond the default, that may pass before an election starts."""
         return self._timing.extension_s
 
     @property
@@ -247,7 +247,7 @@ class RaftNode:
         return self._timing.heartbeat_ticks * self._settings.tick_s
 
     def count_slowly_received_bytes(self) -> int:
-        """Return a count that grows while large entries or a snapshot arrive on a slow link."""
+        """Return a byte counter that increases while entries or a snapshot arrive slowly."""
         return self._inbound.slowly_received_bytes
 
     def watch_leader(self) -> AsyncIterator[LeaderState]:
@@ -347,7 +347,7 @@ class RaftNode:
             self._barriers.tick(now_s)
 
     def _update_timing(self) -> None:
-        """Fit the timers to the link to the leader; in any other role, to the longest link."""
+        """Scale the timers to the leader's round-trip time, or else to the slowest peer's."""
         leader_link = self._links.get(self.leader_id)
         links = [leader_link] if leader_link else self._links.values()
         round_trips_s = [link.round_trip_s for link in links]

@@ -212,6 +212,6 @@ def decode_conf_change(data: bytes) -> ConfChange:
 def entries_size(entries: tuple[Entry, ...] | list[Entry]) -> int:
     """Return the size of entries for size limits, in bytes."""
     size = 0
-    for entry in entries:  # usually one, for which a generator takes four times as long
+    for entry in entries:  # `sum` with a generator is 4x slower for the usual single entry
         size += ENTRY_OVERHEAD_BYTES + len(entry.data) + len(entry.key)
     return size

@@ -168,7 +168,7 @@ class Raft:
     def set_timing(self, election_ticks: int, heartbeat_ticks: int) -> None:
         """Change the timers. Errors: InvalidArgument.
 
-        Lease reads need the same timers on all members; nothing else does.
+        Members may use different timers, except with lease reads, which this method rejects.
         """
         assert self._config.read_mode is ReadMode.SAFE, "a lease needs fixed timers"
         self._config = self._state.config = replace(

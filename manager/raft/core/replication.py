@@ -35,8 +35,8 @@ def send_append(state: RaftState, to: int, *, send_if_empty: bool = True) -> boo
     if not entries and not send_if_empty:
         return False
     if _is_too_large_to_probe(state, peer, entries):
-        # On a slow link, the copies of a repeated probe would pile up. An empty one finds the
-        # match index too, and its reply starts the replication.
+        # Send an empty probe, since retransmissions of a large one would pile up on a slow link.
+        # It still finds the match index, and its reply starts the replication.
         entries, peer.is_append_flow_paused = [], True
     state.send(
         Message(

@@ -135,6 +135,6 @@ class RaftState:
 def payload_size(entries: tuple[Entry, ...] | list[Entry]) -> int:
     """Return the size of the entries' data only, so that empty entries never hit a limit."""
     size = 0
-    for entry in entries:  # usually one, for which a generator takes four times as long
+    for entry in entries:  # `sum` with a generator is 4x slower for the usual single entry
         size += len(entry.data)
     return size

@@ -69,7 +69,7 @@ class ProgressTracker:
         return self.tally_votes(active) is VoteResult.WON
 
     def is_quorum_ahead_of(self, id_: int, leader: int) -> bool:
-        """Return whether the leader and the members ahead of one are a quorum. Ids break ties."""
+        """Return whether the leader and the members ahead of `id_` are a quorum. Ids break ties."""
         own = self.peers.get(id_)
         if own is None:
             return False
