@@ -23,7 +23,7 @@ def new_id() -> str:
 
 
 def new_exec_id(container_id: str) -> str:
-    """Return a new id for an exec. It ends with the start of its container's id.
+    """Return a new id for an exec. It ends with a prefix of its container's id.
 
     Any manager can thus find the exec's node, without shared state.
     """
@@ -31,7 +31,7 @@ def new_exec_id(container_id: str) -> str:
 
 
 def get_exec_container_prefix(exec_id: str) -> str:
-    """Return the start of the id of an exec's container."""
+    """Return the container id prefix that is embedded in an exec id."""
     return exec_id[-EXEC_CONTAINER_DIGITS:]
 
 

@@ -62,7 +62,7 @@ class DuplicateKey(InvalidArgument):
 
 
 def strip_ports(raw: bytes) -> bytes:
-    """Return a container's JSON without its ports, which have their own limit. For counting."""
+    """Strip the ports from a container's JSON before counting values; they have their own limit."""
     return _PORT_ENTRY.sub(b"", raw, _MAX_PORT_ENTRIES) if len(raw) > VALUE_LIMIT else raw
 
 
@@ -92,7 +92,7 @@ def check_value_count(raw: bytes) -> None:
 
 
 def decode_if_canonical(raw: bytes) -> dict[str, Any] | None:
-    """Return a small object if encoding it gives the same text, which rules out duplicate keys.
+    """Decode a small object if it re-encodes to the same text, which rules out duplicate keys.
 
     Go's clients send such text, and this check takes a tenth of the time of `KeyScanner`.
     """

@@ -56,7 +56,7 @@ class Api:
     def add_forwarder(self, wrap: Callable[[ASGIApp], ASGIApp]) -> None:
         """Add a middleware that may send requests to another process. The last one runs first.
 
-        Forwarders run before the access check, which is the job of the process that serves.
+        Forwarders run before the access check, which is left to the serving process.
         """
         self._forwarders.append(wrap)
 

@@ -30,10 +30,10 @@ _UNVERIFIED_BY_LISTENER: Final = frozenset(
 
 
 class AuthenticationGate:
-    """ASGI middleware in front of the forwarders, which work before the access check.
+    """ASGI middleware in front of the forwarders, which run before the access check.
 
     Without it, any client of the port could make a node read bodies, query registries and open
-    tunnels. The process that serves a request still makes the decision.
+    tunnels. The process that serves a request still authorizes it.
     """
 
     def __init__(self, app: ASGIApp, access: AccessControl) -> None:
@@ -76,7 +76,7 @@ class AuthenticationGate:
                 pass  # the check raises the refusal, and records it
 
     async def _limit_guesses(self, principal: Principal, method: str, path: str) -> None:
-        """Judge a token in its address's turn. Errors: TooManyFailures."""
+        """Validate a token, rate-limited by client address. Errors: TooManyFailures."""
         try:
             async with limit_failures(self._failures, principal.address):
                 self._accept_token(principal)
@@ -87,7 +87,7 @@ class AuthenticationGate:
             pass  # the request may still be a public one
 
     def _accept_token(self, principal: Principal) -> None:
-        """Exempt a valid token at its address from further turns. Errors: Unauthenticated."""
+        """Exempt a valid token at this address from rate limiting. Errors: Unauthenticated."""
         if self._is_unknown(principal):
             raise Unauthenticated("the token is revoked, expired or unknown")
         if len(self._accepted_tokens) >= _MAX_ACCEPTED_TOKENS:
@@ -97,9 +97,9 @@ class AuthenticationGate:
 
 @asynccontextmanager
 async def limit_failures(limiter: FailureLimiter, address: str) -> AsyncIterator[None]:
-    """Run the block in the address's turn, and count `Unauthenticated` as a failure.
+    """Run the block under the address's rate limit, counting `Unauthenticated` as a failure.
 
-    Errors:  TooManyFailures, in place of the block or of its failure.
+    Errors:  TooManyFailures, raised before the block runs or in place of its error.
     """
     if wait_s := limiter.reserve_turn(address, time.monotonic()):
         await asyncio.sleep(wait_s)

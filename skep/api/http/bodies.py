@@ -63,7 +63,7 @@ def body(kind: type[Any], *, optional: bool = False, has_ports: bool = False) ->
 
 
 def build_body_reader(kind: type[Any], *, optional: bool, has_ports: bool = False) -> Dependency:
-    """Return the function behind `body`."""
+    """Return the dependency function that `body` wraps."""
     decode = build_json_decoder(kind, has_ports=has_ports)
 
     async def read(request: Request) -> Any:
@@ -190,7 +190,7 @@ def replay_body(body: bytes, receive: Receive) -> Receive:
 
 
 def is_json_type(media_type: str) -> bool:
-    """Return whether a Content-Type is that of JSON."""
+    """Return whether a Content-Type is `application/json`."""
     return _JSON_TYPE.fullmatch(media_type) is not None
 
 
@@ -214,7 +214,7 @@ class BufferedResponse(Response):
 class EncodedJsonResponse(BufferedResponse):
     """A response with JSON that is already encoded, including the final newline.
 
-    Nothing is hidden in it, so it must have been rendered for its reader.
+    It is sent as is, so the caller must already have redacted it for the user.
     """
 
     def __init__(
@@ -228,7 +228,7 @@ class EncodedJsonResponse(BufferedResponse):
 class JsonResponse(EncodedJsonResponse):
     """A response with a value of the API's types, encoded as JSON.
 
-    A restricted user gets the value as the classes of its fields allow.
+    For a restricted user, fields are redacted according to their visibility classes.
     """
 
     def __init__(self, value: Any, status: int = 200) -> None:

@@ -10,7 +10,7 @@ _SIZE = re.compile(rb"[0-9a-fA-F]+")
 
 
 class ChunkScanner:
-    """Follows the chunk sizes of one body. It validates nothing: that is the parser's job."""
+    """Tracks the chunk sizes of one body. It validates nothing: that is the parser's job."""
 
     def __init__(self) -> None:
         self._payload_bytes = 0  # the rest of the current chunk, with its CRLF
@@ -23,7 +23,7 @@ class ChunkScanner:
         return None if self._partial_line or self._is_in_last_chunk else self._payload_bytes
 
     def find_end(self, data: bytes) -> int:
-        """Return the offset in the body's next bytes at which it may end, or else their length."""
+        """Return the offset in `data` at which the body may end, or else `len(data)`."""
         start = 0 if self._is_in_last_chunk else self._skip_chunks(data)
         end = data.find(_LAST_CHUNK, start)
         return len(data) if end < 0 else end + len(_LAST_CHUNK)

@@ -51,17 +51,17 @@ class PolicyEnforcer:
         return self.roles.is_authenticated(principal, self._now_s())
 
     def authorize(self, request: AccessRequest) -> None:
-        """Return if the request is allowed. Errors: Forbidden, Unauthenticated, NotFound."""
+        """Check that a request is allowed. Errors: Forbidden, Unauthenticated, NotFound."""
         self.roles.authorize(request, self._now_s())
 
     def reauthorize(self, request: AccessRequest) -> None:
-        """Return if an allowed request has kept its rights. Errors: PermissionDenied."""
+        """Check that an allowed request still has its rights. Errors: PermissionDenied."""
         if request.operation.reach is not Reach.PUBLIC and self._has_lost_rights(request):
             request.is_revoked = True
             raise PermissionDenied("the user's rights changed while the request was being sent")
 
     def track(self, request: AccessRequest) -> Callable[[], None]:
-        """Cancel the current task if the request loses its rights, until the result is called."""
+        """Cancel the current task if the request loses its rights. Return an untrack function."""
         task = asyncio.current_task()
         assert task is not None
         self._streams[id(request)] = (request, task)

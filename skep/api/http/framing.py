@@ -224,7 +224,7 @@ class FramingProtocol(asyncio.Protocol):
         return buffered[end:]
 
     def _start_request(self, head: bytes) -> None:
-        """Pass a valid head to uvicorn, and continue with the phase that it announces."""
+        """Pass a valid head to uvicorn, and choose the next phase from its body framing."""
         if head == HTTP2_PREFACE and self._is_first_request:
             head, self._has_http2_preface = _GRPC_UPGRADE_REQUEST, True
         self._is_first_request = self.wants_upgrade = False

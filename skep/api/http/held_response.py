@@ -1,4 +1,4 @@
-"""Hold back a response, so that it can be recorded or judged before the client has it."""
+"""Hold back a response, so that it can be recorded or checked before the client receives it."""
 
 from __future__ import annotations
 

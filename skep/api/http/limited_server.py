@@ -37,7 +37,7 @@ class LimitedServer(ApiServer):
     ) -> None:
         super().__init__(app, [Listener(sock)], headers)
         self._principal = principal
-        # The site's set lacks the hijacked connections.
+        # Tracked separately, since `Site.connections` omits hijacked connections.
         self._connections: list[HijackProtocol] = []
 
     async def abort(self) -> None:

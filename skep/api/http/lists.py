@@ -1,4 +1,4 @@
-"""The query parameters and the response of a list that can be paged, and that may be very long."""
+"""Pagination parameters and streamed responses for lists that may be very long."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _PARAMETERS: Final = {
 
 
 def describe_list(item: Any) -> dict[str, Any]:
-    """Return the `openapi_extra` of a list of Docker's API, to which Skep adds pages."""
+    """Return the `openapi_extra` of a Docker list endpoint to which Skep adds pagination."""
     return describe(list[item], query=_PARAMETERS)
 
 
@@ -37,14 +37,14 @@ def parse_page(query: Arguments, kind: str) -> PageRequest:
 
 
 class PageResponse(Response):
-    """A JSON array. A long one is encoded while it is sent, and is never whole in memory."""
+    """A JSON array. A long one is encoded while it is sent, and is never fully buffered."""
 
     def __init__(self, page: Page[Any]) -> None:
         self.status_code, self.background = 200, None
         self._page = page
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Send the items, as the classes of their fields allow for a restricted user."""
+        """Send the items, redacted if the user is restricted."""
         items = iter(self._page.items)
         if (redactor := find_redactor(scope)) is not None:
             items = map(redactor.render, items)

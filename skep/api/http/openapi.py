@@ -17,7 +17,7 @@ DESCRIPTION_KEY: Final = "x-skep-description"
 
 
 class RouteDescription(msgspec.Struct, frozen=True):
-    """The facts about a route that its signature does not show."""
+    """Route metadata that cannot be derived from the route's signature."""
 
     response: Any
     status: int

@@ -1,6 +1,6 @@
 """Read a request's principal and rights from its scope, and pass the principal to the next hop.
 
-A client's own headers never count. Only the manager's socket reads the principal from headers, and
+Client headers are never trusted. Only the manager's socket reads the principal from headers, and
 only if its peer is root or the manager's user. The daemon inserts its headers first, so they take
 precedence over any that the client sent.
 """
@@ -29,7 +29,7 @@ from skep.api.http.hijack import get_connection
 PRINCIPAL_KEY: Final = "principal"
 """The key in a scope's state for the principal of a token, or of an authenticated hop."""
 TUNNELLED_KEY: Final = "is_tunnelled"
-"""Set in a scope's state if a manager sent the request through a tunnel, so it ends here."""
+"""Set in a scope's state if a manager sent the request through a tunnel, so it is served here."""
 BEHIND_DAEMON_KEY: Final = "is_behind_daemon"
 """Set in a scope's state if the request arrived on the socket that the daemon forwards to."""
 
@@ -63,7 +63,7 @@ def get_principal(scope: Scope) -> Principal:
 
 
 def get_access_request(scope: Scope) -> AccessRequest | None:
-    """Return a request's entry in the access check; None if it needed none."""
+    """Return a request's `AccessRequest`; None if it needed no access check."""
     request: AccessRequest | None = scope["state"].get(ACCESS_KEY)
     return request
 
@@ -84,13 +84,13 @@ def get_operation(scope: Scope) -> Operation:
 
 
 def get_annotations(scope: Scope) -> AuditAnnotations | None:
-    """Return the facts for a request's audit record; None if it gets no record."""
+    """Return a request's audit annotations; None if the request is not recorded."""
     request: AccessRequest | None = scope.get("state", {}).get(ACCESS_KEY)
     return None if request is None else request.annotations
 
 
 def delegate_record(scope: Scope) -> None:
-    """Leave a request's audit record to the process to which the request is passed on."""
+    """Leave a request's audit record to the process that the request is forwarded to."""
     if (known := get_annotations(scope)) is not None:
         known.is_delegated = True
 
@@ -104,7 +104,7 @@ def annotate(
     error: str = "",
     **details: Detail,
 ) -> None:
-    """Add facts to a request's audit record, if it has one: see `AuditAnnotations`."""
+    """Add details to a request's audit record, if it has one: see `AuditAnnotations`."""
     if (request := get_access_request(scope)) is not None:
         request.annotate(name=name, stack=stack, user=user, error=error, **details)
 

@@ -1,4 +1,4 @@
-"""Give the code that encodes a response the redactor of its reader."""
+"""Redact responses for the user who sent the request."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ T = TypeVar("T")
 
 
 def find_redactor(scope: Scope) -> Redactor | None:
-    """Return the redactor of a restricted user's request, unless anybody may send that request."""
+    """Return a request's redactor; None for unrestricted users and for public operations."""
     request: AccessRequest | None = scope["state"].get(ACCESS_KEY) if "state" in scope else None
     if request is None or (rights := request.rights) is UNRESTRICTED:
         return None

@@ -1,4 +1,4 @@
-"""A streamed request body, whose rest another process may read from the client's socket."""
+"""A streamed request body. Another process may read its remainder from the client's socket."""
 
 from __future__ import annotations
 

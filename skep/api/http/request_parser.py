@@ -8,7 +8,7 @@ from skep.api.http.peers import AUTHORIZATION_HEADER
 
 
 class RequestParser:
-    """Follows one request at a time. The attributes describe the current request.
+    """Parses one request at a time. The attributes describe the current request.
 
     The `on_` methods are the callbacks of httptools.
     """
@@ -29,7 +29,7 @@ class RequestParser:
         return self._feed(head) and (self.is_complete or self.is_chunked or self.body_bytes > 0)
 
     def feed_body(self, data: bytes) -> int | None:
-        """Return the bytes of payload in a part of the body; None if the part is invalid."""
+        """Parse part of the body and return its payload size; None if the part is invalid."""
         self._payload_bytes = 0
         return self._payload_bytes if self._feed(data) else None
 
@@ -41,7 +41,7 @@ class RequestParser:
         return self._has_head
 
     def on_message_begin(self) -> None:
-        """Refuse a head in the data of the previous request, since it has bypassed the limits."""
+        """Reject a second request head in the same data, since it would bypass the limits."""
         if self._has_head:
             raise httptools.HttpParserError
 

@@ -1,4 +1,4 @@
-"""Declare the daemon's routes in FastAPI's notation, without FastAPI's 20 MB on every node."""
+"""Declare the daemon's routes in FastAPI's notation, without importing FastAPI (20 MB per node)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The send buffer of both ends of a connection between the daemon and its manager."""
+"""Enlarge the socket send buffer at both ends of a daemon-to-manager connection."""
 
 from __future__ import annotations
 

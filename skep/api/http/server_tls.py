@@ -1,4 +1,4 @@
-"""The TLS settings of the API's ports, which follow their files and the cluster's access policy."""
+"""TLS settings of the API's ports, reloaded when their files or the access policy change."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ class ServerTls:
         return self._context
 
     def start(self, get_authority: GetAuthority) -> None:
-        """Follow the policy and the files."""
+        """Start watching the policy and the files for changes."""
         self._get_authority = get_authority
         self._watcher = asyncio.create_task(self._watch_files())
 
@@ -157,7 +157,7 @@ def _is_encrypted(contents: _Contents) -> bool:
 
 
 def _ask_for_passphrase(key: Path) -> str:
-    """Read it from the terminal, or else from standard input; "" if there is no input."""
+    """Read the passphrase from the terminal, or else from stdin; "" if there is no input."""
     try:
         return getpass.getpass(f"Passphrase of {key}: ")
     except EOFError:

@@ -59,7 +59,7 @@ def peer_process_name(transport: Any) -> str:
 
 @cache
 def _get_executor() -> ThreadPoolExecutor:
-    """Return separate threads, so that a slow user database cannot delay other work."""
+    """Return a dedicated thread pool, so that a slow user database cannot delay other work."""
     return ThreadPoolExecutor(4, "user-lookup")
 
 

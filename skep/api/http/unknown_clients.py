@@ -13,7 +13,7 @@ ON_AUTHENTICATED_KEY: Final = "on_authenticated"
 
 
 class UnknownClients:
-    """The connections that count against the limit, by their protocols.
+    """The connections that count against the limit, keyed by protocol object.
 
     Past the limit, the address with the most connections loses its oldest. If new connections were
     refused instead, one client could lock out all users.

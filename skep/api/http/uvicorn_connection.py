@@ -2,7 +2,7 @@
 
 uvicorn cannot hand a connection over to a route, and bounds neither heads nor pipelined requests.
 So `FramingProtocol` owns the socket, and uses uvicorn only through asyncio's `Protocol` and
-`Transport` and through ASGI. This file has all that Skep knows about uvicorn.
+`Transport` and through ASGI. All uvicorn-specific code is here.
 """
 
 from __future__ import annotations
@@ -17,7 +17,8 @@ from uvicorn.server import ServerState
 
 _SERVE_KEY: Final = "serve"
 _CONTINUE_STATUS_LINE: Final = b"HTTP/1.1 100 "
-# `FramingProtocol` closes idle connections, since only it knows of a partial request.
+# Disables uvicorn's keep-alive timeout. `FramingProtocol` closes idle connections instead, since
+# uvicorn does not see partial requests.
 _NEVER_S: Final = 365 * 24 * 3600
 
 
@@ -81,11 +82,11 @@ class UvicornTransport(asyncio.Transport):
         self._transport, self._on_flow_change = None, lambda: None
 
     def get_extra_info(self, name: str, default: Any = None) -> Any:
-        """Return a fact about the connection, such as its addresses."""
+        """Return transport information, such as the socket addresses."""
         return default if self._transport is None else self._transport.get_extra_info(name, default)
 
     def write(self, data: bytes | bytearray | memoryview[Any]) -> None:
-        """Send bytes of the response. A head waits for a body of known length, to save a write."""
+        """Send response data. A head with Content-Length is sent with the body, saving a write."""
         data = cast("bytes", data)
         if self.is_head_pending and not data.startswith(_CONTINUE_STATUS_LINE):
             self.is_head_pending = False
@@ -98,7 +99,7 @@ class UvicornTransport(asyncio.Transport):
             self._transport.write(data)
 
     def flush(self) -> None:
-        """Send the head if it still waits, as that of a HEAD request does."""
+        """Send the response head if it is still held back, as happens for a HEAD request."""
         if self._held_head:
             self.write(b"")
 

@@ -25,7 +25,7 @@ def is_reloadable(labels: Mapping[str, str]) -> bool:
 
 
 def get_change_signal(labels: Mapping[str, str]) -> str:
-    """Return the signal that follows a switch of a task's files; "" for none."""
+    """Return the signal to send after a task's files are replaced; "" for none."""
     if CHANGE_MODE.read(labels) is not ChangeMode.SIGNAL:
         return ""
     return unquote(labels.get(CHANGE_SIGNAL.name, CHANGE_SIGNAL.default))

@@ -92,7 +92,7 @@ def get_opening_result(operation: Operation) -> AccessResult | None:
 
 
 def is_end_recorded(opening: AccessResult | None, result: AccessResult) -> bool:
-    """Return whether a request's end needs a record. A read needs a second one only if it broke."""
+    """Return whether to record a request's end. A read gets a second record only if it failed."""
     is_broken = result not in {AccessResult.SUCCEEDED, AccessResult.CANCELLED}
     return opening is not AccessResult.SUCCEEDED or is_broken
 
