@@ -1,6 +1,6 @@
 """The time-outs and size limits of consensus.
 
-Raft's time-outs follow the swarm's spec and the round trips between the managers.
+Raft's time-outs are derived from the swarm's spec and the round-trip times between managers.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from skep.api.raft_timing import DEFAULT_ELECTION_TICK, ROUND_TRIPS_PER_TIMEOUT,
 
 MAX_ENTRY_BYTES = 1536 << 10
 """Maximum size of an entry. The store rejects commands above 1.5 MiB before proposing them."""
-# A distant member, or a full queue on a link, must not delay a failover without a limit.
+# Caps the derived time-out, so that a distant member or a congested link cannot stall a failover.
 _MAX_AUTOMATIC_TIMEOUT_S = 10.0
 
 
@@ -21,7 +21,7 @@ _MAX_AUTOMATIC_TIMEOUT_S = 10.0
 class RaftTiming:
     """One member's timers, in ticks of the Raft core. Members may disagree without harm.
 
-    extension_s:  how much longer than by default an election may take to begin.
+    extension_s:  extra time, beyond the default, that may pass before an election starts.
     """
 
     election_ticks: int

@@ -49,8 +49,8 @@ class SnapshotManager:
     def on_applied(self, index: int, total_bytes: int) -> None:
         """Request a snapshot if enough entries or bytes were applied since the last snapshot.
 
-        A large snapshot is replaced only when the log has grown by its size, so that the cost of
-        snapshots for each write does not grow with the state.
+        A large snapshot is replaced only when the log has grown by its size, so that the
+        amortized snapshot cost per write does not grow with the state.
         """
         if self._snapshot_lock.locked():
             return
@@ -73,7 +73,7 @@ class SnapshotManager:
         )
 
     def request(self) -> None:
-        """Request a snapshot, unless one is being taken: Raft asks again if that is outdated."""
+        """Request a snapshot, unless one is in progress. Raft asks again if it proves too old."""
         if not self._snapshot_lock.locked():
             self._snapshot_due.set()
 
@@ -96,7 +96,7 @@ class SnapshotManager:
         self, meta: SnapshotMeta, member_table: MemberTable, chunks: Iterator[bytes]
     ) -> None:
         handle, count, size_bytes = await self._storage.stage_snapshot(), 0, 0
-        # Not in a thread: the event loop would wait for the GIL after each of its system calls.
+        # Serialize on the event loop: a thread would contend with it for the GIL at each syscall.
         for chunk in chunks:
             if not chunk:
                 await wait_for_turn()

@@ -52,7 +52,7 @@ class LogWriter:
 
     @property
     def is_busy(self) -> bool:
-        """Whether a message waits for its responses."""
+        """Whether a write is queued or in progress."""
         return self._is_writing or bool(self._queue)
 
     def put(self, message: Message) -> None:

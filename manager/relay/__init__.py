@@ -1,7 +1,7 @@
-"""Handle a broken link to the leader: relay a node's connections, and diagnose a manager's.
+"""Handle broken links to the leader: relay node connections, and diagnose a cut-off manager.
 
 `rpc.py` carries a node's connections through a follower; `agent/swarm/detour.py` is the node's
-side. `cut_off.py` tells a manager's clients that it has lost the leader, and the cluster has not.
+side. `cut_off.py` tells clients when the cluster has a leader that this manager cannot reach.
 
-A relay leads only to the present leader, and never sees the plain text.
+A relay connects only to the current leader, and never sees plaintext.
 """

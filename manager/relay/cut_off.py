@@ -17,7 +17,7 @@ from skep.api.errors import Unavailable
 from skep.api.http.principals import get_principal
 from skep.api.swarm_errors import NoLeader
 
-# With the wait for a leader, the client has its error within five seconds.
+# Short enough that the client gets its error within five seconds, including the wait for a leader.
 _ASK_TIMEOUT_S: Final = 0.7
 _WITHOUT_NAMES: Final = (
     "this manager is cut off from the leader: use another manager for now; `skep status` names "
@@ -33,7 +33,7 @@ class CutOffFromLeader(Unavailable):
 
 
 class CutOffExplainer:
-    """ASGI middleware that replaces NoLeader if the cluster has a leader after all."""
+    """ASGI middleware that replaces NoLeader with CutOffFromLeader if a leader exists."""
 
     def __init__(self, app: ASGIApp, env: ManagerEnv) -> None:
         self._app = app

@@ -29,7 +29,7 @@ MAX_STREAMS_PER_NODE: Final = 32
 MAX_STREAMS: Final = 1024
 _CONNECT_TIMEOUT_S: Final = 2.0
 _KEEPALIVE_S: Final = 1.0
-# Small, so that messages arrive steadily on a slow link: the node takes them as signs of life.
+# Small, so that messages arrive steadily on a slow link: the node treats them as keepalives.
 _CHUNK_BYTES: Final = 16 << 10
 
 
@@ -107,7 +107,7 @@ class RelayService:
     async def _upload(
         self, requests: AsyncIterator[RelayRequest], address: str, leader_socket: socket.socket
     ) -> None:
-        """Send the node's bytes until they end or the leader changes; then end the download too."""
+        """Forward the node's data until EOF or a leader change; then shut down both directions."""
         with suppress(OSError, DecodeError, SkepError):
             try:
                 await wait_first(
@@ -123,7 +123,7 @@ async def _send(requests: AsyncIterator[RelayRequest], leader_socket: socket.soc
 
 
 async def _receive(leader_socket: socket.socket) -> bytes | None:
-    """Return the leader's next bytes; b"" after a second without any, and None at their end."""
+    """Return the next data from the leader; b"" if idle for `_KEEPALIVE_S`, and None at EOF."""
     loop = asyncio.get_running_loop()
     readable = asyncio.Event()
     # A `sock_recv` that times out could lose bytes that it has just read.
@@ -135,7 +135,7 @@ async def _receive(leader_socket: socket.socket) -> bytes | None:
     except BlockingIOError:
         return b""
     except OSError as error:
-        # The kernel's time-out has an errno, unlike that of asyncio.
+        # Only asyncio's TimeoutError has no errno. Any other error ends the stream.
         return b"" if error.errno is None else None
     finally:
         loop.remove_reader(leader_socket.fileno())

@@ -38,12 +38,12 @@ class FindingSubject(Struct, frozen=True):
 
 
 def is_recent(time_ns: int, now_ns: int) -> bool:
-    """Return whether a failure that has been undone is still worth a warning."""
+    """Return whether a resolved failure is recent enough to still warrant a warning."""
     return now_ns - time_ns < _RECENT_NS
 
 
 def join_names(names: Sequence[str]) -> str:
-    """Return the first few names, and the number of the others."""
+    """Join the first few names, followed by a count of the rest."""
     others = len(names) - _MAX_NAMES
     return ", ".join(sorted(names)[:_MAX_NAMES]) + (f" and {others} more" if others > 0 else "")
 

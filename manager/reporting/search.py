@@ -1,4 +1,4 @@
-"""The search, order and paging that all lists of summaries share."""
+"""Searching, sorting and pagination, shared by all summary lists."""
 
 from __future__ import annotations
 
@@ -61,5 +61,5 @@ def get_image(spec: TaskSpec) -> str:
 
 
 def get_image_name(spec: TaskSpec) -> str:
-    """Return the image without its digest, in which most short searches would match."""
+    """Return the image without its digest, which would match most short search terms."""
     return get_image(spec).partition("@")[0]

@@ -137,7 +137,7 @@ class SeriesTable:
     def _advance(self, row: bytearray, steps: int, sample: UsageSample) -> bytearray:
         """Return a copy of a row that is ready for a newest point `steps` later.
 
-        Skipped steps get the sample's usage as far as its window reaches back.
+        Skipped steps within the sample's window are backfilled with its usage.
         """
         skipped = min(steps - 1, self._max_points)
         covered = min(skipped, int(sample.window_s // self.step_s))

@@ -16,11 +16,11 @@ STEP_S: Final = 30
 TASK_STEP_S: Final = 300
 
 MAX_SAMPLES_PER_S: Final = 10_000
-"""The rate of samples that the leader asks for; each costs it some microseconds."""
+"""The maximum cluster-wide sample rate. Each sample costs the leader a few microseconds."""
 _BUSY_PERIOD_FACTOR = 4
 
-# A sample is current for three periods of heartbeats or of samples, and at least this long.
-_MIN_MAX_AGE_S = 15.0
+# A sample goes stale after three heartbeat or sampling periods, but no sooner than this.
+_MAX_AGE_FLOOR_S = 15.0
 _MAX_AGE_PERIODS = 3
 _MIN_WINDOW_S = 0.001
 _MAX_WINDOW_S = 24 * 3600.0
@@ -57,16 +57,16 @@ class StatsStore:
     def max_age_s(self) -> float:
         """How long a sample counts as current."""
         return max(
-            _MAX_AGE_PERIODS * max(self._get_period_s(), self.sample_period_s), _MIN_MAX_AGE_S
+            _MAX_AGE_PERIODS * max(self._get_period_s(), self.sample_period_s), _MAX_AGE_FLOOR_S
         )
 
     @property
     def extra_wait_s(self) -> float:
-        """How much longer than by default a first sample may take, due to longer periods."""
-        return self.max_age_s - _MIN_MAX_AGE_S
+        """Extra time to wait for the first sample when the periods are longer than usual."""
+        return self.max_age_s - _MAX_AGE_FLOOR_S
 
     def compute_node_period_s(self, node_id: str) -> float:
-        """Return a node's time between samples. It varies, so that nodes do not report together."""
+        """Return a node's sampling period, jittered so that nodes do not report together."""
         return self.sample_period_s * (0.75 + crc32(node_id.encode()) / 2**33)
 
     def slow_down(self, now_s: float) -> None:
@@ -76,7 +76,7 @@ class StatsStore:
     def update_period(self, task_count: int, now_s: float) -> None:
         """Adapt `sample_period_s` to the size of the cluster."""
         period_s = task_count / MAX_SAMPLES_PER_S
-        # The period returns gradually, or the latest samples would suddenly count as too old.
+        # Shorten the period gradually after a busy spell, or recent samples would go stale at once.
         busy_period_s = _BUSY_PERIOD_FACTOR * period_s - (now_s - self._busy_at_s)
         self.sample_period_s = max(period_s, busy_period_s)
 

@@ -1,8 +1,8 @@
 """Raft transport over gRPC: two connections to each member, and another for each snapshot.
 
 Appends have a connection of their own, so that heartbeats, votes and replies never wait behind
-large entries. The two fail and reconnect together: heartbeats alone would keep a leader in office
-that cannot replicate. A receiver of any release accepts several streams from one member.
+large entries. The two fail and reconnect together: otherwise heartbeats could keep a leader
+that cannot replicate in power. A receiver of any release accepts several streams from one member.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ _STORE_TIMEOUT_S = 60.0
 
 
 class _Peer:
-    """The queues to one member, and their present channels."""
+    """The outgoing queues for one member, and their current gRPC channels."""
 
     def __init__(self, raft_id: int, address: str, *, has_append_stream: bool) -> None:
         self.raft_id = raft_id
@@ -196,7 +196,7 @@ class GrpcRaftTransport:
                 now_s = time.monotonic()
                 was_stable = now_s - (peer.control.connected_s or now_s) > _STABLE_AFTER_S
                 has_greeted = has_greeted or was_stable
-                # An attempt that has timed out was a pause in itself.
+                # Reset the backoff after a long attempt, which has already delayed the retry.
                 failures = 1 if now_s - started_s > _STABLE_AFTER_S else failures + 1
                 if was_stable or not is_lost:
                     reason = str(error) or "no answer"

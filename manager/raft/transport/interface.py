@@ -35,7 +35,7 @@ class SnapshotNotSent(Unavailable):
 
 
 class LinkSample(NamedTuple):
-    """The link to a member: its last known round trip, and whether entries wait for it now."""
+    """The state of a link to a member: its last round-trip time, and whether it has a backlog."""
 
     round_trip_s: float
     has_backlog: bool = False

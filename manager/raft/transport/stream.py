@@ -35,9 +35,9 @@ class Outbox:
         self._bytes = 0
         self._changed = asyncio.Event()
         self.idle_call: ClientCall | None = None
-        """The stream, while its task has nothing to send."""
+        """The open stream, set only while the sender task is idle so that `put` can write to it."""
         self.connected_s: float | None = None
-        """When the stream took the greeting; None while it connects."""
+        """When the greeting was sent; None while connecting."""
 
     def put(self, message: Message) -> bool:
         """Send a message at once if possible, or queue it; return False if the queue is full."""
@@ -69,7 +69,7 @@ class Outbox:
         self._changed.clear()
 
     def drop_messages(self) -> None:
-        """Drop the queued messages of a stream that continues."""
+        """Drop the queued messages, and leave the stream open."""
         self._messages.clear()
         self._bytes = 0
 
@@ -120,14 +120,14 @@ async def stream_messages(outbox: Outbox, channel: Channel, greeting: Greeting) 
 def timeout_without_delivery(
     channel: Channel, period_s: float
 ) -> AbstractAsyncContextManager[None]:
-    """Return a time-out that expires when the peer has received next to nothing for a period."""
+    """Return a time-out that expires if delivery to the peer stalls for `period_s`."""
     return timeout_without_progress(period_s, lambda: channel.read_sender_info().delivered_bytes)
 
 
 async def write_request(
     channel: Channel, call: ClientCall, request: object, timeout_s: float
 ) -> None:
-    """Write one request to a stream, for as long as the peer receives data.
+    """Write one request to a stream; time out only if delivery to the peer stalls.
 
     Errors:  the stream's SkepError; StreamEnded if it was closed normally; TimeoutError.
     """

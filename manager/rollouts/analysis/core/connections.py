@@ -116,7 +116,7 @@ class ConnectionTotals:
         self.stable += stable
         if (
             now_ns >= self._share_changed_ns + _MAX_REPORT_LAG_NS
-        ):  # earlier reports may be of the previous share
+        ):  # earlier reports may still reflect the previous canary weight
             self.step_canary += canary.begun
             self.step_stable += stable.begun
 
