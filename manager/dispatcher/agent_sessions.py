@@ -54,12 +54,13 @@ from skep.process.times import SECOND_NS
 
 log = structlog.get_logger(__name__)
 
-# How long a node that was kept from registering has to come back.
-_RETURN_TIMEOUT_S = MAX_RETRY_AFTER_S + 5.0
+# How long a node has to retry after its registration was refused or slow.
+_REREGISTER_TIMEOUT_S = MAX_RETRY_AFTER_S + 5.0
 # After a registration this slow, an agent of release 0.2 may give up before it has the response.
 _SLOW_REGISTRATION_S = 2.0
-# Agents from 0.3.0 on wait a minute. Waiting is free, whereas a refusal may leave the leader idle.
-_PATIENT_WAIT_S = 30.0
+# Maximum queue time for agents of 0.3.0 or later, whose own timeout is a minute. Queueing costs
+# nothing, whereas refusing them may leave the leader idle while they back off.
+_MAX_QUEUE_WAIT_S = 30.0
 
 
 class NoSession(NotFound):
@@ -157,7 +158,7 @@ class AgentSessions:
         started_s, may_have_left = self._clock.now_s(), True
         is_patient = supported_version(registration.description) > 1
         try:
-            await self.load.registrations.enter(_PATIENT_WAIT_S if is_patient else None)
+            await self.load.registrations.enter(_MAX_QUEUE_WAIT_S if is_patient else None)
             try:
                 session_id = await self.register(node_id, registration)
             finally:
@@ -166,7 +167,7 @@ class AgentSessions:
             return session_id
         finally:
             if may_have_left:
-                self._table.excuse(node_id, self._detector.now_s() + _RETURN_TIMEOUT_S)
+                self._table.excuse(node_id, self._detector.now_s() + _REREGISTER_TIMEOUT_S)
 
     async def register(self, node_id: str, registration: Registration) -> str:
         """Start a session, replacing the node's previous session; return the session id.
@@ -183,7 +184,7 @@ class AgentSessions:
         # The agent cannot send heartbeats before it knows the session.
         self._table.excuse(node_id, math.inf)
         try:
-            # Write it even if the node looks ready: a change that marks it down may be in flight.
+            # Write even if the node looks ready: a change that marks it down may be in flight.
             await self._store.update(partial(self._store_registration, node_id, registration))
         finally:
             self._table.excuse(node_id, self._detector.now_s())
@@ -266,7 +267,7 @@ class AgentSessions:
             self._on_end[node_id].append(on_end)
 
     def watch_session(self, node_id: str, session_id: str) -> Feed[SessionInfo]:
-        """Return a feed of the node's session info. Its release counts as a broken connection.
+        """Return a feed of the node's session info. Closing it counts as a broken connection.
 
         Errors:  NoSession at the session's end; NotLeader when leadership is lost.
         """
@@ -376,7 +377,7 @@ class AgentSessions:
 
 
 class _SessionFeed(Feed[SessionInfo]):
-    """A session's info: at the start, and whenever it has changed."""
+    """Yields a session's info initially, and again whenever it changes."""
 
     __slots__ = ("_node_id", "_sent", "_session_id", "_sessions")
 

@@ -68,7 +68,7 @@ class FailureDetector:
         self._expired_ids: set[str] = set()
 
     def now_s(self) -> float:
-        """Return the time of the table's deadlines, which leaves out this manager's delays."""
+        """Return the current time for session deadlines, which excludes this manager's stalls."""
         return self._node_clock.read_s(self._clock.now_s())
 
     def register(self, node_id: str, session_id: str) -> None:
@@ -121,7 +121,7 @@ class FailureDetector:
         return {id_: since_s for id_, since_s in silent.items() if may_get_traffic(nodes.get(id_))}
 
     async def _mark_absent_nodes(self) -> None:
-        """Store which nodes have lost their sessions, and which of them are out of reach."""
+        """Store which nodes have lost their sessions, and which of them are unreachable."""
         absent_since, nodes = self.table.absent_since, self._store.view().nodes
         is_mass_failure = self.table.is_mass_failure(absent_since)
         if is_mass_failure and (self._meter.is_behind or self._meter.is_congested):
@@ -167,7 +167,7 @@ class FailureDetector:
     async def _sleep(self) -> None:
         """Sleep until the next check. Only this time counts towards the nodes' timeouts."""
         now_s, due_s = self.now_s(), self.table.next_expiry_s()
-        # A deadline in the past is that of an excused node.
+        # Ignore a deadline in the past: it belongs to an excused node.
         until_due_s = math.inf if due_s is None or due_s < now_s else due_s - now_s
         sleep_s = min(max(until_due_s, _MIN_SLEEP_S), _CHECK_INTERVAL_S)
         self._node_clock.run_for(sleep_s, self._clock.now_s())

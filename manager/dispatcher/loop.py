@@ -93,7 +93,7 @@ class DispatchLoop:
         return outbox
 
     def _record_connection(self, node_id: str, session_id: str) -> int:
-        """Return the time at which a node first used its session."""
+        """Record and return the time at which a node first used its session."""
         known_id, connected_ns = self._connections.get(node_id, ("", 0))
         if known_id != session_id:
             connected_ns = self._store.now_ns()

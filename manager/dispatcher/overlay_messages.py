@@ -20,7 +20,7 @@ T = TypeVar("T")
 _ITEMS_PER_MESSAGE = 2000
 # When sizing a message, this many bytes of certificates count as one item.
 _CERTIFICATE_BYTES_PER_ITEM = 500
-# The same for the ids of targets and of removed members.
+# Likewise, this many ids of targets or removed members count as one item.
 _IDS_PER_ITEM = 50
 _IDS_PER_MESSAGE = _IDS_PER_ITEM * _ITEMS_PER_MESSAGE
 
@@ -39,7 +39,8 @@ class _Part:
         return change_to_wire(self._change)
 
 
-# By the `id` of an update; an entry is deleted with its update, of which the parts are copies.
+# Cache of parts, keyed by `id(update)`. An entry is deleted when its update is garbage-collected;
+# the parts are copies, so they do not keep the update alive.
 _parts_by_update: dict[int, list[_Part]] = {}
 
 
@@ -101,7 +102,7 @@ def _count_ids(change: NetworkUpdate) -> int:
 
 
 def _split_by_ids(change: NetworkUpdate) -> Iterator[NetworkUpdate]:
-    """Move the targets and the removed members to parts of their own, if they are too many."""
+    """Move the targets and the removed members to separate parts if there are too many."""
     if _count_ids(change) <= _IDS_PER_MESSAGE:
         yield change
         return
@@ -111,15 +112,15 @@ def _split_by_ids(change: NetworkUpdate) -> Iterator[NetworkUpdate]:
     added = (TargetsChange(service_id=whole.id, targets=whole.targets) for whole in change.services)
     for targets in (*added, *change.targets):
         no_targets = TargetsChange(service_id=targets.service_id)
-        for weights in _cut(targets.targets.items()):
+        for weights in _iter_chunks(targets.targets.items()):
             yield replace(empty, targets=(replace(no_targets, targets=dict(weights)),))
-        for ids in _cut(targets.removed):
+        for ids in _iter_chunks(targets.removed):
             yield replace(empty, targets=(replace(no_targets, removed=ids),))
-    for ids in _cut(change.removed_members):
+    for ids in _iter_chunks(change.removed_members):
         yield replace(empty, removed_members=ids)
 
 
-def _cut(items: Iterable[T]) -> Iterator[tuple[T, ...]]:
+def _iter_chunks(items: Iterable[T]) -> Iterator[tuple[T, ...]]:
     remaining = iter(items)
     while piece := tuple(islice(remaining, _IDS_PER_MESSAGE)):
         yield piece

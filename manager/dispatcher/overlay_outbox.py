@@ -19,7 +19,7 @@ _NO_TASKS: Final[frozenset[str]] = frozenset()
 
 
 class OpenRounds:
-    """Counts the holds on each round. A round is confirmed once it has none."""
+    """A reference count for each round. A round is confirmed once its count drops to zero."""
 
     def __init__(self) -> None:
         self._holds: Counter[int] = Counter()

@@ -73,7 +73,7 @@ from skep.process.time_slice import TimeSlice
 # Allowance for a committed change to reach this loop.
 _QUEUE_DELAY_S = 0.01
 _POLL_S = 0.05
-# With more absent nodes, as after an election, one of them is assumed to use each task.
+# If more nodes are absent, as after an election, assume that one of them routes to the task.
 _MAX_NODES_TO_CHECK = 16
 # Each woken stream costs a message and a confirmation. A round of 10,000 nodes takes 3 s.
 _WAKES_PER_INTERVAL = 32
@@ -155,7 +155,7 @@ class OverlayLoop:
         self._enqueue_services(find_affected_services(self._store.view(), event))
 
     async def reconcile(self) -> float:
-        """Note that all events are read. Rounds have their own task, and never hold up events."""
+        """Signal that all events are read. Rounds run in their own task, and never block events."""
         self._is_reading_events = False
         self._events_read.notify()
         return NEVER
@@ -178,9 +178,9 @@ class OverlayLoop:
             outbox.confirm(sequence)
 
     async def linger(self, task_id: str, timeout_s: float) -> bool:
-        """Delay a task's stop for an outdated node that uses it; return False if there is no need.
+        """Delay a task's stop while an outdated node routes to it; return whether it waited.
 
-        After True, ask again: another node may be outdated too.
+        If it returns True, call it again: another node may be outdated too.
         """
         view, now_s = self._store.view(), self._clock.now_s()
         task = view.tasks.get(task_id)
@@ -214,7 +214,7 @@ class OverlayLoop:
         while True:
             await self._open_rounds.wait_closed(round_number)
             # A node without a stream keeps routing traffic by its old state. So also wait for nodes
-            # that have yet to register with a new leader or to reconnect, if they are in reach.
+            # that have yet to register with a new leader or to reconnect, if they are reachable.
             if not self._is_any_node_awaited(task):
                 return
             await self._clock.sleep(_POLL_S)

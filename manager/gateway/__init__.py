@@ -1,4 +1,4 @@
-"""The managers' part of the HTTP gateway: routes, certificates, and external proxies.
+"""The manager side of the HTTP gateway: routes, certificates, and external proxies.
 
     core/admission.py         checks a service's hosts and ports; core/warnings.py warns of mistakes
     core/routes.py            builds the route that nodes receive

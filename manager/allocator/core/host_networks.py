@@ -138,7 +138,7 @@ def _list_known_networks(
 def _guess_neighbour_networks(addresses: tuple[str, ...], networks: HostNetworks) -> frozenset[str]:
     """Return the networks that probably contain the machine's neighbours.
 
-    Clouds give a machine a /32 address, and a very wide network may have to be given up. In both
+    Clouds give a machine a /32 address, and a very wide network may be too large to avoid. In both
     cases its neighbours are most likely in the /16 around it.
     """
     singles = [subnet.removesuffix("/32") for subnet in networks.subnets if subnet.endswith("/32")]

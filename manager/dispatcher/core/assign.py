@@ -63,7 +63,7 @@ class _SentTask(Struct, frozen=True, gc=False):
     spec: TaskSpec
     reload_number: int
     has_ended: bool
-    missing_ids: Sequence[str] = ()  # of the secrets whose drivers have not answered yet
+    missing_ids: Sequence[str] = ()  # secrets whose drivers have not responded yet
 
 
 _sent_tasks: Interner[_SentTask] = Interner()
@@ -174,7 +174,7 @@ def _is_service_removed(task: Task, services: Rows[Service]) -> bool:
 
 
 def _may_hold_back(sent: _SentTask | None, task: Task) -> bool:
-    """Return whether a task can be held back, since its node would have to write its files.
+    """Return whether a task may be deferred, because its node has yet to write its secrets.
 
     A task that the node already has is always sent to a new session, or the node would remove it.
     """
@@ -259,7 +259,7 @@ def _get_registry_auth(task: Task, service: Service | None, view: View) -> str:
 
 
 def _build_pulling_service(task: Task, view: View) -> Service:
-    """Return a stand-in service with the credentials and rights of a task that only pulls."""
+    """Return a stand-in service with the credentials and rights of an image pre-pull task."""
     revision = view.stack_revisions.get(task.pull_for)
     for pull in revision.pulls if revision else ():
         if revision and pull.task_name == task.service_name:

@@ -42,7 +42,7 @@ from skep.api.types.tasks import TaskState
 def has_early_targets(service: Service | None, network: Network) -> bool:
     """Return whether a service's starting tasks get its connections while no task is healthy.
 
-    Published ports and the gateway wait for a healthy task all the same.
+    Published ports and the gateway still wait for a healthy task.
     """
     return (
         service is not None
@@ -53,12 +53,12 @@ def has_early_targets(service: Service | None, network: Network) -> bool:
 
 
 def is_starting(task: Task) -> bool:
-    """Return whether a task's container starts, or has yet to pass its health check."""
+    """Return whether a task's container is starting, or has yet to pass its health check."""
     return task.status.State is TaskState.STARTING and task.desired_state <= TaskState.COMPLETE
 
 
 def list_early_targets(view: View, service: Service, network_id: str) -> list[Task]:
-    """Return the starting tasks of a service on a network, by id."""
+    """Return the starting tasks of a service on a network, sorted by id."""
     return [
         task
         for task in sorted(view.tasks.by(service=service.id), key=lambda task: task.id)
@@ -102,7 +102,7 @@ def build_overlay_service(
     """Return a service with its VIPs and weighted targets; None if it is not on the network.
 
     `endpoint_id` is a service id, or the id of the canary or stable side of the service's rollout.
-    `tasks` are the service's targets on the network, by id.
+    `tasks` are the service's targets on the network, sorted by id.
     """
     service_id, side = split_side_id(endpoint_id)
     service = view.services.get(service_id)

@@ -1,4 +1,4 @@
-"""Decide when each node gets its changed assignments: at once, or under load in larger messages.
+"""Rate-limit assignment updates: send them at once when idle, and batch them under load.
 
 Each message, with the status reports that follow it, costs far more than one more task in a
 message. So while many nodes wait and changes keep arriving, nodes are served at a limited rate, and
@@ -17,18 +17,19 @@ from skep.api.types.tasks import TaskState
 URGENT_NODES_PER_S: Final = 300
 BULK_NODES_PER_S: Final = 100
 BURST_NODE_COUNT: Final = 300
-"""The rates apply after this many nodes."""
+"""The token bucket's burst size: the rate limits apply only after this many nodes."""
 
 # A lane is under load when more nodes than this wait.
 _HIGH_LOAD_NODE_COUNT = 32
-# Changes have ended after a pause that grows with the lane: a large deploy has longer pauses.
+# A burst of changes is over after this quiet period. It grows with the number of waiting nodes,
+# because a large deploy has longer gaps.
 _MIN_PAUSE_S = 0.2
 _PAUSE_PER_NODE_S = 0.0004
 # While reports wait this long, more assignments would only lengthen their queue.
 _MAX_REPORT_WAIT_S = 0.5
 _CONGESTED_NODES_PER_S = 10
 _PACED_TURN_S = 0.02
-# The limits of a lane in one turn, which is a few milliseconds of work.
+# Per-lane limits for one turn, which keep it to a few milliseconds of work.
 _MAX_NODES_PER_TURN = 8
 _MAX_CHANGES_PER_TURN = 100
 _MAX_URGENT_SLOT = 100
@@ -45,7 +46,7 @@ def is_urgent(old: Task | None, task: Task) -> bool:
 
 
 class NodeQueue:
-    """The nodes that wait for changes, in a lane for urgent changes and a lane for the bulk."""
+    """Queue of nodes with unsent changes, split into an urgent lane and a bulk lane."""
 
     def __init__(self) -> None:
         self._urgent = _Lane()
@@ -53,7 +54,7 @@ class NodeQueue:
 
     @property
     def has_large_deploy(self) -> bool:
-        """Whether many nodes wait for the bulk of a service's creation or removal."""
+        """Whether the bulk lane is under load, as when a large service is created or removed."""
         return self._bulk.is_loaded
 
     def add(self, node_id: str, *, is_urgent: bool = False) -> None:
@@ -86,7 +87,7 @@ class NodeQueue:
 
 
 class _Lane:
-    """Waiting nodes, oldest first, each with its number of changes; and a token bucket."""
+    """A FIFO queue of nodes and their change counts, rate-limited by a token bucket."""
 
     def __init__(self) -> None:
         self.waiting: OrderedDict[str, int] = OrderedDict()

@@ -1,8 +1,8 @@
 """Keep tasks and addresses valid for an *outdated* node, which serves but receives no updates.
 
 Without its daemon or its session, a node keeps sending connections to the tasks that it last knew.
-So these tasks stop late (manager/dispatcher/overlays.py), and keep their addresses after they end
-(manager/allocator/core/allocation.py).
+So stopping these tasks is delayed (manager/dispatcher/overlays.py), and their addresses stay
+reserved after they end (manager/allocator/core/allocation.py).
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from manager.state.queries.task_state import is_refused_by_scheduler
 from skep.api.types.tasks import TaskState
 
 LINGER_S: Final = 60.0
-"""For so long after a node has become outdated, replaced tasks keep running for it."""
+"""How long replaced tasks keep running after a node that routes to them becomes outdated."""
 
 
 def may_route_to(view: View, node: Node, task: Task) -> bool:
@@ -42,7 +42,7 @@ def may_linger(view: View, task: Task, now_ns: int) -> bool:
     drain = node.drain
     if drain is not None and not drain.ended_ns and 0 < drain.deadline_ns <= now_ns:
         return False
-    memo = view.get_memo(TASKS, service.id)  # each of the service's stopping tasks asks
+    memo = view.get_memo(TASKS, service.id)  # cached: every stopping task needs the same result
     if "allows_lingering" not in memo:
         memo["allows_lingering"] = _allows_lingering(view.tasks.by(service=service.id))
     return bool(memo["allows_lingering"])

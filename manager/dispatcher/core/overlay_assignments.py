@@ -27,7 +27,7 @@ class _Position:
     partners: tuple[Member, ...] = ()
 
     def can_continue(self, feeds: NetworkFeeds) -> bool:
-        """Return whether changes suffice to bring the node up to date."""
+        """Return whether incremental updates can bring the node up to date."""
         versions = (feeds.tasks, self.tasks_version), (feeds.nodes, self.nodes_version)
         return feeds is self.feeds and all(
             version is None or feed.has_changes_since(version) for feed, version in versions
@@ -47,7 +47,7 @@ class OverlayAssignments:
         self._keys: tuple[OverlayKey, ...] | None = None
 
     def compute_updates(self, networks: OverlayNetworks) -> list[NetworkUpdate]:
-        """Return the updates that the node lacks. Those of one network are adjacent."""
+        """Return the updates that the node has not received, grouped by network."""
         subscriptions = {
             network_id: reads_node_members
             for network_id, reads_node_members in networks.get_subscriptions(self._node_id).items()

@@ -34,7 +34,7 @@ class CurrentValues:
 
 
 class Feed:
-    """Members and services, with versions. If `network` is given, a full read includes it."""
+    """A versioned set of members and services. If `network` is given, a full read includes it."""
 
     def __init__(self, network_id: str, network: ClusterNetwork | None = None) -> None:
         self._network_id = network_id

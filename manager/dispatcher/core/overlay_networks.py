@@ -1,4 +1,4 @@
-"""Keep the feeds of all overlay networks current, and know which nodes read them.
+"""Keep the feeds of all overlay networks up to date, and track which nodes subscribe to them.
 
 A network has two feeds. Every node on it reads the feed of its tasks and services. The other feed
 has the *node members*: the nodes' ingress sandboxes and HTTP gateways. They only ever talk to
@@ -106,7 +106,7 @@ class OverlayNetworks:
 
     def __init__(self) -> None:
         self.feeds: dict[str, NetworkFeeds] = {}
-        # Maps node ids to their networks, and each to whether the node reads its node members.
+        # Node id -> network id -> whether the node reads that network's node members.
         self._subscriptions: dict[str, dict[str, bool]] = {}
         self._task_readers: defaultdict[str, set[str]] = defaultdict(set)
         self._node_readers: defaultdict[str, set[str]] = defaultdict(set)
@@ -205,7 +205,7 @@ def _read_partners(
 def _read_services(
     view: View, network: Network, feed: Feed, dirty: DirtySet, current: CurrentValues
 ) -> Iterator[None]:
-    """Read the dirty services whole, and only the dirty targets of the others.
+    """Reread dirty services in full; for other services, reread only the dirty targets.
 
     New targets become dirty members: the view may have tasks whose events are yet to come.
     """
@@ -244,7 +244,7 @@ def _read_services(
 
 
 def _keeps_target(view: View, network: Network, service_id: str, sent_ids: Iterable[str]) -> bool:
-    """Return whether the feed's targets are healthy ones, of which at least one still is."""
+    """Return whether none of the sent targets is starting, and at least one is still healthy."""
     tasks = [*filter(None, map(view.tasks.get, islice(sent_ids, _TASKS_PER_STEP)))]
     return not any(map(is_starting, tasks)) and any(
         is_target_of(view, task, service_id, network.id) for task in tasks
@@ -254,7 +254,7 @@ def _keeps_target(view: View, network: Network, service_id: str, sent_ids: Itera
 def _read_targets(
     view: View, network: Network, service_id: str, targets: list[Task]
 ) -> Iterator[None]:
-    """Append a service's targets on a network to `targets`, by id."""
+    """Append a service's targets on a network to `targets`, sorted by id."""
     task_ids = sorted(view.tasks.list_ids(service=service_id))
     for start in range(0, len(task_ids), _TASKS_PER_STEP):
         tasks = map(view.tasks.require, task_ids[start : start + _TASKS_PER_STEP])

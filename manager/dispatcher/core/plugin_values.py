@@ -1,7 +1,7 @@
 """The values that secret drivers have returned, and the tasks that still wait for one.
 
-A node gets each value under an id of its own, `<secret id>.<task id>`, to which the task's spec is
-changed on its way. To the node it is a plain secret, so nodes of all releases can use it.
+Each value is sent under a synthetic id, `<secret id>.<task id>`, and the assigned task's spec is
+rewritten to refer to that id. The node sees a plain secret, so nodes of all releases can use it.
 
     task is assigned ──► waiting ──(a response, or a reusable value)──► has its value ──► ends
 """
@@ -27,7 +27,7 @@ from skep.vault.core.sources import is_leased
 
 
 class ReuseScope(NamedTuple):
-    """The tasks that share a reusable value: those of one service on one node."""
+    """Identifies the tasks that can share a reusable value: one service's tasks on one node."""
 
     secret_id: str
     service_id: str
@@ -57,7 +57,7 @@ class DriverValues:
 
     @property
     def scopes(self) -> Collection[ReuseScope]:
-        """The scopes of these tasks."""
+        """The reuse scopes of the tracked tasks."""
         return self._states.keys()
 
     def get(self, assigned_id: str) -> AssignedSecret | None:
@@ -87,7 +87,7 @@ class DriverValues:
         return scopes.keys() ^ old_scopes
 
     def list_waiting(self, scope: ReuseScope) -> list[str]:
-        """Return the ids of the tasks that wait for a value, in the order of their turns."""
+        """Return the ids of the tasks that wait for a value, in queue order."""
         return [*self._states[scope].waiting] if scope in self._states else []
 
     def postpone(self, scope: ReuseScope, task_id: str) -> None:
@@ -166,7 +166,7 @@ def _find_scopes(task: Task, view: View) -> dict[ReuseScope, Secret]:
 def _needs_values(task: Task) -> bool:
     """Return whether a task's node may still build its files.
 
-    A new leader does not ask again for other tasks, since each call may create credentials.
+    A new leader does not refetch values for other tasks: each call may create credentials.
     """
     return task.desired_state <= TaskState.COMPLETE and (
         task.status.State < TaskState.RUNNING or is_reloadable(task.service_labels)

@@ -18,12 +18,13 @@ from skep.api.types.nodes import NodeState, has_engine
 from skep.api.wire_version import supported_version
 
 WITHDRAWAL_DELAY_S: Final = 3.5
-"""How long a node must be out of reach before the leader withdraws its tasks from traffic."""
+"""How long a node must be unreachable before the leader withdraws its tasks from traffic."""
 
 # A withdrawal lasts until the daemon is back, since a machine that answers again may have rebooted.
 # So a machine that is up without its daemon also gets time to recover from a network fault.
-_PATIENT_WITHDRAWAL_DELAY_S: Final = 30.0
-# In a large cluster, not every peer probes every node. This many reports suffice for a silent one.
+_HOST_UP_WITHDRAWAL_DELAY_S: Final = 30.0
+# In a large cluster, not every peer probes every node. If a host does not answer the leader's
+# probe, this many peer reports are enough to consider it unreachable.
 _CONCLUSIVE_REPORTS: Final = 3
 _FIRST_PROBING_VERSION: Final = 3
 
@@ -43,14 +44,14 @@ class Absence:
         """Record the result of a probe."""
         self._has_host_answered |= is_host_up
         self.is_reachable = is_reachable
-        # Peers report late, so their silence does not restart the delay for a silent machine.
+        # Peer reports lag, so a lack of reports resets the timer only if the host has answered.
         if is_reachable and self._has_host_answered:
             self._doubted_since_s = now_s
 
     def is_withdrawal_due(self, now_s: float, *, has_older_nodes: bool) -> bool:
-        """Return whether the node has been out of reach for long enough."""
+        """Return whether the node has been unreachable long enough to withdraw its tasks."""
         is_patient = self._has_host_answered and not has_older_nodes
-        delay_s = _PATIENT_WITHDRAWAL_DELAY_S if is_patient else WITHDRAWAL_DELAY_S
+        delay_s = _HOST_UP_WITHDRAWAL_DELAY_S if is_patient else WITHDRAWAL_DELAY_S
         return self.is_reachable is False and now_s - self._doubted_since_s >= delay_s
 
 

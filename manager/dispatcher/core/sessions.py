@@ -6,8 +6,9 @@ from collections.abc import Collection, Mapping
 
 # Number of consecutive missed heartbeats after which a node counts as down.
 MAX_MISSED_HEARTBEATS = 3
-# From this period on, a broken connection has a timeout of its own: 12.5 s after the last contact
-# by default. That outlasts a cut of 10 s, and ends before Docker would have replaced a task.
+# With a heartbeat period at least this long, a broken connection has its own timeout: by default
+# 12.5 s after the last contact. That survives a 10 s network outage, yet expires before Docker
+# would have replaced a task.
 _MIN_TOLERANT_PERIOD_S = 5.0
 _LEAD_S = 2.5
 # How long it takes to notice that the host at the other end of a connection has fallen silent.
@@ -23,13 +24,13 @@ OVERDUE_PERIODS = 2
 # backed off. They then have `CROWD_TIMEOUTS` heartbeat timeouts after each registration.
 CROWD_COUNT = 10
 CROWD_TIMEOUTS = 2
-# Heartbeat timeouts after which a node expires in spite of congestion, which anyone who can reach
-# the manager's port could keep up.
+# Number of heartbeat timeouts after which a node expires despite congestion. The extension is
+# bounded, because anyone who can reach the manager's port could sustain the congestion.
 CONGESTED_TIMEOUTS = 10
 
 
 def compute_lost_grace_s(period_s: float) -> float:
-    """Return how long a node keeps its tasks once its host's silence has broken its connection."""
+    """Return how long a node keeps its tasks after its connection has timed out."""
     timeout_s = period_s * MAX_MISSED_HEARTBEATS
     return timeout_s - _LEAD_S - _NOTICE_S if period_s >= _MIN_TOLERANT_PERIOD_S else timeout_s
 
@@ -55,7 +56,8 @@ class SessionTable:
 
     A node is *excused*, and does not expire, while this manager keeps it from registering. The
     manager cannot tell which nodes its slow handshakes keep out. So while it is *congested*, and
-    for one heartbeat timeout afterwards, all nodes but the suspected have `CONGESTED_TIMEOUTS`.
+    for one heartbeat timeout afterwards, the timeout is multiplied by `CONGESTED_TIMEOUTS` for all
+    nodes that are not suspected.
 
     Units:   now_s is seconds of the `NodeClock`, which leaves out this manager's own delays.
     """
@@ -68,7 +70,7 @@ class SessionTable:
         self._last_heartbeat: dict[str, float] = {}
         self._disconnected_since: dict[str, float] = {}
         self._noticed_at_once: set[str] = set()
-        # As `_disconnected_since`, but also of paused nodes, and never restarted.
+        # Like `_disconnected_since`, but includes paused nodes, and is never reset.
         self._absent_since: dict[str, float] = {}
         self._paused: set[str] = set()
         self._awaited_since: dict[str, float] = {}
@@ -114,7 +116,7 @@ class SessionTable:
 
     @property
     def absent_since(self) -> Mapping[str, float]:
-        """The times since which nodes have had a broken connection, or have been suspected."""
+        """When each absent node lost its connection or became suspected."""
         return self._absent_since
 
     def list_overdue(self, now_s: float) -> list[str]:

@@ -78,7 +78,7 @@ def apply_report(task: Task, node_id: str, status: TaskStatus, now_ns: int) -> T
 
 
 def _select_unnamed(task: Task, volumes: list[str]) -> list[str] | None:
-    """Return the reported volumes that are the slot's own: a node must not claim any others."""
+    """Return the reported volumes that belong to the task's slot; a node may claim no others."""
     if KEEPS_UNNAMED_LABEL not in task.service_labels:
         return None
     own = [name for name in volumes if is_unnamed_volume(task.service_name, task.slot, name)]
