@@ -22,7 +22,7 @@ class ExitCode(IntEnum):
     CHANGES = 7
     """A plan with --detailed-exitcode has found changes."""
     RUN_FAILED = 125
-    """`skep run` has failed itself. It passes on the code of its command, like `docker run`."""
+    """`skep run` itself failed. Otherwise it exits with its command's code, like `docker run`."""
     COMMAND_NOT_EXECUTABLE = 126
     COMMAND_NOT_FOUND = 127
     INTERRUPTED = 130

@@ -18,7 +18,7 @@ from skep.client.exit_codes import ExitCode
 LABELS_TOPIC = "labels"
 _MAX_WIDTH = 100
 _MAX_TERM_WIDTH = 28
-# Docker's commands, by the group of skep in which users may look for them.
+# Docker's commands, keyed by the `skep` command group in which users might try them.
 _DOCKER_COMMANDS = {
     "": "attach build builder buildx commit compose container context cp create diff exec export "
     "history image images import info inspect kill load login logout logs pause port ps pull push "
@@ -75,7 +75,7 @@ def format_command_help(parser: CommandParser) -> str:
 
 
 def format_label_help(word: str) -> str:
-    """Return the help of the label with this name, and a list of those that start with it."""
+    """Return the help for the label named `word`, and list the labels with that prefix."""
     from skep.client import label_help  # noqa: PLC0415 - it loads the table of labels
 
     label, labels = label_help.select_labels(word)
@@ -98,7 +98,7 @@ def describe_argument(action: argparse.Action) -> str:
 
 
 def explain_unknown_word(group: Entry, word: str) -> str:
-    """Return the error message for a word that is no command of this group."""
+    """Return the error message for an unknown subcommand of this group."""
     if word in (*VALUE_FLAGS, "-H", "-c"):
         return f"{word} needs a value"
     if word.startswith("-"):

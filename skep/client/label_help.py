@@ -1,4 +1,4 @@
-"""Describe the rows of the table of labels, for help, completion, editors and the reference."""
+"""Describe the label definitions for help, completion, editors and the reference."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def format_title(topic: Topic) -> str:
 
 
 def describe_label(label: Label[Any]) -> dict[str, str]:
-    """Return the facts about a label besides its help, by their titles."""
+    """Return a label's properties, such as its value type and default, keyed by title."""
     default = [label.default and f"`{label.default}`", label.default_note]
     facts = {
         "Value": label.type.hint,
@@ -68,7 +68,7 @@ def complete_name(current: str) -> dict[str, str]:
 
 
 def complete_swarm_label(current: str) -> dict[str, str]:
-    """Return `KEY=` for each label of the swarm, or after `KEY=` the keywords among its values."""
+    """Complete a swarm label: offer each `KEY=`, and after `KEY=` that label's keyword values."""
     labels = {name: row for name, row in LABELS.items() if LabelScope.SWARM in row.scopes}
     key, equals, _ = current.partition("=")
     if equals:

@@ -1,4 +1,4 @@
-"""Keep the commands of 0.2.0 on their own node, whatever Docker's current context is."""
+"""Make the commands from 0.2.0 target the local node, regardless of Docker's current context."""
 
 from __future__ import annotations
 

@@ -17,7 +17,7 @@ from skep.client.connection.resolve import uses_current_context
 from skep.client.exit_codes import ExitCode
 from skep.client.output.terminal import print_error
 
-# Entry points for programs: shells, and docker's search for plugins. Each gets the remaining
+# Entry points for shell completion and for docker's plugin discovery. Each gets the remaining
 # arguments.
 _PROGRAM_REQUESTS = {
     "__complete": ("skep.client.completion", "print_candidates"),
@@ -87,7 +87,7 @@ def _run_group(group: Entry, words: Sequence[str]) -> int:
         parser.parse_args(words[:1])
     if words and words[0] not in ("-h", "--help", "help"):
         raise UsageError(explain_unknown_word(group, words[0]))
-    # A script that names only a group has lost a word, and must not seem to succeed.
+    # Fail if the subcommand is missing, so that a broken script does not appear to succeed.
     is_incomplete = not words and group is not ROOT
     (sys.stderr if is_incomplete else sys.stdout).write(format_group_help(group))
     return ExitCode.USAGE if is_incomplete else ExitCode.OK

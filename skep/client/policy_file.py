@@ -155,7 +155,7 @@ class _PolicyReader:
 
 
 def _list_items(node: Node, item_type: inspect.Type) -> list[Node]:
-    """Return a list's items. One value stands for a list, and so does a mapping by names."""
+    """Return a list's items. Also accept a single value, or a mapping keyed by item name."""
     if isinstance(node.content, list):
         return node.content
     fields = item_type.fields if isinstance(item_type, inspect.StructType) else ()

@@ -18,7 +18,7 @@ Poll = Callable[[Progress], ExitCode | None]
 _POLL_S = 0.5
 _MIN_REQUEST_TIMEOUT_S = 5.0
 _MAX_OUTAGE_S = 120.0
-"""How long a wait without --timeout waits for a daemon that does not respond."""
+"""How long to keep retrying an unresponsive daemon when --timeout is not set."""
 
 
 def add_timeout_flag(
@@ -38,7 +38,7 @@ def parse_seconds(text: str) -> float:
 
 
 def is_transient(error: SkepError) -> bool:
-    """Return whether an error may pass: a lost connection, a restart, or a change of the leader."""
+    """Return whether an error is retryable: a lost connection, a restart, or a leader change."""
     if isinstance(error, ErrorResponse):
         return error.http_status >= 500 and error.http_status != 501
     return isinstance(error, Unavailable)

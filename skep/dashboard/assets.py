@@ -55,6 +55,6 @@ def load_file(
     return DashboardResponse(200, (*SECURITY_HEADERS, *fields), body)
 
 
-@lru_cache(maxsize=64)  # an asset's name has the hash of its content
+@lru_cache(maxsize=64)  # safe to cache: asset names contain a content hash
 def _compress_asset(file: Path) -> bytes:
     return gzip.compress(file.read_bytes(), compresslevel=6, mtime=0)

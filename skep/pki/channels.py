@@ -14,11 +14,11 @@ if TYPE_CHECKING:
     import grpc.aio
 
 SESSION_PING_INTERVAL_S = 60
-"""Longer than a large cluster's heartbeat period: heartbeats find a dead host as pings do."""
+"""Longer than a large cluster's heartbeat period, since heartbeats already detect a dead host."""
 # A manager needs seconds for the handshakes of a thousand nodes, and an aborted one is wasted work.
 CONNECT_TIMEOUT_S = 5
 RELAYED_SCHEME = "unix-abstract:"
-"""The start of an address that leads to the leader through a follower."""
+"""The prefix of an address that is relayed to the leader through a follower."""
 
 _SESSION_OPTIONS = (
     ("grpc.keepalive_time_ms", SESSION_PING_INTERVAL_S * 1000),
@@ -27,8 +27,8 @@ _SESSION_OPTIONS = (
     ("grpc.http2.bdp_probe", 0),
     ("grpc.http2.lookahead_bytes", 1 << 20),
 )
-# The kernel applies TCP_USER_TIMEOUT also while the peer's socket has no room. An upload fills that
-# socket in any stall of the manager, so it gets as long as managers give each other.
+# TCP_USER_TIMEOUT also applies while the peer's receive buffer is full. An upload fills that buffer
+# whenever the manager stalls, so uploads use the longer timeout that applies between managers.
 _UPLOAD_OPTIONS = (("grpc.keepalive_timeout_ms", 20_000),)
 _CLIENT_OPTIONS = (
     ("grpc.max_send_message_length", MESSAGE_LIMIT_BYTES),
@@ -36,7 +36,7 @@ _CLIENT_OPTIONS = (
     ("grpc.keepalive_permit_without_calls", 1),
     ("grpc.keepalive_time_ms", 6_000),
     ("grpc.http2.max_pings_without_data", 0),
-    # gRPC uses this as TCP_USER_TIMEOUT, which finds a dead host: its kernel acknowledges nothing.
+    # gRPC uses this as TCP_USER_TIMEOUT, which detects a dead host by its missing ACKs.
     ("grpc.keepalive_timeout_ms", 2_000),
     # A manager answers pings on its event loop, and is late when it is busy.
     ("grpc.http2.ping_timeout_ms", 60_000),
@@ -82,7 +82,7 @@ def open_channel(
 
 
 def open_upload_channel(address: str, credentials: Credentials) -> grpc.aio.Channel:
-    """Return a channel for bulk data, which outlasts a stall of the manager."""
+    """Return a channel for bulk data, with a timeout that tolerates a stalled manager."""
     return open_channel(address, credentials, _UPLOAD_OPTIONS)
 
 

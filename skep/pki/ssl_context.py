@@ -45,7 +45,7 @@ def build_client_context(
 
 
 def get_peer_chain(connection: Any) -> list[x509.Certificate]:
-    """Return the certificates that the peer of an SSLSocket or SSLObject sent, its own first.
+    """Return the certificates that the peer of an SSLSocket or SSLObject sent, leaf first.
 
     Errors:  BadCertificate.
     """

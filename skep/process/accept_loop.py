@@ -17,7 +17,7 @@ class AcceptLoop:
     uvloop's server accepts one connection in each iteration. In a busy process a burst would then
     wait in the kernel's backlog, where nothing can refuse a request or prefer an urgent one.
 
-    on_error:  receives the error of a failed `accept`, usually that the process is out of files.
+    on_error:  receives the error of a failed `accept`, usually file descriptor exhaustion.
     """
 
     def __init__(

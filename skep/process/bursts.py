@@ -1,4 +1,4 @@
-"""Run callbacks at once while events are rare, and together while they come in a burst."""
+"""Run callbacks immediately while events are rare, and batch them during a burst."""
 
 from __future__ import annotations
 
@@ -17,21 +17,21 @@ class BurstCoalescer:
 
     def __init__(self, delay_s: float) -> None:
         self._delay_s = delay_s
-        self._paid_until_s = 0.0  # when the events so far would have ended, at the allowed rate
+        self._bucket_empty_at_s = 0.0  # when the leaky bucket of recent events has drained
         self._callbacks: dict[Callable[[], None], None] = {}
         self.is_bursting = False
         """Whether the last event was part of a burst."""
 
     @property
     def max_wait_s(self) -> float:
-        """The longest time until the callbacks so far have run."""
+        """The maximum delay before the pending callbacks run."""
         return self._delay_s if self._callbacks else 0.0
 
     def count_event(self, now_s: float, weight: int = 1) -> None:
         """Record an event, which counts `weight` times."""
-        paid_until_s = max(self._paid_until_s, now_s) + weight * _SPACING_S
+        paid_until_s = max(self._bucket_empty_at_s, now_s) + weight * _SPACING_S
         self.is_bursting = paid_until_s > now_s + _BURST_S
-        self._paid_until_s = min(paid_until_s, now_s + _BURST_S)
+        self._bucket_empty_at_s = min(paid_until_s, now_s + _BURST_S)
 
     def call(self, callback: Callable[[], None]) -> None:
         """Run a callback now, or after the delay. Equal deferred callbacks run once."""

@@ -32,7 +32,7 @@ async def run_command(
 async def start_child(*command: str, **options: Any) -> Process:
     """Start a child, as `create_subprocess_exec` does. A cancellation kills it, and waits for it.
 
-    The child runs before that function returns, which does not wait for it if it is cancelled.
+    If `create_subprocess_exec` itself is cancelled, it does not reap the child that it started.
     """
     task = asyncio.create_task(asyncio.create_subprocess_exec(*command, **options))
     try:
@@ -44,7 +44,7 @@ async def start_child(*command: str, **options: Any) -> Process:
 
 
 async def kill_child(process: Process) -> None:
-    """Kill a child and wait for it. It may have exited, even in the moment of a time-out."""
+    """Kill and reap a child. Tolerate a child that has already exited, as it may at a timeout."""
     with suppress(ProcessLookupError):
         process.kill()
     await process.wait()

@@ -15,7 +15,7 @@ T = TypeVar("T")
 
 
 class Feed(ABC, Generic[T]):
-    """Values for one reader. They are computed when it reads, so changes merge while it is slow.
+    """A single-reader stream. Values are computed on read, so changes coalesce for a slow reader.
 
     The producer calls `wake` and `close`. The reader sets `on_wake`, calls `read` at the start and
     after each wake-up, and `release` at the end. `async for` does all of that in the caller's task.
@@ -53,7 +53,7 @@ class Feed(ABC, Generic[T]):
         self.wake()
 
     def read(self) -> Iterator[T]:
-        """Yield values until none is due. Errors: the reason of `close`."""
+        """Yield values until none is due. Errors: the exception passed to `close`."""
         while self._close_reason is None:
             if not self._is_woken:
                 return

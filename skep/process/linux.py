@@ -1,6 +1,6 @@
 """Linux system calls that Python 3.11 does not wrap. No other module loads libc.
 
-This includes the calls that a Python lacks if it was built for old systems, as conda-forge's is.
+It also wraps the calls missing from Python builds that target old systems, such as conda-forge's.
 
 Each function is named after its man page, and raises OSError if the call fails. Worker processes
 import this module, so it imports only `ctypes` and `os`.

@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager
 from typing import Final
 
 MIN_PROGRESS_BYTES: Final = 4096
-"""Less than this in a whole period is no progress: pings alone move some bytes."""
+"""Fewer bytes than this per period count as a stall, since pings alone transfer some bytes."""
 
 
 async def send(writer: asyncio.StreamWriter, *chunks: bytes) -> None:
@@ -35,7 +35,7 @@ async def read_within_limit(chunks: AsyncIterable[bytes], max_bytes: int) -> byt
 async def timeout_without_progress(
     period_s: float, count_bytes: Callable[[], int]
 ) -> AsyncIterator[None]:
-    """Raise TimeoutError after the first period in which a count of bytes has hardly grown."""
+    """Raise TimeoutError if fewer than `MIN_PROGRESS_BYTES` are transferred in any period."""
     loop = asyncio.get_running_loop()
     timer: asyncio.TimerHandle
 

@@ -18,7 +18,7 @@ from typing import TypeVar
 _LENGTH_S = 0.01
 # The iterations between two slices. They take microseconds if they are empty.
 _GAP_ITERATIONS = 8
-# If the iterations are long, a task takes its slice out of turn, or requests would starve it.
+# After waiting this long, a task runs out of turn, so that slow loop iterations cannot starve it.
 _MAX_WAIT_S = 0.03
 
 T = TypeVar("T")
@@ -28,7 +28,7 @@ _BATCH_SIZE = 250
 
 
 class TimeSlice:
-    """Limits how long a piece of work keeps the event loop.
+    """Limits how long a piece of work blocks the event loop.
 
     A slice is measured in elapsed time, so a slow or throttled process does less work in each.
     """
@@ -56,7 +56,7 @@ class TimeSlice:
 
 
 async def wait_for_turn() -> None:
-    """Wait until earlier callers have had their slices, and the event loop has served the rest."""
+    """Wait until earlier callers have had their slices, and other callbacks have run."""
     tickets, ticket = _get_tickets(asyncio.get_running_loop()), object()
     wait, remaining_count = TimeSlice(_MAX_WAIT_S), _GAP_ITERATIONS
     tickets.append(ticket)

@@ -52,6 +52,6 @@ async def _is_local(domain: str) -> bool:
             )
     except (TimeoutError, ValueError):
         return True
-    except OSError:  # behind a proxy, the node need not know the name
+    except OSError:  # behind a proxy, the node may be unable to resolve the name
         return False
     return any(is_local_host(str(address[0]).partition("%")[0]) for *_, address in addresses)

@@ -1,4 +1,4 @@
-"""The file that gives a manager the settings of registries. Its keys are those of daemon.json."""
+"""The file that passes registry settings to a manager. It uses the same keys as daemon.json."""
 
 from __future__ import annotations
 

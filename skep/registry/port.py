@@ -16,7 +16,7 @@ from skep.registry.core.search import SearchResult
 
 
 class RegistrySettings(Protocol):
-    """Settings with the names of daemon.json."""
+    """Registry settings, named as in daemon.json."""
 
     @property
     def insecure_registries(self) -> tuple[str, ...]:

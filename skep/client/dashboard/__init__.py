@@ -1,1 +1,1 @@
-"""The server of `skep dashboard`: it serves a browser on loopback, and calls the API for it."""
+"""The `skep dashboard` server: serves the UI on loopback and proxies its API calls."""

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 
 class AbortSignal:
-    """Calls the registered functions when a session or a stream ends. Threads share it."""
+    """Runs the registered callbacks when a session or a stream ends. Thread-safe."""
 
     def __init__(self) -> None:
         self.is_aborted = False
@@ -16,7 +16,7 @@ class AbortSignal:
         self._lock = threading.Lock()
 
     def abort(self) -> None:
-        """Call the functions, unless that has happened before."""
+        """Run the callbacks. Later calls do nothing."""
         with self._lock:
             if not self.is_aborted:
                 self.is_aborted = True
@@ -25,7 +25,7 @@ class AbortSignal:
 
     @contextmanager
     def on_abort(self, callback: Callable[[], None]) -> Iterator[None]:
-        """Register a function for this block. After an abort, it is called at once."""
+        """Register a callback for this block. If already aborted, call it immediately."""
         with self._lock:
             self._callbacks.append(callback)
             if self.is_aborted:

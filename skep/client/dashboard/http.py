@@ -17,7 +17,7 @@ from skep.dashboard.core.guards import RequestHeaders, collect_headers
 from skep.dashboard.core.responses import DashboardResponse, render_error
 
 _CHUNK_BYTES: Final = 64 << 10
-_MAX_HEAD_BYTES: Final = 256 << 10  # a head has the cookies of all other servers on loopback
+_MAX_HEAD_BYTES: Final = 256 << 10  # browsers also send other loopback servers' cookies
 _IDLE_TIMEOUT_S: Final = 600  # browsers close idle connections earlier
 
 
@@ -41,7 +41,7 @@ class BrowserConnection:
         self._method = ""
 
     def read_requests(self) -> Iterator[BrowserRequest]:
-        """Yield each request. The caller responds before it asks for the next."""
+        """Yield each request. The caller must respond before reading the next request."""
         try:
             while isinstance(head := self._read_event(), h11.Request):
                 self._method = head.method.decode()

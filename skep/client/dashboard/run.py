@@ -39,7 +39,7 @@ _NO_MANAGER_REASONS: Final = {
 def run_dashboard(
     endpoint: Endpoint, name: str, page: str, port: int, *, may_move: bool, should_open: bool
 ) -> None:
-    """Serve until Ctrl-C. With `may_move`, a free port replaces a port that is in use."""
+    """Serve until Ctrl-C. With `may_move`, fall back to a free port if `port` is in use."""
     headers = build_token_headers(endpoint)
     check_daemon(endpoint, headers)
     with ExitStack() as stack:
@@ -95,13 +95,13 @@ def _handle_signals() -> None:
         ("SIGHUP", signal.default_int_handler),
         ("SIGTTIN", signal.SIG_IGN),
     ):
-        number = getattr(signal, name, None)  # Windows has only the first
+        number = getattr(signal, name, None)  # Windows has only SIGTERM
         if number and signal.getsignal(number) == signal.SIG_DFL:  # nohup ignores SIGHUP
             signal.signal(number, handler)
 
 
 def _wait_for_enter() -> Iterator[None]:
-    """Yield for each line of the standard input. Its end does not end the command."""
+    """Yield for each line of the standard input. EOF does not end the command."""
     while True:
         with suppress(OSError):  # a background job cannot read until `fg`
             while sys.stdin is not None and sys.stdin.buffer.readline():
@@ -110,7 +110,7 @@ def _wait_for_enter() -> Iterator[None]:
 
 
 def _open_browser(stack: ExitStack, address: str) -> None:
-    """Open a private file that redirects to the address, since any user can read a command line.
+    """Open the address via a private redirect file, since any user can read a command line.
 
     The file is removed when its code expires, or when the stack is closed.
     """

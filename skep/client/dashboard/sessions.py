@@ -1,4 +1,4 @@
-"""One-time codes, and the sessions that browsers get for them. Both exist only in memory."""
+"""One-time login codes and the browser sessions that they create, kept only in memory."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ _SECRET_BYTES: Final = 24
 
 
 class LoopbackSessions:
-    """The codes and sessions of one server. Threads share it.
+    """The codes and sessions of one server. Thread-safe.
 
-    It looks secrets up by their digests, so the duration of a lookup reveals nothing about them.
+    Secrets are looked up by digest, to prevent timing attacks.
     """
 
     def __init__(self) -> None:
@@ -49,7 +49,7 @@ class LoopbackSessions:
         return cookie, key
 
     def find(self, cookies: Iterable[str], key: str) -> AbortSignal | None:
-        """Return the signal that ends the session with this key and one of the cookies, or None."""
+        """Return the abort signal of the session that matches the key and any cookie, or None."""
         key_digest = _digest(key)
         for cookie in cookies:
             session = self._sessions.get((_digest(cookie), key_digest))

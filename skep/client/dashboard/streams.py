@@ -1,4 +1,4 @@
-"""Relay a stream of the API, or the terminal of an exec, to a WebSocket."""
+"""Relay an API stream or an exec terminal to a WebSocket."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class WebSocketRelay:
     """Serves one WebSocket.
 
     The caller's thread copies the output. A second thread reads the WebSocket, and a third writes
-    an exec's input, so that the second notices a closed tab even if the process does not read.
+    an exec's input, so that a closed tab is noticed even if the process does not read its input.
     """
 
     def __init__(self, websocket: BrowserWebSocket) -> None:
@@ -77,7 +77,7 @@ class WebSocketRelay:
         return iter(lambda: stream.recv(_CHUNK_BYTES), b"")
 
     def _report(self, error: SkepError) -> int:
-        """Send an error as the status unless it is too late, and return the close code."""
+        """Send an error as the status, unless a status was already sent; return the close code."""
         if self._has_sent_status:
             return CLOSE_BROKEN
         status = error.http_status if isinstance(error, ErrorResponse) else error.http
@@ -100,6 +100,6 @@ class WebSocketRelay:
         self._signal.abort()
 
     def _write_input(self, stream: DaemonStream) -> None:
-        with suppress(SkepError):  # the end of the output reports it
+        with suppress(SkepError):  # the output loop reports the error
             while chunk := self._input.get():
                 stream.sendall(chunk)

@@ -1,6 +1,6 @@
 """A pool of connections to the daemon, since each new one costs a TLS handshake or an ssh login.
 
-Unlike `ApiClient`, it passes every status on at once, and another thread can abort a request.
+Unlike `ApiClient`, it never retries on an error status, and another thread can abort a request.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _UPGRADE: Final = {"Connection": "Upgrade", "Upgrade": "tcp"}
 
 
 class UpstreamPool:
-    """Sends the dashboard's requests with the user's credentials. Threads share it."""
+    """Sends the dashboard's requests with the user's credentials. Thread-safe."""
 
     def __init__(self, endpoint: Endpoint, headers: Mapping[str, str]) -> None:
         self._endpoint = endpoint
@@ -81,8 +81,8 @@ class UpstreamPool:
             try:
                 with signal.on_abort(stream.close):
                     if may_repeat and call.operation.method != "GET":
-                        # A write is never repeated, so first check whether the daemon has
-                        # restarted.
+                        # Writes are never retried, so ping first to detect a connection that went
+                        # stale when the daemon restarted.
                         self._ping(stream)
                         may_repeat = False
                     return stream, self._exchange(stream, call, body)
@@ -118,14 +118,14 @@ class UpstreamPool:
         return exchange(self._endpoint, stream, method, request)
 
     def _take_idle(self) -> DaemonStream | None:
-        # The wall clock also advances while a laptop sleeps, which its connections rarely survive.
+        # Use the wall clock: it advances during laptop sleep, which connections rarely survive.
         if time.time() - self._last_used_s > _MAX_IDLE_S:
             self.close()
         with self._lock:
             return self._idle.pop() if self._idle else None
 
     def _put_idle(self, stream: DaemonStream) -> bool:
-        """Keep a connection if there is room, and return whether there was."""
+        """Put a connection back into the pool; return False if the pool is full."""
         with self._lock:
             self._last_used_s = time.time()
             if has_room := len(self._idle) < _MAX_IDLE_CONNECTIONS:

@@ -65,7 +65,7 @@ class BrowserWebSocket:
         self._send(TextMessage(data) if isinstance(data, str) else BytesMessage(data))
 
     def send_close(self, code: int) -> None:
-        """Start the closing handshake, or complete the browser's with its code."""
+        """Send a close frame. If the browser closed first, echo its close code."""
         with suppress(OSError):
             self._send(CloseConnection(self._received_close.code if self._received_close else code))
 

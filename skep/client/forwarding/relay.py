@@ -1,6 +1,6 @@
 """Listen on local ports, and relay each connection to a container's port through the API.
 
-The port's bytes arrive in frames: an empty one is its half-close, and a SYSTEM frame is an error.
+Container output is framed: an empty frame signals a half-close, and a SYSTEM frame an error.
 """
 
 from __future__ import annotations
@@ -106,7 +106,7 @@ def relay_connection(api: ApiClient, container_id: str, port: int, local: socket
     """Relay a connection until both directions have ended, and close it.
 
     Until the port's output is complete, closing resets the connection, even if the command exits.
-    The local client thus cannot mistake a part of the output for all of it.
+    The local client thus cannot mistake truncated output for complete output.
     """
     path = api_path("containers", container_id, "port-forward")
     with local, suppress(OSError):  # the local client has disconnected

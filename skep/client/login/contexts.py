@@ -30,7 +30,7 @@ class LoginRecord(Struct, frozen=True):
 
 
 class WorkerRecord(Struct, frozen=True):
-    """The metadata of a context for another node, with the certificate of the context `Login`."""
+    """The metadata of another node's context, which reuses the `Login` context's certificate."""
 
     Host: str
     Login: str
@@ -119,7 +119,7 @@ class LoginContext:
             self.tls_dir / "cert.pem": certificate.encode(),
             self._meta_dir / "meta.json": msgspec.json.encode(
                 metadata
-            ),  # last: it lists the context
+            ),  # written last: this file makes the context visible
         }
         with self._translate_errors():
             for directory in (self._tls_root, self.tls_dir, self._meta_dir):
@@ -147,7 +147,7 @@ class LoginContext:
         return read_json(self._config_file, dict[str, Any]) or {}
 
     def _write_config(self, config: dict[str, Any]) -> None:
-        target = self._config_file.resolve()  # users link it into a repository of their settings
+        target = self._config_file.resolve()  # often a symlink into a dotfiles repository
         with self._translate_errors():
             _replace_files(
                 {target: msgspec.json.format(msgspec.json.encode(config))}, target.parent

@@ -32,7 +32,7 @@ _POLL_S: Final = 0.1  # on Windows, Ctrl-C does not interrupt a wait
 
 
 def has_browser() -> bool:
-    """Return whether the user seems to sit at this machine's screen, or has named a browser."""
+    """Return whether this looks like a local graphical session, or BROWSER is set."""
     if os.environ.get("BROWSER"):
         return True
     has_screen = sys.platform in ("darwin", "win32") or any(
@@ -61,10 +61,10 @@ def run_browser_flow(
 
 
 class _RedirectServer(socketserver.ThreadingTCPServer):
-    """Receives the redirect. It has threads because browsers open connections that stay idle."""
+    """Receives the redirect. Threaded, because browsers open connections that stay idle."""
 
     daemon_threads = True
-    allow_reuse_address = sys.platform != "win32"  # there, it would share the port
+    allow_reuse_address = sys.platform != "win32"  # on Windows it allows port sharing
     timeout = _POLL_S
 
     def __init__(self, redirect_uri: str) -> None:
@@ -104,14 +104,14 @@ class _RedirectHandler(BaseHTTPRequestHandler):
                 HTTPStatus.BAD_REQUEST, "This address does not belong to the current login."
             )
             return
-        try:  # the page first, since the command may exit as soon as it has the response
+        try:  # reply first, since the command may exit as soon as it has the response
             self._reply(HTTPStatus.OK, "You can close this page. Your terminal shows the result.")
         finally:
             with suppress(queue.Full):
                 self.server.responses.put_nowait(response)
 
     def log_message(self, *_: object, **__: object) -> None:
-        """Log nothing: the request's line contains the code."""
+        """Log nothing: the request line contains the authorization code."""
 
     def _reply(self, status: HTTPStatus, text: str) -> None:
         self.send_response(status)

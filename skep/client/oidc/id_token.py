@@ -41,7 +41,7 @@ _MAX_FAILURES_IN_A_ROW: Final = 3
 
 
 class IdTokenOptions(Struct, frozen=True, kw_only=True):
-    """The user's choices, which are "" if the environment decides.
+    """The user's login options. An empty value is detected from the environment.
 
     flow:           `browser` or `device`.
     last_provider:  the provider of the login to be renewed, which is preferred among several.
@@ -89,7 +89,7 @@ def prepare_login(
 
 
 def _run_flow(provider: LoginProvider, flow: str, nonce: str) -> tuple[ProviderTokens, bool]:
-    """Return a person's tokens, and whether the flow guarantees the ID token's nonce."""
+    """Run an interactive flow; return the tokens, and whether the ID token must have the nonce."""
     client = ProviderClient(provider)
     metadata = client.discover()
     has_device_flow = bool(metadata.device_authorization_endpoint)
@@ -120,7 +120,7 @@ def _choose_provider(
 
 
 def _read_token(path: str) -> str:
-    """Return the token in a file, in standard input for `-`, or else in the variable; or ""."""
+    """Read the token from `path` (`-` is stdin), or else from SKEP_ID_TOKEN; "" if unset."""
     if not path:
         return os.environ.get(_TOKEN_VARIABLE, "").strip()
     try:
@@ -165,8 +165,8 @@ def run_device_flow(
 ) -> ProviderTokens:
     """Show a code, and return the ID token once the user has confirmed the code.
 
-    The RFC has neither a nonce nor a proof key, so most providers ignore them. Keycloak can require
-    the key. Errors: Unauthenticated, ProviderUnavailable.
+    RFC 8628 defines neither a nonce nor PKCE, so most providers ignore both, but Keycloak can
+    require PKCE. Errors: Unauthenticated, ProviderUnavailable.
     """
     parameters, verifier = begin_authorization(client.provider, nonce)
     device = client.post(metadata.device_authorization_endpoint, _DeviceAuthorization, parameters)

@@ -23,7 +23,7 @@ def add_format_flags(
     json_help: str = "",
     own_formats: Sequence[str] = (),
 ) -> None:
-    """Add --format, and -q if it has a text. `args.format` is "" for the default format.
+    """Add --format, and -q if `quiet_help` is set. `args.format` is "" for the default format.
 
     `json_help` adds --json, for the commands that had it before --format. The command itself
     prints its `own_formats`.

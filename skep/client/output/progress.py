@@ -18,7 +18,7 @@ from skep.client.output.terminal import (
 )
 
 _HEARTBEAT_S = 60.0
-"""The interval of "still waiting" in a log. CI systems end jobs that are silent for long."""
+"""How often to log "still waiting", since CI systems kill jobs that stay silent for too long."""
 
 
 class Progress:
@@ -36,7 +36,7 @@ class Progress:
         self._elapsed_s = self._last_output_s = 0.0
 
     def update(self, *lines: str) -> None:
-        """Show the current state. A log gets only the lines that the previous state lacked."""
+        """Show the current state. Without a terminal, print only the lines that are new."""
         previous, self._state = set(self._state), lines
         self._last_warning = ""
         if self._is_redrawn:
@@ -52,7 +52,7 @@ class Progress:
         self.update(*lines)
 
     def log(self, *lines: str) -> None:
-        """Print lines that stay. With --format they go to the standard error."""
+        """Print lines that are never redrawn. With --format they go to the standard error."""
         if lines and not self._is_quiet:
             self._last_output_s = self._elapsed_s
             self._erase()
@@ -68,7 +68,7 @@ class Progress:
             self._redraw()
 
     def show_elapsed(self, elapsed_s: float) -> None:
-        """Show that the wait goes on."""
+        """Show the elapsed time."""
         self._elapsed_s = elapsed_s
         if self._is_redrawn:
             self._footer = [colored(f"waiting for {elapsed_s:.0f} s", "dim")]

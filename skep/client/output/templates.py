@@ -23,7 +23,7 @@ _WORD_BOUNDARY = re.compile(r"(?<=[a-z])(?=[A-Z])")
 
 
 class _Unlimited(Budget):
-    """The limits protect daemons from their clients; here, users run their own templates."""
+    """A budget without limits: they protect daemons, but here users run their own templates."""
 
     def spend_steps(self, count: int) -> None:
         """Allow any number of steps."""
@@ -40,7 +40,7 @@ def _join(budget: Budget, parts: Value, separator: bytes) -> bytes:
 
 
 def _index(budget: Budget, value: Value, *keys: Value) -> Value:
-    """Index as Go does, and also an object, whose fields are the keys of its JSON."""
+    """Implement Go's `index`, extended to look up an object's fields by their JSON keys."""
     for key in keys:
         if value is None and isinstance(key, bytes):  # a missing map is empty
             value = b""
@@ -52,7 +52,7 @@ def _index(budget: Budget, value: Value, *keys: Value) -> Value:
 
 
 def _length(budget: Budget, value: Value) -> Value:
-    """Count as Go does, where a missing list or map is empty."""
+    """Implement Go's `len`; a missing list or map has length 0."""
     return 0 if value is None else PREDEFINED["len"].call(budget, value)
 
 

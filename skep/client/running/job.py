@@ -50,7 +50,7 @@ def _follow(api: ApiClient, service: str, iteration: int) -> int:
                 readers[task.ID].start()
         if run.State is not JobRunState.RUNNING:
             break
-        # A task may wait for the resources that another task of the run has.
+        # Report placement problems only if no task is active: it may hold the needed resources.
         if not any(
             TaskState.ACCEPTED <= t.State <= TaskState.RUNNING and not t.Err for t in run.Tasks
         ):
@@ -82,6 +82,6 @@ def _show_log(api: ApiClient, task: RunTask) -> None:
         with api.open("GET", path, query=query, timeout_s=None) as response:
             copy_output(response.read1, is_raw=task.Tty)
     except BrokenPipeError:
-        pass  # the reader has seen enough, and the result is still to come
+        pass  # our stdout was closed; still wait for the job's result
     except SkepError as error:
         print_warning(f"the output of {task.Name} is incomplete: {error.message}")

@@ -24,7 +24,7 @@ from skep.client.running.polling import REQUEST_TIMEOUT_S, PlacementWatch, poll,
 _RENEWAL_S = LEASE_S / 10
 _QUIET_WAIT_S = 5.0
 _EXIT_POLL_S = 0.1
-# How long the report of a task's end may follow the end of its output.
+# How long to wait for a task's exit status after its output has ended.
 _MAX_REPORT_DELAY_S = 30.0
 # A one-off task ends with its client, so nobody detaches. The default would hold back Ctrl-P.
 _DETACH_KEYS = "ctrl-^,ctrl-],ctrl-^,ctrl-],ctrl-@"
@@ -72,7 +72,7 @@ class _Session:
             raise
 
     def keep_renewing(self) -> None:
-        """Renew the lease, and end the streams of a task that will never send its last output."""
+        """Renew the lease periodically. If the task is lost, close its stream to unblock reads."""
         while not self._is_over.wait(_RENEWAL_S):
             try:
                 task = self._renew()
@@ -121,7 +121,7 @@ class _Session:
             streams.copy_output(stream.recv, is_raw=request.Tty)
 
     def _attach(self, stack: ExitStack, query: dict[str, int | str]) -> DaemonStream:
-        """Attach to the container, which a follower may learn of a moment after the leader."""
+        """Attach to the container, retrying briefly in case a follower lags behind the leader."""
         path = api_path("containers", self._task.ContainerID, "attach")
         deadline_s = time.monotonic() + _QUIET_WAIT_S
         while True:
@@ -139,7 +139,7 @@ class _Session:
     def _watch_exit(self) -> None:
         """Wait for the container's exit on a second connection, along the same route as the output.
 
-        A cut stream can look like a complete one, but a cut response cannot.
+        A truncated raw stream can look complete, whereas a truncated HTTP response is detectable.
         """
         path, stack = api_path("containers", self._task.ContainerID, "wait"), ExitStack()
         request = self._api.open("POST", path, query={"condition": "next-exit"}, timeout_s=None)
@@ -156,7 +156,7 @@ class _Session:
         _spawn(read)
 
     def _wait_for_exit_code(self) -> int:
-        """Return the exit code once the output has ended. Errors: Unavailable if it was cut."""
+        """Return the exit code once the output has ended. Errors: Unavailable if truncated."""
         deadline_s = time.monotonic() + _MAX_REPORT_DELAY_S
         while time.monotonic() < deadline_s:
             code = self._exit.result() if wait([self._exit], _EXIT_POLL_S).done else None

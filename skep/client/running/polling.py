@@ -1,4 +1,4 @@
-"""Follow the state of a task across changes of the leader, and turn its end into an exit code."""
+"""Poll a task's state across leader changes, and convert its final state to an exit code."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _MAX_UNCLAIMED_S = 60.0
 
 
 def retry(request: Callable[[], T]) -> T:
-    """Return the response to a request that may be repeated while there is no leader."""
+    """Send an idempotent request, retrying on transient errors such as a missing leader."""
     deadline_s = time.monotonic() + _MAX_OUTAGE_S
     while True:
         try:
@@ -36,7 +36,7 @@ def retry(request: Callable[[], T]) -> T:
 
 
 def poll(request: Callable[[], T]) -> Iterator[T]:
-    """Yield responses without end, at first in quick succession."""
+    """Poll forever with exponential backoff, yielding each response."""
     pause_s = _MIN_PAUSE_S
     while True:
         yield retry(request)
@@ -51,7 +51,7 @@ class PlacementWatch:
         self._since_s: dict[tuple[str, bool], float] = {}
 
     def find_problem(self, task: RunTask) -> str:
-        """Return why a task does not start, once that has lasted too long; else ""."""
+        """Return why a task is not starting, once it has been stuck for too long; else ""."""
         if task.State > TaskState.ASSIGNED and not (task.State is TaskState.READY and task.Err):
             return ""
         now_s = time.monotonic()

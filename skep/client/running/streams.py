@@ -1,4 +1,4 @@
-"""Copy a container's input and output, byte for byte, and use the local terminal for it."""
+"""Copy a container's input and output, byte for byte, and control the local terminal."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _STDIN, _STDOUT, _STDERR = 0, 1, 2
 
 
 def has_terminal() -> bool:
-    """Return whether a person both types the input and reads the output."""
+    """Return whether both stdin and stdout are terminals."""
     return sys.platform != "win32" and os.isatty(_STDIN) and os.isatty(_STDOUT)
 
 
@@ -43,7 +43,7 @@ def get_terminal_size() -> tuple[int, int]:
 
 @contextmanager
 def raw_terminal() -> Iterator[None]:
-    """Pass every key on as it is typed, also Ctrl-C, and keep what has been typed ahead."""
+    """Put the terminal in raw mode, so that even Ctrl-C is forwarded; keep typed-ahead input."""
     import termios  # noqa: PLC0415 - not on Windows
     import tty  # noqa: PLC0415 - as above
 
@@ -57,7 +57,7 @@ def raw_terminal() -> Iterator[None]:
 
 
 def copy_input(stream: DaemonStream) -> None:
-    """Send the standard input, and then its end."""
+    """Send the standard input, and half-close the stream at EOF."""
     with suppress(SkepError):  # the command has ended, or the reader of the output reports it
         with suppress(OSError):
             while data := _read_input():

@@ -27,7 +27,7 @@ def check_same_origin(headers: RequestHeaders, *, is_tls: bool) -> None:
     """Refuse a request from a page of another origin, even one on another port of this host.
 
     Browsers send Origin with every WebSocket, POST and DELETE, and with every cross-origin request
-    that has a custom header. So a request without it comes from the dashboard or has no key.
+    that has a custom header. So a request without Origin is same-origin or has no session key.
     Errors:  Forbidden.
     """
     origin = f"{'https' if is_tls else 'http'}://{headers.get('host', '')}".lower()

@@ -1,7 +1,7 @@
-"""The messages of /dashboard/session, and the two halves of a session.
+"""The messages of /dashboard/session, and a session's two credentials: a cookie and a key.
 
 Browsers send cookies to every port of a host, and so to any published service. A session therefore
-also needs a key, which the page keeps in the storage of its origin.
+also needs a key, which the page keeps in origin-scoped web storage.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _KEY_SUBPROTOCOL_PREFIX: Final = "key."
 
 
 class NoDashboardSession(Unauthenticated):
-    """The request lacks a half of the session, or the session has ended."""
+    """The request lacks the session cookie or key, or the session has ended."""
 
     def __init__(self) -> None:
         super().__init__("you are not logged in to the dashboard")
@@ -55,7 +55,7 @@ class SessionCreateResponse(Struct, frozen=True, rename="pascal"):
 
 
 class SessionCookie(Struct, frozen=True):
-    """The cookie of one server. Its name has the port, so that servers on one host coexist."""
+    """The cookie of one server. Its name includes the port, so that servers on one host coexist."""
 
     port: int
     is_tls: bool

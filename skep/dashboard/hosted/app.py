@@ -1,4 +1,4 @@
-"""Serve /dashboard on TLS connections, and keep browsers away from the rest of the API."""
+"""Serve /dashboard on TLS connections, and block browser requests to the rest of the API."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ log = structlog.get_logger(__name__)
 
 
 class HostedDashboard:
-    """ASGI middleware in front of the whole API. The predicates follow the node's state."""
+    """ASGI middleware in front of the whole API. The predicates report current node state."""
 
     def __init__(
         self,

@@ -75,9 +75,10 @@ class BrowserSession:
         return render_json(await self._sign_on.begin(self._api, name, self._redirect_uri))
 
     async def log_in(self, body: bytes) -> DashboardResponse:
-        """Exchange a token, or the result of single sign-on, for the two halves of a session."""
+        """Exchange a token, or the result of single sign-on, for a session cookie and key."""
         session = await self._create(decode_login(body, SessionCreateRequest))
-        # The leader does not wait for standalone followers. This read makes one catch up.
+        # The leader does not wait for standalone followers, so read once to make this manager
+        # catch up with the new session.
         with suppress(SkepError):
             await self._api.call("LoginProviderList", object)
         cookie, key = split_token(session.Token, secrets.token_bytes(PAD_BYTES))
@@ -85,7 +86,7 @@ class BrowserSession:
         return render_json(SessionCreateResponse(key), header)
 
     async def log_out(self) -> DashboardResponse:
-        """Revoke the session. The browser loses its cookie even if that fails."""
+        """Revoke the session. Delete the cookie even if the revocation fails."""
         response = render_no_content()
         try:
             await self.get_user_api().call("Logout", AccessChangeResponse)

@@ -33,7 +33,7 @@ _METADATA_LIFETIME_S: Final = 300.0
 
 
 class SingleSignOn:
-    """Sends requests to providers, in limited number, since anonymous clients cause them."""
+    """Calls OIDC providers with bounded concurrency, since anonymous clients trigger the calls."""
 
     def __init__(self) -> None:
         # A provider that hangs must not occupy the threads that the rest of the process uses.

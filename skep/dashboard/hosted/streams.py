@@ -57,7 +57,7 @@ class StreamConnection(LocalConnection):
             await self._socket.finish(CLOSE_COMPLETE)
 
     async def send(self, message: Message) -> None:
-        """Pass on a part of a successful response; collect an error."""
+        """Forward a chunk of a successful response; buffer an error response."""
         if message["type"] == "http.response.start" or self.status != HTTPStatus.OK:
             await super().send(message)
             if self.status == HTTPStatus.OK:

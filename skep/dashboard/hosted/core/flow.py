@@ -27,7 +27,7 @@ class FlowCreateResponse(Struct, frozen=True, rename={"url": "URL", "flow": "Flo
 
 
 class LoginFlow(Struct, frozen=True):
-    """A provider's name, OAuth's state, PKCE's verifier, and the secret behind the nonce."""
+    """A provider's name, OAuth's state, PKCE's verifier, and the secret that derives the nonce."""
 
     provider: str
     state: str
