@@ -45,14 +45,18 @@ _CHANGE_ON_SERVER = "change it in the database too, as with PostgreSQL's ALTER R
 def keep_rotated_value(changeset: Changeset, current: Secret, spec: SecretSpec) -> SecretSpec:
     """Return a stack file's secret, with the current value if a rotation has replaced the file's.
 
-    Errors:  Conflict if it is a new file of variables with such a value among them.
+    Errors:  Conflict if an edited env file still contains a value that has been rotated.
     """
     tx, name = changeset.tx, current.spec.Name
     is_own_file = spec.Driver is None and bool(spec.Data) and changeset.owns(current.spec.Labels)
     number = find_replaced_number(tx.secrets, current, spec.Data) if is_own_file else 0
     if is_own_file and not number and changeset.restores_secrets is not True:
         _check_variables(changeset, current, spec.Data)
-    if not number or not _keeps(changeset) or _is_taken_back(changeset, current, spec.Data):
+    if (
+        not number
+        or not _should_keep_secrets(changeset)
+        or _has_rotation_failed(changeset, current, spec.Data)
+    ):
         return spec
     if changeset.restores_secrets is None and is_undone_value(
         tx, changeset.stack, current, spec.Data
@@ -74,7 +78,7 @@ def keep_rotated_value(changeset: Changeset, current: Secret, spec: SecretSpec) 
 
 def keep_credentials(changeset: Changeset, snapshot: StackSnapshot) -> StackSnapshot:
     """Return a rollback's target with the current secrets and logins, unless it restores them."""
-    if not _keeps(changeset):
+    if not _should_keep_secrets(changeset):
         return snapshot
     return replace(
         snapshot,
@@ -120,8 +124,8 @@ def with_deployed_secrets(tx: Transaction, revision: StackRevision) -> StackRevi
 
 
 def find_rotations(tx: Transaction, baseline: StackSnapshot, since_ns: int) -> dict[str, str]:
-    """Map the versions of a baseline to those that other commands have made current since then."""
-    replaced_ns = {  # a later step of the deploy itself is no such command
+    """Map a baseline's version ids to the versions that other commands made current later."""
+    replaced_ns = {  # used to ignore the writes of the deploy's own later steps
         get_original_name(version): saved.replaced_ns
         for saved in baseline.contents
         if (version := tx.secrets.get(saved.id) or tx.configs.get(saved.id))
@@ -150,7 +154,7 @@ def add_secret_hazard(changeset: Changeset, current: Secret, new: Secret) -> Non
             remedy = "replace --restore-secrets with --keep-secrets to keep the present value"
         elif changeset.defaults is StackDefaults.V0_3 and not _is_deploying(changeset):
             remedy += "; a deploy with --defaults 0.4.0 makes that the stack's default"
-        elif _is_taken_back(changeset, current, new.spec.Data):
+        elif _has_rotation_failed(changeset, current, new.spec.Data):
             message = f"its rotation has failed: it returns to the value of version {earlier}"
     else:
         holders = [
@@ -213,13 +217,13 @@ def add_login_hazards(changeset: Changeset, request: StackDeployRequest) -> None
 
 
 def _check_variables(changeset: Changeset, current: Secret, data: bytes) -> None:
-    """Reject an outdated file with a new line: it and the current content are both partly wrong."""
+    """Reject an edited env file with stale credentials: neither it nor the secret is up to date."""
     tx = changeset.tx
     if data == current.spec.Data or not _is_env_file(tx, current):
         return
     older = list_older_versions(tx.secrets, current.spec.Name)
     names = list_reverted_credentials(older, current, data)
-    if names and not any(_is_taken_back(changeset, current, v.spec.Data) for v in older):
+    if names and not any(_has_rotation_failed(changeset, current, v.spec.Data) for v in older):
         raise Conflict(
             f"its file has values that a rotation has replaced ({join_variable_names(names)}): put "
             "the present values into the file, or add --restore-secrets to return to the old ones"
@@ -234,7 +238,7 @@ def _is_env_file(tx: Transaction, current: Secret) -> bool:
     )
 
 
-def _keeps(changeset: Changeset) -> bool:
+def _should_keep_secrets(changeset: Changeset) -> bool:
     if changeset.restores_secrets is None:
         return changeset.defaults is not StackDefaults.V0_3
     return not changeset.restores_secrets
@@ -256,14 +260,14 @@ def _keep_secret(changeset: Changeset, saved: SavedContent) -> SavedContent:
         versions = list_older_versions(tx.secrets, name)
         last = max(versions, key=lambda other: get_number(tx.secrets, other))
         return SavedContent(last.id, saved.labels) if last.spec.Driver is None else saved
-    # The location in an external store counts as code: it is rolled back, and decides the value.
+    # A path in an external store is configuration: it is rolled back, and determines the value.
     source = find_source(version.spec)
     if (
         (source is not None and source.is_external)
         or current.id == version.id
         or keeps_value(current, version.spec)
         or not changeset.owns(current.spec.Labels)
-        or _is_taken_back(changeset, current, version.spec.Data)
+        or _has_rotation_failed(changeset, current, version.spec.Data)
     ):
         return saved
     if current.spec.Data != version.spec.Data:
@@ -287,7 +291,7 @@ def _keep_login(changeset: Changeset, saved: SavedService) -> SavedService:
     return replace(saved, registry_auth=service.registry_auth) if is_same else saved
 
 
-def _is_taken_back(changeset: Changeset, current: Secret, data: bytes) -> bool:
+def _has_rotation_failed(changeset: Changeset, current: Secret, data: bytes) -> bool:
     """Return whether the last rotation has failed: every service is still, or again, on `data`."""
     tx = changeset.tx
 

@@ -103,7 +103,7 @@ async def plan_stack(env: RolloutsEnv, request: StackDeployRequest) -> StackPlan
 
 
 async def _prepare_request(env: RolloutsEnv, request: StackDeployRequest) -> StackDeployRequest:
-    """Check a request, and get the values of the secrets that have a source and need one."""
+    """Validate a request, and fetch any missing secret values from their sources."""
     stack = request.Spec
     check_stack_spec(stack)
     check_notes(request.Message, request.Commit, request.CheckoutCommit)
@@ -231,7 +231,7 @@ def _try_deploy(
         changes = forecast_changes(changeset)
         phases = divide_into_steps(changeset, written, baseline)
     plan_id = _compute_plan_id(changeset)
-    # The revision and the writes of all steps count towards the size limit, and need the rights.
+    # Write the revision and all steps too, so that the size limit and authorization cover them.
     revision = start_revision(changeset, baseline, "", request.Deadline)
     changeset.faults += rehearse_steps(tx, revision)
     return StackPlan(
@@ -280,7 +280,7 @@ def _compute_plan_id(changeset: Changeset) -> str:
     content = msgspec.json.encode([changeset.stack, latest and latest.number, changeset.changes])
     if changeset.defaults is StackDefaults.V0_3:
         return hashlib.sha256(content).hexdigest()[:_PLAN_ID_LENGTH]
-    # The id goes into logs that lack the values of variables, and must not help to guess them.
+    # Use an HMAC: the id appears in logs, and must not help anyone guess redacted variable values.
     key = "".join(cluster.root.key or cluster.root.manager_token for cluster in tx.clusters)
     return hmac.new(key.encode(), content, "sha256").hexdigest()[:_PLAN_ID_LENGTH]
 

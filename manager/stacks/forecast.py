@@ -42,7 +42,7 @@ _IF_SHARED: Final = "only if two tasks may write there at once (never for a data
 
 
 def forecast_changes(changeset: Changeset) -> list[StackChange]:
-    """Return the changes, each service's with its effect on the tasks."""
+    """Return the changes, with a task forecast added to each service change."""
     tx = changeset.tx
     forecasts = _try_scheduler(changeset)
     changeset.hazards += list_downtime_hazards(changeset, forecasts)
@@ -142,7 +142,7 @@ def _explain_gap(
     ):
         has_homes = changeset.defaults is StackDefaults.V0_4
         remedy = "deploy when a short gap does no harm"
-        # A volume without a name, as an image's, has no definition that could take a label.
+        # Suggest the label only for named volumes: an anonymous volume cannot be labelled.
         names = {mount.Source for mount in list_mounts(service.spec.TaskTemplate)}
         if conflict.removeprefix("it writes to the volume ") in names and has_homes:
             remedy += f"; {_IF_SHARED}, give the volume the label skep.volume=shared"
@@ -161,7 +161,7 @@ def _explain_gap(
 def _replaces_all(
     tx: Transaction, service: Service, forecast: TaskForecast, policy: UpdateSettings
 ) -> bool:
-    """Return whether one batch takes all tasks that serve now."""
+    """Return whether a single update batch replaces all tasks that currently serve traffic."""
     serving_count = sum(map(is_target, tx.tasks.by(service=service.id)))
     limit = None if is_immediate(service) else budget.get_budget(service.spec)
     batch_size = min(policy.parallelism or forecast.Replaced, forecast.Replaced)

@@ -74,7 +74,7 @@ def settle_homes(
 ) -> list[ServiceSpec]:
     """Prepare the homes for a stack's next services. Call this before the services are written.
 
-    Returns the specs, without replicas, of the services that hand their data to a new name.
+    Returns the old specs of renamed services, scaled to zero so that they release their data.
     """
     tx, stack = changeset.tx, changeset.stack
     had_homes, gets_homes = has_homes(tx, stack), changeset.defaults is not StackDefaults.V0_3
@@ -104,7 +104,7 @@ def settle_homes(
 
 
 def check_new_services(changeset: Changeset) -> None:
-    """Refuse a rollout that a new service could not have. Call this after the writes."""
+    """Reject new services whose rollout strategy cannot work. Call this after the writes."""
     tx, gets_homes = changeset.tx, changeset.defaults is not StackDefaults.V0_3
     for service in filter(None, map(tx.services.get, changeset.created_ids)):
         with changeset.attempt("service", service.spec.Name):
@@ -213,7 +213,7 @@ def _meets_constraints(changeset: Changeset, group: Sequence[VolumeUser], node_i
 
 
 def _explain_unfit(changeset: Changeset, change: _Change, group: Sequence[VolumeUser]) -> str:
-    """Return why a group cannot run on one node. With a home, the scheduler's trial decides."""
+    """Return why a group cannot run on one node. If it has a home, the dry run decides."""
     tx = changeset.tx
     if claims := list_group_claims(tx, group):
         if len({claim.node_id for claim in claims}) > 1:
@@ -238,7 +238,7 @@ def _explain_unfit(changeset: Changeset, change: _Change, group: Sequence[Volume
 def _iter_handovers(
     changeset: Changeset, change: _Change, declared: Collection[str], *, prunes: bool
 ) -> Iterator[ServiceSpec]:
-    """Stop each service that has a new name: a prune at the end would be too late for its data."""
+    """Yield a scaled-to-zero spec per renamed service: pruning would free its data too late."""
     new = [user for name in declared if name not in change.before and (user := change.after[name])]
     for name, old in change.before.items():
         replicated = old and old.spec.Mode.Replicated

@@ -20,7 +20,7 @@ from skep.api.types.stacks import StackDeployRequest
 
 
 class StackImages(Struct, frozen=True):
-    """The trust policy's decisions, by the names of services."""
+    """The trust policy's decisions, keyed by service name."""
 
     admissions: Mapping[str, ImageAdmission]
 
@@ -75,7 +75,7 @@ async def check_snapshot_images(env: TrustEnv, snapshot: StackSnapshot) -> Stack
 
 def _to_change(env: TrustEnv, saved: SavedService) -> ImageChange:
     service = env.store.view().services.find(name=saved.spec.Name)
-    # Admission does not see a service that has a fault, but its image is verified all the same.
+    # Check rights here: an invalid service skips admission, but its image is still verified.
     if service is None or (
         env.rights is not UNRESTRICTED
         and not env.rights.allows("update", "service", get_owner(service))

@@ -86,7 +86,7 @@ class StackLoop:
                     self._queue.add(stack)
 
     async def reconcile(self) -> float:
-        """Take the steps that are due."""
+        """Reconcile the stacks that are due."""
         time_slice = TimeSlice(now_s=self._clock.now_s)
         for stack in self._queue.pop_due(self._clock.now_s()):
             await time_slice.yield_if_over()

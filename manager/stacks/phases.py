@@ -68,7 +68,7 @@ def divide_into_steps(
     running = [job for job in running if not meets_condition(tx, job, Condition.COMPLETE)]
     steps = order_steps(graph, [*changed, *(job.spec.Name for job in running)])
     if not baseline.services and (len(steps) == 1 or changeset.defaults is StackDefaults.V0_3):
-        # There is no release to protect, and scripts expect the services at once.
+        # Write everything at once: no earlier release is at risk, and scripts expect the services.
         return _describe(tx, [DeployStep(DeployPhase.SERVICES, sorted(changed))], changed)
     pulls = _plan_image_step(changeset, changed.values(), baseline)
     early = _list_early_services(graph, changed, baseline) | {*changeset.stopped_first}
@@ -87,7 +87,7 @@ def divide_into_steps(
 def write_step(
     tx: Transaction, revision: StackRevision, admit: Callable[[], None] = lambda: None
 ) -> tuple[StackRevision, list[str]]:
-    """Make the writes of the revision's current step, all or none; return it and their faults."""
+    """Apply the current step's writes atomically; return the revision and any faults."""
     step = revision.step
     if step is None or step.writes is None:
         return revision, []
@@ -162,7 +162,7 @@ def _add_writes(
     changed: dict[str, Service],
     early: Collection[str],
 ) -> list[DeployStep]:
-    """Give each changed object to the first step whose services use it, or else to the last."""
+    """Assign each changed object to the first step that uses it, or else to the last step."""
     unwritten = {(c.Kind, c.Name) for c in changeset.changes if c.Action != "remove"}
     result = []
     for step in steps:
@@ -221,7 +221,7 @@ def _undo_changes(
 
 
 def _with_versions(tx: Transaction, step: DeployStep) -> DeployStep:
-    """Note the present version of each service that a step writes, to detect other commands."""
+    """Record the current version of each service in a step, to detect concurrent changes."""
     assert step.writes is not None
     stored = {spec.Name: tx.services.find(name=spec.Name) for spec in step.writes.Spec.Services}
     pending = [
@@ -269,7 +269,7 @@ def _without_rotated(
 def _mark_services(
     tx: Transaction, revision: StackRevision, step: DeployStep, written: Iterable[WatchedService]
 ) -> None:
-    """Store the facts that only the request had: the image checks, and its author's confinement."""
+    """Copy the original request's image checks and confinement to the written services."""
     for watched in written:
         if check := step.image_checks.get(watched.name):
             record_check(tx, watched.id, check)

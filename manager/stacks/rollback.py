@@ -176,7 +176,7 @@ def _abort(tx: Transaction, stack: str, author: str) -> int:
 def _find_rollback_target(
     tx: Transaction, stack: str, number: int, present: StackSnapshot
 ) -> StackRevision:
-    """Return revision `number`, or else the one that the last deploy or other change replaced."""
+    """Return revision `number`, or by default the revision deployed before the latest change."""
     revisions = list_revisions(tx, stack)
     if not revisions:
         raise NotFound(f"stack {stack} has no history: only `skep stack deploy` records one")

@@ -1,4 +1,4 @@
-"""Write the services of a stack, through the admission of a single service's create and update."""
+"""Write a stack's services, with the same admission checks as service create and update."""
 
 from __future__ import annotations
 
@@ -137,7 +137,7 @@ def restore_service(changeset: Changeset, saved: SavedService) -> None:
 
 
 def with_newest_contents(tx: Transaction, spec: ServiceSpec) -> ServiceSpec:
-    """Return a spec with the ids of the secrets and configs that have its names now.
+    """Return a spec whose secret and config references point to the current versions.
 
     Errors:  ReferencesMissing.
     """
@@ -212,7 +212,7 @@ def inherit_from(old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:
 
 
 def _diff(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> list[FieldChange]:
-    """Return the changed fields, without ids: a new object has another one in each plan."""
+    """Return the changed fields. Ids are omitted, since new objects get new ids in each plan."""
     if old == new:
         return []
     fields = diff_specs(with_network_names(tx, old), with_network_names(tx, new))

@@ -63,7 +63,7 @@ def inspect_stack(env: ClusterEnv, stack: str, number: int = 0) -> StackStatus:
 async def report_stack(
     env: ClusterEnv, stack: str, number: int, indexes: TaskIndexCache
 ) -> StackStatus:
-    """Return the result of `inspect_stack` from a thread, with the index's counts if possible."""
+    """Like `inspect_stack`, but run in a thread, and use indexed task counts if available."""
     view, counts = env.store.view(), {}
     if await indexes.try_update(env.store):
         async with indexes.open(env.store) as (view, index):

@@ -28,7 +28,7 @@ from skep.process.clock import Clock
 from skep.process.tasks import wait_first
 
 TIMEOUT_S: Final = 5.0
-"""How long a rollback waits for the nodes, which are asked at the same time."""
+"""How long a rollback waits for the nodes, which are queried concurrently."""
 
 _MAX_RESPONSE_BYTES: Final = 4 << 20
 
@@ -93,7 +93,7 @@ async def _get(open_stream: OpenStream, task: Task, resource: str, query: str = 
 
 
 def _parse_health(body: bytes) -> bytes:
-    """Return the output of the last health check, if that has failed."""
+    """Return the output of the last health check, if it failed."""
     health = msgspec.json.decode(body, type=_Container).state.health
     if health is None or not health.Log or not (last := health.Log[-1]).ExitCode:
         return b""

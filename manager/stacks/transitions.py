@@ -43,7 +43,7 @@ def start_revision(
 ) -> StackRevision:
     """Store the revision for a changeset. `baseline` is the stack as it was before.
 
-    A baseline that other commands have made is recorded first, so that a rollback can return to it.
+    If other commands changed the stack, that state is recorded first, as a rollback target.
     """
     tx, stack = changeset.tx, changeset.stack
     if replaced := changeset.replaced:
@@ -107,7 +107,7 @@ def store_revision(tx: Transaction, before: StackRevision, revision: StackRevisi
     if not revision.state.is_final:
         tx.stack_revisions.update(revision)
         return
-    # The revision goes first, since it protects the secrets that the clean-up removes.
+    # Update the revision first: its references would block the cleanup from removing secrets.
     stored = tx.stack_revisions.update(_without_deploy_state(revision))
     trim_history(tx, revision.stack)
     if revision.state is DeployState.SUPERSEDED:
@@ -123,7 +123,7 @@ def store_revision(tx: Transaction, before: StackRevision, revision: StackRevisi
 
 
 def _begin_step(tx: Transaction, revision: StackRevision) -> StackRevision:
-    """Start a step's pulls, or make its writes. If the cluster refuses them by now, fail."""
+    """Start a step's pulls, or apply its writes. Fail the deploy if they are now rejected."""
     create_pull_tasks(tx, revision, new_object_id)
     revision, faults = write_step(tx, revision, partial(_admit, tx, revision, is_undo=False))
     return fail(revision, "; ".join(faults), tx.now_ns) if faults else revision
@@ -162,7 +162,7 @@ def _without_deploy_state(revision: StackRevision) -> StackRevision:
 
 
 def _admit(tx: Transaction, revision: StackRevision, *, is_undo: bool = True) -> None:
-    """Authorize the writes of a savepoint: objects may have other owners than at the request."""
+    """Authorize the writes of a savepoint: ownership may have changed since the request."""
     if revision.entitlements is not None:
         changes.admit_deploy_step(tx, revision, is_undo=is_undo)
 
@@ -174,7 +174,7 @@ def _remove_services(tx: Transaction, revision: StackRevision, object_ids: Colle
 
 
 def _clean_up(tx: Transaction, revision: StackRevision, object_ids: Collection[str]) -> list[str]:
-    """Remove these objects, and the rest of pruned secrets; return the names of those in use.
+    """Remove these objects and old versions of pruned secrets; return the names still in use.
 
     A removed secret that a kept revision needs becomes an older version, until that revision goes.
     """

@@ -145,7 +145,7 @@ class NotServing(Unavailable):
 
 
 def _is_local(method: str, versioned_path: str) -> bool:
-    """Return whether a request is one for a daemon, which no tunnel can carry to a task's node."""
+    """Return whether a request targets a daemon endpoint that cannot be tunnelled to a node."""
     try:
         path = split_version(versioned_path)[1]
     except SkepError:

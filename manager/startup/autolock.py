@@ -72,7 +72,7 @@ class AutolockWatcher:
 
     A manager must not lock its data with a key that no operator has seen: after a power loss at
     that moment, the cluster could never be unlocked. So it adopts a new key only after some manager
-    has sent it to a client, or after a timeout, in case that manager could not say so.
+    has sent it to a client, or after a timeout, in case that manager's notification was lost.
 
     `announce` passes the digest of a shown key to the other managers, and waits for them.
     """
@@ -169,7 +169,7 @@ class AutolockWatcher:
             await finish_in_thread(self._keys.delete_keys_before, newest)
 
     async def _wait_until_shown(self, key: bytes) -> None:
-        """Wait until a client has the key, the cluster has another one, or the time is up."""
+        """Wait until a client has received the key, the key is replaced, or the wait times out."""
 
         async def wait_for_other_key() -> None:
             with self._store.watch(WatchFilter(CLUSTERS)) as changes:

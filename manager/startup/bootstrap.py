@@ -125,7 +125,7 @@ async def _init_cluster(
 
 
 def _locate_first_node(node: Node, init_config: InitConfig, advertise: str) -> Node:
-    """Return the node with its address and networks: ingress is allocated before it registers."""
+    """Set the node's address and host networks, which ingress needs before the node registers."""
     if init_config.Networks is None:
         return node
     status = replace(node.status, Addr=advertise.rpartition(":")[0].strip("[]"))

@@ -60,7 +60,7 @@ class ManagerOptions:
 class InitConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The configuration of a new cluster, which `--init` reads as JSON from standard input.
 
-    Networks:          those of the first node's machine, which the ingress network avoids.
+    Networks:          the first node's host networks, which the ingress network must not overlap.
     Backup, BackupKey: the path and key of a backup to restore, instead of starting empty.
     """
 

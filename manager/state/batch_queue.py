@@ -1,4 +1,4 @@
-"""The changes that wait for a Raft entry, and the order in which entries take them."""
+"""Queue of pending changes, and the order in which they are packed into Raft entries."""
 
 from __future__ import annotations
 
@@ -115,11 +115,11 @@ class ChangeBatch:
 
 
 def _start_timer(limit_s: float) -> Callable[[], bool] | None:
-    """Return a function that tells whether this thread has since used more CPU time than that."""
+    """Return a predicate that is true once this thread has used `limit_s` more CPU time."""
     if limit_s == math.inf:
         return None
     end_s, cpu_end_s = time.monotonic() + limit_s, time.thread_time() + limit_s
-    # The first clock is far cheaper to read.
+    # Check the monotonic clock first: it is far cheaper to read.
     return lambda: time.monotonic() >= end_s and time.thread_time() >= cpu_end_s
 
 

@@ -106,7 +106,7 @@ def _iter_pending_services(
 def _has_inherited_run(
     view: View | Transaction, revision: StackRevision, pending: WatchedService
 ) -> bool:
-    """Return whether a job of a replaced deploy has started since, so that a write would end it."""
+    """Return whether a job from a replaced deploy is running, which an update would kill."""
     service = view.services.get(pending.id) if pending.name in revision.inherited_names else None
     return service is not None and is_running_job(view, service)
 
@@ -114,7 +114,7 @@ def _has_inherited_run(
 def _describe_concurrent_change(
     view: View | Transaction, revision: StackRevision, pending: WatchedService
 ) -> str:
-    """Describe a later command's change of a service, which the deploy must not overwrite."""
+    """Describe a concurrent change to a service, which the deploy must not overwrite."""
     service = view.services.find(name=pending.name)
     if not pending.id:
         return "" if service is None else "another command created it"
@@ -162,7 +162,7 @@ def _assess_service(
     if rollout is not None:
         progress = replace(progress, progress_ns=rollout.since_ns)
     if rollout is not None and not rollout.is_finished:
-        # Say whose revision this is, since the message also has the stack's revision number.
+        # Label this as the service's revision, since the output also shows the stack's revision.
         own = f"on revision {rollout.canary}"
         message = describe(rollout).replace(own, f"{own} of the service", 1)
         return replace(progress, state=_get_rollout_state(rollout), message=message)
@@ -183,7 +183,7 @@ def _check_crash_loop(
     crashes = find_new_crash_loop(view, revision, service, now_ns)
     if crashes is None:
         return progress
-    # The revision does not know yet of a service that has become ready just now.
+    # Hold off while a service that it may need is still starting, or has only just become ready.
     others = [s for s in services if s is not progress and s.id not in revision.ready_ids]
     if any(s.state is ServiceState.READY for s in others) or is_any_absent(
         view, (s.id for s in others if s.state is ServiceState.STARTING)
@@ -268,7 +268,7 @@ def _find_obstacle(
     pending: Task | None,
     now_ns: int,
 ) -> tuple[ServiceState, str] | None:
-    """Return the state of a service whose tasks do not simply start, and the reason."""
+    """Return the state and reason if a service's tasks are failing or blocked, else None."""
     if service.job is None and service.update_status and is_update_paused(service):
         return ServiceState.FAILED, service.update_status.Message
     for task in failures:
@@ -278,7 +278,7 @@ def _find_obstacle(
         return ServiceState.FAILED, pending.status.Err
     for task in failures:
         earlier = task.attempt if service.job is not None else task.consecutive_early_exits
-        # A crash from before the last service became ready may have been for lack of that service.
+        # Ignore crashes from before the last service became ready: it may have been the cause.
         if earlier + 1 >= MAX_CRASHES and task.ended_ns > revision.progress_ns:
             return ServiceState.CRASHING, f"its tasks keep failing: {get_error(task)}"
     if dependencies := find_wait(view, service).reason:

@@ -1,4 +1,4 @@
-"""Pull a deploy's new images on the nodes in advance, by tasks that are never started.
+"""Pre-pull a deploy's new images on the nodes, using tasks that are never started.
 
 A *pull task* has only an image, and belongs to no service. Nodes of every release pull its image,
 or find that they have it, and report READY; or they report REJECTED. Clients do not see it.
@@ -30,7 +30,7 @@ SLOW_NODE_NS: Final = 30 * SECOND_NS
 
 _NAMED_NODES: Final = 3
 _MAX_TASKS: Final = 750
-"""The tasks of all pulls are written in one log entry."""
+"""Maximum number of pull tasks per deploy, since they are all written in one log entry."""
 
 
 def plan_pulls(tx: Transaction, services: Sequence[Service]) -> list[ImagePull]:
@@ -125,7 +125,7 @@ def _is_awaited(view: View | Transaction, task: Task, revision_id: str) -> bool:
 
 
 def _with_task_names(pulls: Iterable[ImagePull]) -> Iterator[tuple[ImagePull, str]]:
-    """Yield each pull with the name of its tasks, which is that of the first equal pull."""
+    """Yield each pull with its task name. Equivalent pulls share the name of the first."""
     names: dict[ImagePull, str] = {}
     for pull in pulls:
         key = replace(pull, service="", node_ids=(), needs_all=False)

@@ -73,8 +73,8 @@ def forecast_tasks(
 def list_likely_nodes(tx: Transaction, service: Service) -> tuple[tuple[str, ...], bool]:
     """Return the nodes that may get a service's new tasks, and whether each of them will.
 
-    The scheduler decides later, so a small cluster has all its suitable nodes listed. In a large
-    one, the service's own nodes come first, and then those with the fewest tasks.
+    The scheduler decides later, so in a small cluster all suitable nodes are listed. In a large
+    cluster, the service's current nodes come first, followed by the nodes with the fewest tasks.
     """
     slots = group_slots(tx, service, tx.now_ns)
     keys = _list_wanted_slots(tx, service, sorted(slots, key=slot_order))[:_MAX_LIKELY_NODES]

@@ -11,7 +11,7 @@ A `View` is an immutable state, created in O(1). A *change* is a function that t
 
 Invariants:
 - Objects, and lists and maps inside them, are never changed in place.
-- A command carries a sequence number, and is *void* (a no-op) unless that follows the state's. A
+- A command carries a sequence number, and is *void* (a no-op) unless it is the next in order. A
   change that a deposed leader computed from a stale state has no effect, and is retried.
 - A change may run more than once, so it only reads and writes its transaction. Its caller gets the
   result, or error, only once the change is known to have seen the current state: after the commit,

@@ -99,8 +99,8 @@ class FieldCodec:
 def _compile_diff(attributes: Mapping[str, str]) -> Callable[[Any, Any], dict[str, Any]]:
     """Return a function of two objects that returns the second one's differing fields.
 
-    The function is generated, as those of dataclasses are: a loop over a task's fields takes five
-    times as long, and a tenth of the leader's time in the store.
+    The function is generated, like dataclass methods. A loop over a task's fields is five times
+    slower, and would account for a tenth of the time that the leader spends in the store.
     """
     lines = ["def diff(old, new):", "    values = {}"]
     for name, attribute in attributes.items():
@@ -205,7 +205,7 @@ class FieldReader:
         """
         last_fields = self._last[codec]
         values: dict[str, Any] = {"meta": meta}
-        if base.id != encoded.id:  # else the indexes keep sharing the stored string
+        if base.id != encoded.id:  # keep an equal id's string object, which the indexes share
             values["id"] = encoded.id
         for name, raw in encoded.own.items():
             last = last_fields.get(name)

@@ -99,7 +99,7 @@ class CommandWriter:
         self._writer = FieldWriter()
         self._changes: list[ObjectChange] = []
         self._header_bytes = 0
-        # The object of the last change, if that created it.
+        # The object that the last change created, if it was a creation.
         self._last_created: StoredObject | None = None
 
     @property

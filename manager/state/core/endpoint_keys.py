@@ -15,7 +15,7 @@ from skep.api.types.services import ServiceSpec
 
 ANY_HOST_KEY: Final = "host"
 
-# Neighbouring ports share a key, so that a wide range needs few.
+# Neighbouring ports share a key, so that a wide port range needs only a few keys.
 _PORTS_PER_KEY: Final = 16
 
 

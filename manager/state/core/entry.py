@@ -38,7 +38,7 @@ class EntryFull(Exception):
 class EntryLimits:
     """The maximum size of an entry, and the object count and the time at which it is full.
 
-    max_change_s:  the CPU time after which a single update leaves the event loop for a thread.
+    max_change_s:  the CPU time after which an update is moved off the event loop to a thread.
     """
 
     max_bytes: int = 1_500_000

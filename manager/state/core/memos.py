@@ -7,7 +7,7 @@ from typing import Any, Final, TypeAlias
 
 Memo: TypeAlias = dict[str, Any]
 
-_MAX_GROUPS: Final = 50_000  # removed groups count too, until all are forgotten
+_MAX_GROUPS: Final = 50_000  # includes removed groups; beyond this, the cache is cleared
 
 
 class GroupMemos:
@@ -23,14 +23,14 @@ class GroupMemos:
         self._start_version = 0
 
     def get(self, group: str, version: int) -> Memo:
-        """Return a group's cache, which all versions share in which the group is unchanged."""
+        """Return a group's cache, shared by all table versions since the group last changed."""
         self._is_in_use = True
         if version < self._changed_versions.get(group, self._start_version):
             return {}
         return self._memos.setdefault(group, {})
 
     def invalidate(self, groups: Iterable[str], version: int) -> None:
-        """Record the groups that a new version changes. They are read only if memos are in use."""
+        """Invalidate the changed groups' caches. `groups` is consumed only if memos are in use."""
         group_count = max(len(self._changed_versions), len(self._memos))
         if not self._is_in_use or group_count > _MAX_GROUPS:
             self._memos, self._changed_versions, self._start_version = {}, {}, version

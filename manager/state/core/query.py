@@ -159,7 +159,7 @@ class Rows(Generic[T]):
 
 
 class _RowsAttribute(Generic[T]):
-    """A view's attribute for the rows of one table, which the view keeps after the first read."""
+    """Descriptor for one table's rows, which are cached on the view after the first access."""
 
     __slots__ = ("_name", "_table")
 
@@ -212,7 +212,7 @@ class View:
 
     @property
     def unfiltered(self) -> View:
-        """All objects, even in a restricted user's view: for a visible object's references."""
+        """The view without access filtering, used to resolve a visible object's references."""
         return self
 
     @property
@@ -234,7 +234,7 @@ class View:
         return self._state.tables[table.kind].get_memo(group)
 
     def list_changed_ids(self, table: Table[T], other: View) -> set[str]:
-        """Return the ids of the objects of any scope that may differ in another view."""
+        """Return the ids of the objects that may differ in `other`, without access filtering."""
         return self._state.tables[table.kind].list_changed_ids(other.state.tables[table.kind])
 
     def rows(self, table: Table[T]) -> Rows[T]:
