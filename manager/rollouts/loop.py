@@ -133,7 +133,7 @@ class RolloutLoop:
 
 
 def _may_change_counts(event: StoreEvent, task: Task) -> bool:
-    """Return whether a task's change may matter to `count_tasks`; the steps of a start do not."""
+    """Return whether a task's change may matter to `count_tasks`; startup transitions do not."""
     return event.action is not Action.UPDATE or task.status.State >= TaskState.RUNNING
 
 

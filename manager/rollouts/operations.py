@@ -98,7 +98,7 @@ async def control_rollout(
 
     revision, step: the expected current values, 0 for any. If two users promote concurrently,
     only one of them succeeds.
-    state_id: the `StateID` that the user saw, "" for any. Unlike these, it covers failures.
+    state_id: the `StateID` that the user saw, "" for any. It also detects new check failures.
     Errors:  NoSuchService, NoRollout, InvalidTransition, StaleRollout, UnseenRolloutState,
              SmokeTestIncomplete.
     """
@@ -130,7 +130,7 @@ class StaleRollout(Conflict):
 
 
 class UnseenRolloutState(Conflict):
-    """The rollout has another state than the one that the user saw."""
+    """The rollout's state differs from the state that the user last saw."""
 
     def __init__(self, rollout: Rollout, checks: list[RolloutCheck]) -> None:
         failures = "".join(f"; {check.Name} is failing" for check in checks if is_failing(check))

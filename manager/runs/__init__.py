@@ -2,7 +2,7 @@
 
     core/one_off.py    derives a one-off task from its service, and describes it to the client
     core/placement.py  chooses its slot and its node: where the service's data is
-    loop.py            stops and deletes it, when core/one_off.py says so
+    loop.py            stops and deletes it, as decided by core/one_off.py
     core/job.py        starts a job's run, and reports its result
     operations.py      creates, starts, renews and removes one-off tasks; runs jobs
 

@@ -45,7 +45,7 @@ from skep.api.types.services import UpdateState, UpdateStatus
 from skep.api.types.tasks import TaskState
 from skep.process.times import to_api_time
 
-# An entry of the log has room for about 12,000 stops. The orchestrator stops the remaining tasks.
+# A Raft entry fits about 12,000 task stops. The orchestrator stops any tasks beyond this limit.
 _MAX_STOPS_PER_ENTRY = 5000
 
 
@@ -69,7 +69,7 @@ def record_service_change(
             _publish_update_status(tx, after, _update_analysis(tx, rollout, policy))
         return
     if rollout is None and is_reload(before.spec, after.spec):
-        return  # a canary would need new tasks, which the service's change mode declines
+        return  # no rollout: a canary needs new tasks, but this service reloads in place
     stable = revisions[-2].number if rollout is None else supersede_rollout(tx, after, rollout)
     if policy.strategy is not Strategy.ROLLING and stable:
         if rollout is not None and stable == rollout.stable and keeps_secrets(tx, after):
@@ -268,7 +268,7 @@ def _publish_update_status(tx: Transaction, service: Service, rollout: Rollout) 
 
 
 def refresh_update_states(tx: Transaction) -> None:
-    """Show the rollouts in progress as the cluster's compatibility level demands."""
+    """Recompute the UpdateState of active rollouts for the cluster's compatibility level."""
     for rollout in tx.rollouts:
         service = tx.services.get(rollout.id)
         if rollout.is_finished or service is None or service.update_status is None:

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from promql_parser import Expr
 
 MAX_OPERATORS: Final = 50
-"""The limit per check, including brackets: the parser needs quadratic time and memory."""
+"""Maximum operators and brackets per check, since the parser needs quadratic time and memory."""
 
 _COMPARISONS: Final[Mapping[str, Callable[[float, float], bool]]] = {
     "<": operator.lt,
@@ -171,7 +171,7 @@ def _build_name_pattern(tasks: Collection[Task]) -> str:
     # Servers limit the length of a query: VictoriaMetrics to 16 KB.
     ids = "|".join(sorted(task.id[:_SHORT_ID_LENGTH] for task in tasks))
     task = next(iter(tasks))
-    slot = "[0-9]+" if task.slot else "[0-9a-z]+"  # a global service's tasks have their node's id
+    slot = "[0-9]+" if task.slot else "[0-9a-z]+"  # global tasks use the node id as their slot
     return f"{task.service_name}[.]{slot}[.](?:{ids})[0-9a-z]*"
 
 

@@ -57,7 +57,7 @@ _OLD_SYNTAX: Final = {
     ),
     **dict.fromkeys((ROLLOUT_PROMETHEUS.name, ROLLOUT_WEBHOOK.name), "https?://[^/?]++(?:/.*)?"),
 }
-# Unlike the labels of requests, which are read when they are used, these make up the policy.
+# The labels that make up the policy. Labels about HTTP requests are read on use instead.
 _POLICY_LABELS: Final = [label for label in list_labels(ROLLOUTS) if NEEDS_STRATEGY in label.needs]
 
 
@@ -164,7 +164,7 @@ def parse_rollout_policy(spec: ServiceSpec) -> RolloutPolicy:
 def _parse_analysis(labels: Mapping[str, str]) -> Analysis | None:
     """Return the analysis to run during a rollout; None if there is nothing to check."""
     limit = ROLLOUT_MAX_FAILED_CONNECTIONS.read(labels)
-    # Connections through the gateway are not counted, so there may never be enough.
+    # Do not require a minimum for HTTP services: connections via the gateway are not counted.
     is_required = ROLLOUT_MAX_FAILED_CONNECTIONS.is_set(labels) and not HTTP_TARGET_PORT.is_set(
         labels
     )

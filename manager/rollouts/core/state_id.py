@@ -1,4 +1,4 @@
-"""Identify the state of a rollout that a user has seen, so that a command can depend on it."""
+"""Compute an id for a rollout's state, which commands can pass as a precondition."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from manager.state.objects.rollout import Rollout
 from skep.api.types.rollouts import RolloutCheck
 
 STATE_ID_SCHEMA: Final = 4
-"""An older leader would ignore the condition, so older schemas give out no ids."""
+"""The first schema with state ids. An older leader would ignore the precondition."""
 
 _LENGTH: Final = 16
 
@@ -23,7 +23,7 @@ def is_failing(check: RolloutCheck) -> bool:
 def compute_state_id(rollout: Rollout, checks: Iterable[RolloutCheck]) -> str:
     """Return an id that changes with each transition and each failure, but not with the metrics.
 
-    A check that fails has not always changed the rollout yet, and a tolerated one never does.
+    Failing checks are hashed too, since a recent or tolerated failure causes no transition.
     """
     failing = sorted(check.Name for check in checks if is_failing(check))
     failures = sorted(rollout.failed_checks.items())

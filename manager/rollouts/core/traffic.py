@@ -33,7 +33,7 @@ _CANARY, _STABLE = "new", "old"  # part of the ids that nodes receive
 _MAX_TOTAL_WEIGHT: Final = 5100
 """The limit for the sum of a service's weights: each unit is an entry in a node's backend table."""
 _MAX_MEAN_WEIGHT: Final = 5
-"""The limit for each task, where that allows a larger sum."""
+"""The limit for the mean weight per task, used if it allows a sum above `_MAX_TOTAL_WEIGHT`."""
 _TOLERANCE: Final = 0.002
 
 

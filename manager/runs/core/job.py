@@ -37,7 +37,7 @@ def require_run(service: Service) -> JobRun:
 
 
 def start_run(service: Service, tasks: Iterable[Task], now_ns: int) -> Service | None:
-    """Return a job with a new run; None if that must wait for the current one.
+    """Return the job with a new run; None if the new run must wait for the current run.
 
     The spec does not change, and the next scheduled run keeps its time.
     Errors:  InvalidArgument; Conflict if the job still runs.

@@ -86,7 +86,7 @@ def _inconclusive(reason: str) -> Verdict:
 
 
 def _find_job(view: View | Transaction, rollout: Rollout, name: str) -> Service | None:
-    """Return the job. Since admission, its name may have passed to a job of another scope."""
+    """Return the smoke test's job; None if the name now refers to a job in another scope."""
     service = view.services.require(rollout.id)
     job = find_service(view, service.spec, name)
     return None if job is None or is_outside_scope(view, service, job) else job

@@ -1,8 +1,8 @@
-"""Canary analysis: compare the classes of HTTP status other than server errors.
+"""Canary analysis: compare the rates of HTTP status classes other than 5xx.
 
 A version that has lost its files, rejects every login or redirects to itself never answers with
 5xx. Each class has its own sequential test, as in `comparison.py`. Invalid requests, such as a
-scanner's, reach both sides by their weights, and so count for neither.
+scanner's, reach both sides in proportion to their weights, and so cancel out.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _MARGINS: Final = {
     StatusClass.NOT_FOUND: 0.02,
     StatusClass.CLIENT_ERROR: 0.02,
 }
-"""By how much a class may be more frequent among the canary's responses."""
+"""The tolerated excess rate of each status class in the canary's responses."""
 _NAMES: Final = {
     StatusClass.SUCCESS: "2xx",
     StatusClass.REDIRECT: "3xx",
@@ -83,7 +83,7 @@ class StatusComparison:
         """Add a batch without stable requests. `baseline` counts all earlier stable requests.
 
         A scanner now reaches only the canary, so a changed ratio proves nothing. The canary fails
-        only if it has never succeeded, for some seconds, where the stable side mostly did.
+        only if it returns no 2xx for `_MIN_OUTAGE_NS`, although most stable responses were 2xx.
         """
         if not any(canary.statuses):
             return

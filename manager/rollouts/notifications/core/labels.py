@@ -23,7 +23,7 @@ class Format(StrEnum):
 
 
 def is_inactive_label(labels: Mapping[str, str], name: str) -> bool:
-    """Return whether a label is the address or the secret of notifications, and empty or `off`."""
+    """Return whether `name` is the notification URL or secret label, and is empty or `off`."""
     return any(
         name == label.name and (not label.is_set(labels) or label.find(labels) == "")
         for label in (NOTIFY, NOTIFY_SECRET)

@@ -1,4 +1,4 @@
-"""The traffic of both sides of a rollout in intervals of time, and its form in the API."""
+"""A rollout's stable and canary traffic per time interval, and its API representation."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from skep.api.types.rollouts import RolloutSeries, SideSeries
 
 
 class Traffic(Struct, frozen=True, gc=False):
-    """Requests or connections to one side. A report that spans two intervals leaves fractions.
+    """Requests or connections to one side. Fractional if a report spans two intervals.
 
     by_weight: the part of `total` that no header, cookie or preview host has routed.
     """
@@ -107,5 +107,5 @@ def _compute_rates(
 
 
 def _compute_percent(part: float, total: float) -> float | None:
-    # A connection may time out in a later interval than the one in which it began.
+    # Clamp to 100 %: a connection may time out in a later interval than it began in.
     return round(min(100 * part / total, 100.0), 2) if total else None

@@ -40,7 +40,7 @@ UNCOUNTED: Final = ReportSource("connections", 0, None)
 
 
 def build_connection_source(heartbeat_period_s: float) -> ReportSource:
-    """Describe the counts in heartbeats. Their age varies by 2 s, which a window evens out."""
+    """Return the source for connection counts in heartbeats, smoothed over their 2 s of jitter."""
     return ReportSource("connections", heartbeat_period_s + 1, 20)
 
 
@@ -82,7 +82,7 @@ class SeriesRecorder:
         return min(self._open.start_s + SAMPLE_INTERVAL_S - now_s, SAMPLE_INTERVAL_S)
 
     def finish(self, now_s: float) -> None:
-        """End the series. Each node's last report stands in for the one that it has yet to send."""
+        """End the series. Each node's unreported traffic is extrapolated from its last report."""
         for report in self._last_reports.values():
             if now_s - report.end_s <= self.source.max_gap_s:
                 end_s = report.end_s + report.duration_s
@@ -98,7 +98,7 @@ class SeriesRecorder:
         return build_series(self.source.unit, settled, self.source.rate_window_s)
 
     def _estimate_duration_s(self, node_id: str, count: float, now_s: float) -> float:
-        """Return the time in which a node has counted an increase."""
+        """Estimate the length of time that a node's report covers."""
         last = self._last_reports.get(node_id)
         if last is None:
             return _GATEWAY_PERIOD_S if self.source is REQUESTS else self.source.max_gap_s
@@ -108,7 +108,8 @@ class SeriesRecorder:
         if gap_s <= self.source.max_gap_s:
             self._steady_rates[node_id] = count / gap_s
             return gap_s
-        # A gateway is silent while it is idle, or cut off. In the latter case it has a backlog.
+        # A silent gateway was either idle, or cut off and has a backlog. Estimate the covered time
+        # from its last steady rate.
         rate = self._steady_rates.pop(node_id, 0)
         return min(max(count / rate if rate else 0, _GATEWAY_PERIOD_S), gap_s)
 
