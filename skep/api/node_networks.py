@@ -1,4 +1,4 @@
-"""Networks that each node has for itself, such as the predefined bridge, host and none.
+"""Node-local networks, such as the predefined bridge, host and none.
 
 The Docker CLI replaces a network's name with its id on the node that it is connected to. Fixed ids
 let managers recognize a predefined network, whichever node runs the tasks.

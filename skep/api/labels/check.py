@@ -1,4 +1,4 @@
-"""Validate an object's labels against the table: their names, places, values and needs."""
+"""Validate an object's labels against the table: their names, scopes, values and prerequisites."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ class _Labelled(NamedTuple):
 
 
 def normalize_labels(spec: SpecT, stored: Sequence[SpecT] = ()) -> SpecT:
-    """Return a spec whose new label values have a spelling that every release reads.
+    """Rewrite a spec's new label values in a spelling that every release can parse.
 
     A value that is `stored` already stays as it is, so that it keeps its meaning.
     """
@@ -91,7 +91,7 @@ def check_labels(
 ) -> list[str]:
     """Validate an object's normalized labels; return a warning for each that has no effect.
 
-    stored: the object's current and earlier labels. Their faults are warnings, to allow updates.
+    stored: the object's current and earlier labels. Errors in these only warn, to allow updates.
     Errors:  those of `check_names`; InvalidSpec for an invalid value or an unmet requirement.
     """
     warnings = check_names(labels, scope, stored, level=level)
@@ -187,7 +187,7 @@ def _check_value(label: Label[Any], new: _Labelled, stored: Sequence[_Labelled])
             if not was_unmet and not (need.may_lapse and is_unchanged):
                 raise fault
             return fault.reason
-        if value is not None and value is not False:  # a label that is off needs nothing
+        if value is not None and value is not False:  # a disabled label has no prerequisites
             return _describe_no_effect(label.name, f"it needs {need.text}")
     return ""
 
@@ -234,7 +234,7 @@ def _diagnose_unknown(key: str, scope: LabelScope) -> tuple[str, bool]:
 
 
 def _guess_labels(key: str, scope: LabelScope) -> str:
-    """Name the labels that have a key's last word as theirs, or as a strategy; "" if none do."""
+    """Suggest labels that end in the key's last word, or a strategy of that name; "" if none."""
     word = key.lower().rpartition(".")[2].replace("_", "-")
     if scope is LabelScope.SERVICE and word in ROLLOUT_STRATEGY.type.words:
         return f"{ROLLOUT_STRATEGY}={word}"

@@ -103,7 +103,7 @@ def is_allowed_by(node: NodeDescription, privileges: Iterable[str]) -> bool:
 
 
 def check_host_labels(spec: ServiceSpec) -> None:
-    """Reject invalid labels, and labels that the task template defeats. Errors: InvalidSpec."""
+    """Reject invalid labels, and conflicts with the task template. Errors: InvalidSpec."""
     access = parse_host_access(spec.Labels)
     if access is None:
         return

@@ -53,7 +53,7 @@ def _parse_stored(labels: tuple[tuple[str, str], ...]) -> HttpSettings | None:
 
 def parse_http_labels(labels: Mapping[str, str]) -> HttpSettings | None:
     """Parse a service's HTTP labels; None if it has none. Errors: InvalidSpec, naming the label."""
-    # Release 0.3.0 may have stored any value here, which must not cost the service its route.
+    # Release 0.3.0 may have stored any value here, so ignore an invalid one and keep the route.
     retry = HTTP_RETRY.find(labels)
     settings = HttpSettings(
         port=HTTP_TARGET_PORT.parse(labels),

@@ -1,4 +1,4 @@
-"""The labels by which a service gets its tasks' JWTs as a file."""
+"""The labels that give each task of a service a JWT in a file."""
 
 from __future__ import annotations
 

@@ -20,7 +20,7 @@ NO_OWN_SCOPE: Final = "the service is in no stack: name a scope, or * for the wh
 
 
 class LimitedSocket(Struct, frozen=True):
-    """The parsed labels. The scope "" is that of the service's own stack."""
+    """The parsed labels. An empty scope means the scope of the service's own stack."""
 
     role: str
     scope: str = ""
@@ -49,6 +49,6 @@ def check_socket_labels(spec: ServiceSpec) -> None:
 
 
 def _normalize(path: str) -> str:
-    """Return one spelling of a path. In most images, /var/run is a link to /run."""
+    """Return the canonical form of a path. In most images, /var/run is a link to /run."""
     path = posixpath.normpath(path)
     return path.removeprefix("/var") if path.startswith("/var/run/") else path

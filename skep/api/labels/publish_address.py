@@ -72,7 +72,7 @@ def _get_number(port: PortConfig) -> int:
 
 
 def _without_contained(subnets: set[Subnet]) -> tuple[Subnet, ...]:
-    """Return the subnets that no other one contains, in order: nftables refuses overlaps."""
+    """Sort subnets and drop any that another contains, since nftables rejects overlaps."""
     kept: list[Subnet] = []
     for subnet in sorted(subnets, key=lambda net: (net.version, int(net[0]), net.prefixlen)):
         if not kept or subnet[0] not in kept[-1]:

@@ -43,7 +43,7 @@ _WITH_CHOSEN_NAME: Final = [row for row in LABELS.values() if row.prefix != row.
 
 
 def find_label(key: str) -> Label[Any] | None:
-    """Return the row of a label, also if a part of its name is the user's choice."""
+    """Return a label's row, matching by prefix for labels with a user-defined suffix."""
     return LABELS.get(key) or next((r for r in _WITH_CHOSEN_NAME if key.startswith(r.prefix)), None)
 
 

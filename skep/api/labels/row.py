@@ -41,7 +41,7 @@ class Access(StrEnum):
 
     ADMIN = "administrators"
     USER = "all who may change the object"
-    """Hosts, ports, Vault paths, secrets and services that the value names are checked apart."""
+    """Hosts, ports, Vault paths, secrets and services in the value are checked separately."""
     REQUESTS = "users with the entitlement daemon-requests"
     """The managers call this address, or send this secret there."""
     PRIVILEGE = "users with the entitlement or the role that the value asks for"
@@ -80,7 +80,7 @@ class Need(Struct, frozen=True):
 class Label(Struct, Generic[T], frozen=True, kw_only=True, eq=False, dict=True):
     """A row of the table of labels.
 
-    name:            a last part `NAME` stands for a name that the user chooses.
+    name:            a trailing `NAME` stands for a user-defined suffix.
     since:           the first release that reads the label. All managers must run it.
     default:         the value without the label, as a user would write it.
     default_note:    describes a default that depends on something else.
@@ -113,7 +113,7 @@ class Label(Struct, Generic[T], frozen=True, kw_only=True, eq=False, dict=True):
 
     @property
     def prefix(self) -> str:
-        """The name without a part that the user chooses."""
+        """The name without its user-defined suffix."""
         return self.name.removesuffix("NAME")
 
     @cached_property
@@ -178,12 +178,12 @@ class Label(Struct, Generic[T], frozen=True, kw_only=True, eq=False, dict=True):
         return bool(text if self.is_raw else unquote(text))
 
     def select(self, labels: Labels) -> dict[str, str]:
-        """Return the values of a label that ends with `NAME` as written, by that name."""
+        """Return the raw values of a label that ends with `NAME`, keyed by their suffixes."""
         prefix = self.prefix
         return {key[len(prefix) :]: text for key, text in labels.items() if key.startswith(prefix)}
 
     def bind(self, key: str) -> Label[T]:
-        """Return the row under a label's full name, with the user's choice in place of `NAME`."""
+        """Return this row with `key` as its name, so that the actual suffix replaces `NAME`."""
         return self if key == self.name else replace(self, name=key)
 
     def normalize(self, text: str) -> str:
@@ -213,7 +213,7 @@ class Label(Struct, Generic[T], frozen=True, kw_only=True, eq=False, dict=True):
 
 
 def needs_label(label: Label[Any], reason: str = "", *, is_required: bool = True) -> Need:
-    """Return the need for another label on the same object."""
+    """Return a prerequisite that another label is set on the same object."""
     return Need(
         f"{label}, {reason}" if reason else label.name, label.is_set, is_required=is_required
     )

@@ -59,7 +59,7 @@ def list_sources(spec: TaskSpec) -> list[VariableSource]:
 def find_sources(spec: TaskSpec, labels: Mapping[str, str]) -> dict[str, VariableSource]:
     """Return the source of each secret variable. A label with an unknown target is left out.
 
-    A relative target is looked up as that of a secret first, and then as that of a config.
+    A relative target is resolved as a secret's path first, and then as a config's.
     """
     targets = parse_variables(labels)
     by_path = {source.path: source for source in list_sources(spec)} if targets else {}
@@ -71,32 +71,32 @@ def find_sources(spec: TaskSpec, labels: Mapping[str, str]) -> dict[str, Variabl
 
 
 def find_source(spec: TaskSpec, target: str) -> VariableSource | None:
-    """Return the secret, or else the config, that a task has at a target."""
+    """Return the secret, or else the config, that a task mounts at a target."""
     by_path = {source.path: source for source in list_sources(spec)}
     return by_path.get(to_secret_path(target)) or by_path.get(to_config_path(target))
 
 
 def find_env_files(spec: TaskSpec, labels: Mapping[str, str]) -> list[VariableSource]:
-    """Return a task's files of variables, in order. An unknown target is left out."""
+    """Return a task's env files, in order. An unknown target is left out."""
     return [
         source for target in SECRET_ENV_FILES.read(labels) if (source := find_source(spec, target))
     ]
 
 
 def list_variable_sources(spec: TaskSpec, labels: Mapping[str, str]) -> list[VariableSource]:
-    """Return each secret and config that a task has as one variable or as several."""
+    """Return the secrets and configs that supply one or more of a task's variables."""
     return [*dict.fromkeys([*find_sources(spec, labels).values(), *find_env_files(spec, labels)])]
 
 
 def list_variable_ids(spec: TaskSpec, labels: Mapping[str, str]) -> set[str]:
-    """Return the ids of the secrets and configs that a task has as variables."""
+    """Return the ids of the secrets and configs that supply a task's variables."""
     return {source.id for source in list_variable_sources(spec, labels)}
 
 
 def to_variable_value(name: str, content: bytes) -> str:
     """Return a file's content as the value of a variable. A single line loses its line ending.
 
-    A byte order mark, which editors on Windows add, is no part of the text.
+    A byte order mark, which editors on Windows add, is stripped.
     Errors:  InvalidArgument, whose message gives only the reason.
     """
     if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):

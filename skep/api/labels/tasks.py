@@ -1,7 +1,7 @@
-"""Task labels: the labels of a service that are part of its tasks, as its task template is.
+"""Task labels: the service labels that count as part of the task template.
 
-A change of such a label replaces the tasks, makes a revision, and is a canary in a rollout. A node
-that would ignore the label does not get the task.
+Changing such a label replaces the tasks, creates a revision, and goes through the canary of a
+rollout. A task is not scheduled on a node that would ignore the label.
 """
 
 from __future__ import annotations

@@ -99,7 +99,7 @@ def duration(minimum: str = "", maximum: str = "", example: str = "30s or 5m") -
 
 
 def choice(choices: Iterable[S], *, ignores: str = "", ignores_case: bool = True) -> ValueType[S]:
-    """Return the type of one of some words. `ignores` lists the separators that do not matter."""
+    """Return the type of a choice among fixed words. Separators in `ignores` are ignored."""
     without_separators = str.maketrans("", "", ignores)
     words = tuple(choices)
     by_text = {word.translate(without_separators): word for word in words}
@@ -134,7 +134,8 @@ def respell_switch(on: str, off: str) -> Callable[[str], str]:
 def or_off(base: ValueType[T], off: U, words: str = "off") -> ValueType[T | U]:
     """Return a type that also accepts `OFF_WORDS`, as the value `off`.
 
-    words: those that are stored as written, separated by spaces. The first replaces the others.
+    words: the off words that are stored as written, separated by spaces. Any other off word is
+           normalized to the first of these.
     """
     stored_words = words.split()
     return ValueType(
@@ -145,7 +146,7 @@ def or_off(base: ValueType[T], off: U, words: str = "off") -> ValueType[T | U]:
         (*base.words, stored_words[0]),
         base.minimum,
         base.maximum,
-        # Beside durations and numbers, 0 could also mean "at once".
+        # Do not read 0 as off: for a duration or a number, it could also mean "at once".
         lambda word: stored_words[0] if word in OFF_WORDS and word != "0" else "",
     )
 
@@ -162,7 +163,7 @@ def _parse_auto(value: str) -> bool:
 
 BOOLEAN: Final = switch("true", "false", _parse_boolean)
 AUTO: Final = switch("auto", "off", _parse_auto)
-"""The switch of labels that `is_raw`: only a stored `auto` is on."""
+"""The switch type for labels with `is_raw`: only the exact stored value `auto` means on."""
 
 URL_PATTERN: Final = r"(?i)https?://[^\s/?#]+(?:[/?]\S*)?"
 URL: Final = text("an address such as http://host:port", URL_PATTERN, "URL")

@@ -34,7 +34,7 @@ def check_volume_labels(spec: ServiceSpec) -> None:
 
 
 def list_volume_label_warnings(spec: ServiceSpec) -> list[str]:
-    """Name the labels of a service's mounts that have no effect. All releases accept them."""
+    """Return warnings for mount labels without effect. All releases accept such labels."""
     container = spec.TaskTemplate.ContainerSpec
     labels = {k: v for m in (container.Mounts if container else ()) for k, v in _labels(m).items()}
     return [f"volume {text}" for text in check_names(labels, LabelScope.VOLUME, [labels])]

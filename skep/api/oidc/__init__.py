@@ -1,1 +1,1 @@
-"""OpenID Connect, as clients and managers share it: discovery, requests and the code flow."""
+"""OpenID Connect code shared by clients and managers: discovery, requests and the code flow."""

@@ -1,6 +1,6 @@
 """An OAuth client's blocking requests to a provider. They use the environment's proxies.
 
-A login with a code uses the proof key of RFC 7636.
+The authorization code flow uses PKCE (RFC 7636).
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ _MAX_RESPONSE_BYTES: Final = 1 << 20
 
 
 class ProviderRefused(Unauthenticated):
-    """A provider answered with an error of OAuth, such as `access_denied`."""
+    """A provider responded with an OAuth error, such as `access_denied`."""
 
     def __init__(self, provider: str, code: str, description: str) -> None:
         reason = sanitize_line(f"{description} ({code})" if description else code)
@@ -50,7 +50,7 @@ class _ErrorResponse(Struct):
 
 
 class ProviderTokens(Struct, frozen=True):
-    """The tokens of a login. With the access token, the leader asks for claims that are missing."""
+    """The tokens of a login. The leader uses the access token to fetch missing claims."""
 
     id_token: str
     access_token: str | None = None
@@ -92,7 +92,7 @@ class ProviderClient:
     def request_tokens(self, metadata: ProviderMetadata, form: Mapping[str, str]) -> ProviderTokens:
         """Exchange a code for an ID token, and for an access token if the ID token lacks claims.
 
-        An access token may be good elsewhere, so it is dropped unless managers need it.
+        An access token may be valid elsewhere, so it is dropped unless managers need it.
         """
         tokens = self.post(metadata.token_endpoint, ProviderTokens, form)
         is_complete = all(_has_claim(tokens.id_token, claim) for claim in self.provider.Claims)
@@ -118,7 +118,7 @@ class ProviderClient:
             refusal = msgspec.json.decode(response.body, type=_ErrorResponse)
         except ValueError:
             refusal = None
-        if refusal is None or data is None or not _is_verdict(status, refusal.error):
+        if refusal is None or data is None or not _is_oauth_error(status, refusal.error):
             raise self._fail(url, f"status {status}")
         raise ProviderRefused(self.provider.Name, refusal.error, refusal.error_description or "")
 
@@ -134,7 +134,7 @@ class ProviderClient:
 
 
 def _has_claim(id_token: str, path: str) -> bool:
-    """Return whether an unverified token has a claim, or the object in which a path begins."""
+    """Return whether an unverified token has a claim, or the top-level claim of a dotted path."""
     try:
         payload = base64.urlsafe_b64decode(id_token.split(".")[1] + "==")
         claims = msgspec.json.decode(payload, type=dict[str, object])
@@ -143,8 +143,8 @@ def _has_claim(id_token: str, path: str) -> bool:
     return any(f"{path}.".startswith(f"{name}.") for name in claims if claims[name] is not None)
 
 
-def _is_verdict(status: int, code: str) -> bool:
-    """Return whether an error is OAuth's. Gateways also send JSON with a field `error`."""
+def _is_oauth_error(status: int, code: str) -> bool:
+    """Return whether a response is an OAuth error. Gateways also send JSON with `error`."""
     if status == HTTPStatus.TOO_MANY_REQUESTS:
         return code == "slow_down"
     return status != HTTPStatus.NOT_FOUND and status < HTTPStatus.INTERNAL_SERVER_ERROR

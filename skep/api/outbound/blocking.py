@@ -1,4 +1,4 @@
-"""A blocking HTTP client of the standard library, since `skep login` runs without aiohttp."""
+"""A blocking HTTP client built on urllib, since `skep login` runs without aiohttp."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The labels of the swarm's certificates, keys and tokens, and those of nodes."""
+"""Swarm labels for certificates, keys and tokens, and node labels."""
 
 from __future__ import annotations
 

@@ -38,7 +38,7 @@ _PORT: Final = integer(1, MAX_PORT, f"a port from 1 to {MAX_PORT}")
 
 def _list_of(parse_entry: Callable[[str], T], hint: str) -> ValueType[tuple[T, ...]]:
     def parse(text: str) -> tuple[T, ...]:
-        # An entry may stand between the line breaks of a YAML block.
+        # Strip the line breaks that a YAML block leaves around entries.
         entries = [entry for part in text.split(",") if (entry := part.strip())]
         if not entries:
             raise ValueError("it is empty: give it a value, or remove it")

@@ -1,4 +1,4 @@
-"""The labels of published ports, of names, and of overlay networks."""
+"""The labels for published ports, DNS names and overlay networks."""
 
 from __future__ import annotations
 

@@ -15,7 +15,7 @@ SOCKETS: Final = Topic("limited sockets", "privileges.md#limited-sockets", "skep
 IDENTITY: Final = Topic("identity tokens", "identity.md")
 
 RESERVED_DEVICES: Final = "reserved"
-"""An entry of `HOST_DEVICES`: the devices that the task's reserved generic resources name."""
+"""An entry of `HOST_DEVICES`: the devices named by the task's generic resource reservations."""
 TOKEN_DIR: Final = "/run/identity"  # noqa: S105 - not a password
 SYNC_AUDIENCE: Final = "skep-sync"
 """The audience with which the leader logs in to Vault. No task gets it."""

@@ -96,7 +96,7 @@ def _parse_canaries(value: str) -> int:
 
 
 def _parse_connection_limit(value: str) -> tuple[float, int]:
-    """Return the percentage of connections that may fail, and the minimum of connections."""
+    """Return the percentage of connections that may fail, and the minimum sample size."""
     limit = match(r"([0-9]{1,3}(?:\.[0-9]{1,3})?)\s*+%?\s*+(?::\s*+([0-9]{1,9}))?", value)
     max_percent, min_connections = float(limit[1]), int(limit[2] or _MIN_CONNECTIONS)
     if max_percent > FULL_SHARE:
@@ -130,7 +130,7 @@ def _parse_metrics(value: str) -> frozenset[str]:
 
 
 def _parse_percent(value: str) -> float:
-    # A bare 0.01 could mean a ratio or a percentage.
+    # Require the percent sign, since a bare 0.01 could mean a ratio or a percentage.
     percent = float(match(r"([0-9]{1,3}(?:\.[0-9]{1,4})?)\s*+%|0", value)[1] or 0)
     if percent > FULL_SHARE:
         raise ValueError
@@ -186,7 +186,7 @@ def _unless_rolling(need: Need) -> Need:
     )
 
 
-# Releases 0.3.0 and 0.4.0 accept the labels of requests without a strategy, so it is not required.
+# Releases 0.3.0 and 0.4.0 accept these HTTP labels without a strategy, so its absence only warns.
 _NEEDS_ROUTED_ROLLOUT: Final = (
     needs_label(HTTP_TARGET_PORT, "so that the gateway sees the requests"),
     replace(NEEDS_STRATEGY, is_required=False),

@@ -36,7 +36,7 @@ _LENGTH: Final = integer(16, 4096)
 
 
 class ChangeMode(StrEnum):
-    """How a task gets a new version: by its replacement, or by a switch of its files."""
+    """How a task gets a new version: the task is replaced, or its files are swapped in place."""
 
     RESTART = "restart"
     SIGNAL = "signal"

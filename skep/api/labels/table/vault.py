@@ -1,4 +1,4 @@
-"""The labels of Vault: the swarm's say where it is, and a secret's say where its value is."""
+"""Vault labels: swarm labels configure the server, and secret labels locate a value in it."""
 
 from __future__ import annotations
 
