@@ -249,9 +249,9 @@ def _to_outbound(response: requests.Response) -> OutboundResponse:
 
 
 def _parse_problem(body: bytes) -> messages.Error | None:
-    """Return the error in a body, if it has one of ACME's types.
+    """Parse a response body as an ACME problem document; return None if it is not one.
 
-    The library takes any JSON object for an error, and ignores the body of a 409.
+    The library treats any JSON object as an error, and ignores the body of a 409.
     """
     from acme import messages
 

@@ -1,7 +1,7 @@
-"""The nodes' reports about their own health, and the conclusions from them.
+"""Node health: collect the nodes' reports, and derive findings and cut-off nodes from them.
 
-Reports live in the leader's memory, each for as long as its node's session. A node's text is
-untrusted, and a node may lie: `core/reports.py` limits and cleans what it stores.
+The leader keeps each report in memory until its node's session ends. A node's text is
+untrusted, and a node may lie: `core/reports.py` truncates and sanitizes each report.
 
     core/reports ──► core/findings ──────────────► findings of `skep status`
                  └─► loop, core/cut_off ─────────► the scheduler and updates

@@ -15,7 +15,7 @@ from skep.process.clock import Clock
 log = structlog.get_logger(__name__)
 
 _INTERVAL_S: Final = 0.5
-_PAUSE_PER_STEP_S: Final = 50e-6  # about 25 times what a path or a node takes
+_PAUSE_PER_STEP_S: Final = 50e-6  # about 25 times the cost of checking one path or node
 _MAX_STEPS_ON_LOOP: Final = 2000
 
 

@@ -37,7 +37,7 @@ _MAX_SLEEP_S: Final = 60.0
 
 
 class SigningKeyLoop:
-    """Carries out the steps of `core/keyring.py` when they are due."""
+    """Runs the steps of `core/keyring.py` when they are due."""
 
     def __init__(self, store: ReplicatedStore, clock: Clock, check_key: CheckKey) -> None:
         self._store = store
@@ -57,17 +57,17 @@ class SigningKeyLoop:
         """Do nothing: `reconcile` reads the current state."""
 
     async def reconcile(self) -> float:
-        """Carry out the steps that are due; return the seconds until the next check."""
+        """Run the key rotation steps that are due; return the seconds until the next check."""
         view = self._store.view()
         steps = list(iter_steps(view))
         if not steps:
             return NEVER
         for step in steps:
             if step.due_ns <= self._store.now_ns() and view.schema >= IDENTITY.schema:
-                await self._carry_out(step)
+                await self._run_step(step)
         return _MAX_SLEEP_S
 
-    async def _carry_out(self, step: KeyStep) -> None:
+    async def _run_step(self, step: KeyStep) -> None:
         key = step.key or await generate_key()
         reason = await self._check_key(key) if step.action is KeyAction.ACTIVATE else ""
         if reason and reason == key.hold_reason:

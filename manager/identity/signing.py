@@ -1,4 +1,4 @@
-"""Create keys and sign tokens. The work, and the import of joserfc, run in threads."""
+"""Create keys and sign tokens. Both run in threads, as does the import of joserfc."""
 
 # ruff: noqa: PLC0415
 

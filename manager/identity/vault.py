@@ -57,7 +57,7 @@ async def check_key(store: ReplicatedStore, key: SigningKey) -> str:
 
 
 def _list_roles(view: View, settings: VaultSettings) -> list[str]:
-    """Return roles that may exist. Vault checks no signature for an unknown role."""
+    """Return the roles to try. Vault skips signature verification for an unknown role."""
     roles = set()
     for secret in view.secrets.scan():
         with suppress(InvalidSpec):

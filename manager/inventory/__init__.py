@@ -9,7 +9,7 @@
 Invariants:
 - The inventory is replicated, so a new leader knows the volumes of a node that is down. They are
   forgotten when the node is removed.
-- A volume that the inventory lacks is absent only if the node's report is complete, and newer than
-  the node's tasks that mount it. Otherwise the tasks decide.
+- An unlisted volume counts as absent only if the node's report is complete, and newer than the
+  node's tasks that mount it. Otherwise its presence is inferred from those tasks.
 - The cluster stores about 200,000 volumes at most, whatever the nodes do.
 """

@@ -10,7 +10,7 @@ reads the whole service with its canary and stable sides, because all weights ma
 
 The *probe partners* of a node are the nodes that it probes even without tasks.
 A tunnel carries frames only between members that both nodes know. So partners get each other's
-addresses on the ingress network, and a closed port shows right after a join. Nodes form a ring in
+addresses on the ingress network, and a blocked port is detected on joining. Nodes form a ring in
 the order of their ids, which makes the relation mutual, and limits a change to a few nodes.
 """
 

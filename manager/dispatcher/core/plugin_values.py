@@ -43,7 +43,7 @@ class _ScopeState:
 
 
 class DriverValues:
-    """The values of one leader's term. A value is dropped with the last task that uses it."""
+    """Secret values cached for one leadership term, each until its last task ends."""
 
     def __init__(self) -> None:
         self._values: dict[str, AssignedSecret] = {}

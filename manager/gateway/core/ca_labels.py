@@ -1,4 +1,4 @@
-"""Labels of the swarm that name a secret or config with the CAs of an outside server."""
+"""Swarm labels that name a secret or config holding an external server's root CAs."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def load_root_cas(state: View | Transaction, label: Label[str], name: str) -> st
 
 
 def check_changed_cas(view: View, labels: Mapping[str, str]) -> None:
-    """Reject a changed label of the swarm that names no certificates. Errors: InvalidSpec."""
+    """Reject a changed CA label unless it refers to valid certificates. Errors: InvalidSpec."""
     stored = get_swarm_labels(view)
     for label in CA_LABELS:
         if labels.get(label.name) != stored.get(label.name):

@@ -106,7 +106,7 @@ def _iter_service_certificates(
 def _load_current_bundle(
     tx: Transaction, service: Service, new: CertificateSettings
 ) -> CertificateBundle | None:
-    """Return the certificate from secrets that serves one of the new settings' host names now."""
+    """Return the secret-backed certificate that currently serves any of the hosts in `new`."""
     settings = get_certificate_settings(service.spec.Labels)
     if settings is None or settings.is_acme or set(settings.hosts).isdisjoint(new.hosts):
         return None

@@ -106,7 +106,7 @@ def load_secret_certificate(
 def load_replaced_bundle(
     state: View | Transaction, certificate: SecretCertificate, changed: Secret
 ) -> CertificateBundle | None:
-    """Return the bundle that served before `changed`, a new version of one of its secrets."""
+    """Return the bundle that was served before the secret was rotated to version `changed`."""
     choices = [list_versions(state.secrets, name)[:-3:-1] for name in certificate.secret_names]
     for secrets in product(*choices):
         is_older = changed.id not in _list_ids(secrets)

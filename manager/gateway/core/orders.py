@@ -180,7 +180,7 @@ def with_failure(
     retry_after_ns = now_ns + min(int(error.retry_after_s * SECOND_NS), _MAX_RETRY_AFTER_NS)
     if previous is not None and previous.is_refusal and not error.is_refusal:
         # A rate limit or an outage must not end the series of refusals, or their back-off would
-        # start again. The pause equals the outage's age, and so doubles without a count.
+        # reset. The delay equals the outage's duration so far, so it doubles without a counter.
         since_ns = (
             certificate.order.placed_ns
             if certificate.order

@@ -150,12 +150,13 @@ def _matches_key(certificate: x509.Certificate, key: PrivateKeyTypes) -> bool:
 def _build_chain(
     leaf: x509.Certificate, others: Sequence[x509.Certificate]
 ) -> list[x509.Certificate]:
-    """Return the leaf, then its issuers, then theirs. Unrelated certificates are left out.
+    """Return the chain from the leaf towards the root, omitting unrelated certificates.
 
-    Of several issuers with one name, such as cross-signed ones, the signer's latest comes first.
+    If several issuers share a name, as with cross-signing, any that verify the signature come
+    first, ordered by latest expiry.
     """
     chain, rest = [leaf], list(others)
-    for certificate in chain:  # grows on the way
+    for certificate in chain:  # the list grows during iteration
         if certificate.issuer == certificate.subject:
             continue
         issuers = [other for other in rest if other.subject == certificate.issuer]

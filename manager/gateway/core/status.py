@@ -31,7 +31,7 @@ from skep.api.types.gateway import GatewayReport, GatewayStatus, RouteStatus
 from skep.process.times import DAY_NS
 
 ORDER_IN_PROGRESS: Final = "its order is in progress"
-# A node joins the problems of its routes with "; ".
+# Matches one service's part of a node's problem report, in which parts are separated by "; ".
 _SERVICE_PROBLEM: Final = re.compile(r"service (\w+): .*?(?:; (?=service \w+: )|\Z)", re.DOTALL)
 _EXPIRY_WARNING_NS: Final = 14 * DAY_NS
 

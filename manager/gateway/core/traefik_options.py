@@ -31,7 +31,7 @@ def _parse_names(value: str) -> list[str] | None:
 
 
 def _parse_references(value: str) -> list[str] | None:
-    """Parse a list of names, and add `@swarm` to those that specify no provider."""
+    """Parse a list of names, and add `@swarm` to each name that specifies no provider."""
     names = _parse_names(value)
     return names and [name if "@" in name else f"{name}@swarm" for name in names]
 

@@ -47,7 +47,7 @@ def find_regression(old: CertificateBundle, new: CertificateBundle, now_ns: int)
         return defects[0]
     old_chain, new_chain = _parse_chain(old.pem), _parse_chain(new.pem)
     intermediates = [c.subject for c in old_chain[1:] if not _is_self_issued(c)]
-    if intermediates and _is_alone(new_chain):
+    if intermediates and _lacks_issuer(new_chain):
         leaf = new_chain[0]
         if leaf.issuer in intermediates or _names_issuer_url(leaf):
             return "lacks the intermediate certificate (use the full chain)"
@@ -60,7 +60,7 @@ def list_downgrades(old: CertificateBundle, new: CertificateBundle) -> list[str]
     downgrades = []
     if _is_self_issued(new_chain[0]) and not _is_self_issued(old_chain[0]):
         downgrades.append("is self-signed, unlike the one that it replaces")
-    if _is_alone(new_chain) and any(not _is_self_issued(c) for c in old_chain[1:]):
+    if _lacks_issuer(new_chain) and any(not _is_self_issued(c) for c in old_chain[1:]):
         downgrades.append("has no intermediate certificate, unlike the one that it replaces")
     if new.not_after_ns < old.not_after_ns:
         expiry = format_time(new.not_after_ns)
@@ -85,7 +85,7 @@ def _check_usage(leaf: x509.Certificate) -> str:
 
 
 def _check_issuer(chain: Sequence[x509.Certificate], now_ns: int) -> str:
-    """Check the leaf's own issuer. Above it, clients may know other paths to a root."""
+    """Check only the leaf's direct issuer, since clients may build other paths from there."""
     leaf = chain[0]
     if _is_self_issued(leaf) or len(chain) == 1 or _is_self_issued(issuer := chain[1]):
         return ""
@@ -115,11 +115,11 @@ def _iter_caveats(bundle: CertificateBundle, chain: Sequence[x509.Certificate]) 
     usage = _find_extension(leaf, x509.KeyUsage)
     if usage and not usage.digital_signature and not _check_usage(leaf):
         yield "lacks the key usage digitalSignature, which browsers require"
-    if _is_alone(chain) and _names_issuer_url(leaf):
+    if _lacks_issuer(chain) and _names_issuer_url(leaf):
         yield "has no intermediate certificate: unless a root signed it, use the full chain"
 
 
-def _is_alone(chain: Sequence[x509.Certificate]) -> bool:
+def _lacks_issuer(chain: Sequence[x509.Certificate]) -> bool:
     return len(chain) == 1 and not _is_self_issued(chain[0])
 
 
@@ -128,7 +128,7 @@ def _is_self_issued(certificate: x509.Certificate) -> bool:
 
 
 def _names_issuer_url(leaf: x509.Certificate) -> bool:
-    """Return whether a leaf says where its issuer is, as those of public CAs do."""
+    """Return whether a leaf has a CA Issuers URL (AIA), as certificates from public CAs do."""
     access = _find_extension(leaf, x509.AuthorityInformationAccess) or ()
     return any(item.access_method == AuthorityInformationAccessOID.CA_ISSUERS for item in access)
 

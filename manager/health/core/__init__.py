@@ -1,1 +1,1 @@
-"""Pure decisions about the health of nodes and of the paths between them."""
+"""Health logic for nodes and the network paths between them, without I/O."""

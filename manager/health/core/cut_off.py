@@ -16,7 +16,7 @@ from skep.api.types.nodes import NodeState
 
 CONFIRM_S: Final = 3.0
 RELEASE_S: Final = 5.0
-"""Longer than a node needs to repeat its report in a new session."""
+"""Delay before a node stops counting as cut off. It covers resending a report in a new session."""
 
 
 def find_cut_off(view: View, reports: Mapping[str, HealthReport]) -> CutOffNodes:
@@ -42,11 +42,11 @@ def find_cut_off(view: View, reports: Mapping[str, HealthReport]) -> CutOffNodes
 
 
 class CutOffTracker:
-    """Follows the nodes that are cut off over time.
+    """Tracks which nodes are cut off, both currently and with hysteresis.
 
     suspected:  the nodes that are cut off now. An update does not complete on them.
-    confirmed:  the same after a delay in both directions, so that a short fault places no task
-                elsewhere. The scheduler avoids these.
+    confirmed:  the same set, debounced in both directions so that a brief fault does not affect
+                placement. The scheduler avoids these nodes.
     """
 
     def __init__(self) -> None:

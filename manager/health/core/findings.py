@@ -1,4 +1,4 @@
-"""Findings about broken paths, and about the problems that nodes report of themselves.
+"""Findings about broken paths, and about nodes' self-reported problems.
 
 Many nodes' reports of broken paths become one finding about the node at fault.
 """
@@ -105,7 +105,7 @@ def check_node_problems(
                 names_by_problem.setdefault(problem, []).append(node.display_name)
     for problem, names in names_by_problem.items():
         if problem.reason == "network-starting" and not _has_public_service(view):
-            continue  # the node cannot know that it has nothing to open
+            continue  # irrelevant without public services, which the node cannot know
         level = Level.ERROR if problem.is_error else Level.WARNING
         if len(names) > _MAX_SEPARATE_NODES:
             message = f"{join_names(names)}: {problem.message}"
@@ -126,7 +126,7 @@ def _has_public_service(view: View) -> bool:
 def _blame_leaders_clock(
     view: View, reports: Mapping[str, HealthReport], leader_id: str
 ) -> Mapping[str, HealthReport]:
-    """Nodes compare their clocks with the leader's. If most find the same offset, it is wrong."""
+    """Attribute a clock offset to the leader if most nodes report the same offset from it."""
     offsets = Counter(
         problem
         for report in reports.values()

@@ -17,7 +17,7 @@ from skep.api.types.nodes import NodeRole
 from skep.api.types.tasks import TaskState
 
 BrokenLinks = dict[str, dict[str, BrokenPath]]
-"""The broken paths of each node by the id of their other end, whichever end reported them."""
+"""Node id -> peer id -> broken path. Each path is listed under both ends, whichever reported it."""
 
 
 def build_links(
@@ -47,7 +47,7 @@ def blame_nodes(view: View, links: BrokenLinks, node_count: int) -> dict[str, fr
         if not (remaining := peers[node_id]):
             continue
         if not rank or len(remaining) != -negative_count:
-            if node_id not in ranks:  # only now, since it visits the node's tasks
+            if node_id not in ranks:  # computed lazily, since it visits the node's tasks
                 ranks[node_id] = _rank(view, node_id, len(links[node_id]), node_count)
             heappush(heap, (-len(remaining), ranks[node_id], node_id))
             continue

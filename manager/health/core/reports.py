@@ -11,7 +11,7 @@ from skep.api.types.node_health import MIN_LINK_MTU, BrokenPath, HealthReport, l
 
 
 class LinkMtus:
-    """The link MTU of each node that has a session and a narrow link."""
+    """The link MTUs that connected nodes report when their links have a reduced MTU."""
 
     def __init__(self) -> None:
         self._by_node: dict[str, int] = {}
@@ -19,7 +19,7 @@ class LinkMtus:
 
     @property
     def smallest(self) -> int:
-        """The smallest of them; 0 if there is none."""
+        """The smallest reported MTU; 0 if there is none."""
         return min(self._counts, default=0)
 
     def put(self, node_id: str, link_mtu: int) -> bool:

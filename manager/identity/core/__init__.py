@@ -1,1 +1,1 @@
-"""Decisions about tokens and signing keys, without I/O."""
+"""Token and signing key logic, without I/O."""

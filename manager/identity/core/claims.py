@@ -30,7 +30,7 @@ from skep.process.times import SECOND_NS
 from skep.vault.core.sources import is_leased
 
 NO_STACK: Final = "_"
-"""The claim `stack` outside a stack. No stack has this name."""
+"""The `stack` claim of an object that belongs to no stack. It is not a valid stack name."""
 
 CLOCK_SKEW_S: Final = 60
 
@@ -89,7 +89,7 @@ def _is_live(task: Task) -> bool:
 
 
 class TokenRequest(Struct, frozen=True):
-    """A token to be signed. `subject` has the claims that say whose token it is."""
+    """A token to be signed. `subject` holds the claims that identify the bearer."""
 
     subject: Mapping[str, str]
     audience: str
@@ -97,7 +97,7 @@ class TokenRequest(Struct, frozen=True):
 
 
 def get_stack(owner: str, labels: Mapping[str, str]) -> str:
-    """Return the claim `stack`, given an object's `owner` and labels. Errors: InvalidArgument."""
+    """Return the `stack` claim, given an object's `owner` and labels. Errors: InvalidArgument."""
     stack = owner or labels.get(NAMESPACE_LABEL, "")
     if stack and not _SAFE_NAME.fullmatch(stack):
         raise InvalidArgument(
@@ -130,7 +130,7 @@ def build_sync_request(stack: str) -> TokenRequest:
 
 
 def _format_subject(*names: str) -> str:
-    """Return the claim `sub`, with `!` before each capital letter.
+    """Return the `sub` claim, with `!` before each capital letter.
 
     Vault ignores the case of `sub`, so the stacks `Shop` and `shop` would share their rights.
     """

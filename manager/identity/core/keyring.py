@@ -51,7 +51,7 @@ class KeyAction(Enum):
 
 
 class KeyStep(Struct, frozen=True):
-    """An action, its time, and its key, unless it creates one."""
+    """A scheduled action and its due time. `key` is None if the action creates a key."""
 
     action: KeyAction
     due_ns: int
@@ -154,7 +154,7 @@ def to_key_event(event: StoreEvent) -> ObjectEvent:
 
 
 def check_signing_keys(view: View) -> Iterator[Finding]:
-    """Report a rotation that waits, since its key would lock the cluster out of Vault."""
+    """Report a rotation that is on hold because its key would lock the cluster out of Vault."""
     for key in view.signing_keys:
         if key.hold_reason:
             message = f"the next signing key is not in use yet: {key.hold_reason}"

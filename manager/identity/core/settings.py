@@ -1,4 +1,4 @@
-"""The swarm's settings for identity tokens: their issuer, the schedule of keys, and Vault."""
+"""The swarm's settings for identity tokens: the issuer, key rotation, and Vault."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ def get_issuer(cluster: Cluster) -> str:
 
 
 def get_issuer_url(cluster: Cluster) -> str:
-    """Return the URL that the label names, or ""."""
+    """Return the configured issuer URL, or ""."""
     return IDENTITY_ISSUER.read(cluster.spec.Labels).rstrip("/")
 
 
 def get_rotation_ns(cluster: Cluster) -> int | None:
-    """Return how long a key signs; None if keys are rotated only by command."""
+    """Return the key rotation interval; None if keys are only rotated manually."""
     return IDENTITY_KEY_ROTATION.read(cluster.spec.Labels)
 
 
@@ -35,7 +35,7 @@ def is_configured(cluster: Cluster) -> bool:
 
 
 def load_settings(view: View) -> VaultSettings:
-    """Return the settings with the certificates of their CA. Errors: InvalidSpec."""
+    """Return the Vault settings, with the CA certificates loaded. Errors: InvalidSpec."""
     settings = parse_settings(get_swarm_labels(view))
     if settings is None:
         raise InvalidSpec(

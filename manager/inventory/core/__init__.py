@@ -1,1 +1,1 @@
-"""The decisions of the volume inventory, without I/O."""
+"""Volume inventory logic, without I/O."""

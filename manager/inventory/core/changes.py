@@ -1,4 +1,4 @@
-"""The limits on nodes' reports of their volumes, and the transactions that store a report."""
+"""Limits on nodes' volume reports, and the transactions that store a report."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def build_reply(view: View, node_id: str) -> InventoryReply:
 
 
 def find_inventory(state: View | Transaction, node_id: str) -> VolumeInventory | None:
-    """Return a node's last report; None unless the version that the node now runs has sent one."""
+    """Return a node's last report; None unless its current engine version sent it."""
     node, inventory = state.nodes.get(node_id), state.volume_inventories.get(node_id)
     if node is None or inventory is None:
         return None

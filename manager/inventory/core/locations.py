@@ -25,7 +25,7 @@ from skep.api.types.tasks import TaskState
 _EXITED_STATES = (TaskState.COMPLETE, TaskState.FAILED)
 
 _MAX_SEARCHED_COPIES: Final = 32
-"""A volume on more nodes is no slot's own. Searching them for each task would slow a scale-up."""
+"""With more copies, search only the nodes that a slot has used, to keep scale-ups fast."""
 
 
 class VolumeCopy(Struct, frozen=True, kw_only=True):
@@ -52,8 +52,8 @@ def locate_volume(
 ) -> list[VolumeCopy]:
     """Return a volume's copies, including those on down nodes, most recently used first.
 
-    stack:  the stack that mounts it. Another scope's volume with this name is no copy.
-    tasks:  those of the slot or the services that mount the volume. They order the copies, and
+    stack:  the stack that mounts it. Another scope's volume with this name is ignored.
+    tasks:  the tasks of the slot or services that mount the volume. They order the copies, and
             reveal copies that a node has not reported, such as a node of release 0.3.0.
     """
     state = state.unfiltered
@@ -124,7 +124,7 @@ def _get_recency(copy: VolumeCopy) -> tuple[int, str]:
 def list_data_nodes(state: View | Transaction, task: Task) -> list[str]:
     """Return the nodes that have a task's writable volumes, the best first.
 
-    That is the node that its slot used last; then one with more of the volumes; then newer ones.
+    Nodes are ranked by the slot's most recent use, then by volume count, then by newest volume.
     """
     slot_tasks = list_slot_tasks(state, task)
     stack = get_owner(state.services.get(task.service_id))
@@ -143,7 +143,7 @@ def list_data_nodes(state: View | Transaction, task: Task) -> list[str]:
 def locate_slot_copies(
     state: View | Transaction, stack: str, name: str, slot_tasks: Iterable[Task]
 ) -> list[VolumeCopy]:
-    """Return the copies of a volume that may hold a slot's data, the last used first."""
+    """Return the copies of a volume that may hold a slot's data, most recently used first."""
     is_common = state.unfiltered.node_volumes.count(volume=name) > _MAX_SEARCHED_COPIES
     copies = (
         locate_used_copies(state, name, slot_tasks)
