@@ -84,7 +84,7 @@ class AccessReplica:
             await self.apply(AccessUpdate(0, is_complete=False, documents=documents))
 
     async def apply(self, update: AccessUpdate) -> None:
-        """Enforce an update, then store it. If that fails, the next update stores it too."""
+        """Enforce an update, then store it. A failed write is retried with the next update."""
         documents = update.documents
         if update.is_complete:
             documents = dict.fromkeys(self._documents, b"") | documents

@@ -52,10 +52,10 @@ def _find_for_redactor(engine: Engine, request: AccessRequest) -> OwnedObject:
 
 
 def _find_revealing_stack(engine: Engine, request: AccessRequest) -> OwnedObject:
-    """Return a stack in which the user may reveal an image, which several scopes can have."""
+    """Return a stack in which the user may reveal an image. Several scopes can share one image."""
     images, rights = engine.containers.images, request.rights
     assert rights is not UNRESTRICTED
-    # A name can mean another image in each scope.
+    # The same name can refer to a different image in each scope, so compare by ID.
     image_id = restrict_images(images, rights, "inspect").store.resolve(request.target).id
     is_held = restrict_images(images, rights, "reveal").store.find(image_id) is not None
     stacks = rights.list_granted_stacks("reveal", "image") if is_held else ()

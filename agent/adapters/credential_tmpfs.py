@@ -1,6 +1,6 @@
 """Store the leases and identity tokens of all tasks in one tmpfs.
 
-It is apart from the tasks' own, because a lease must be remembered until its revocation succeeds.
+It is separate from each task's own tmpfs, because a lease must be kept until it has been revoked.
 It is mounted only while it has entries.
 """
 

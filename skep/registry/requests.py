@@ -175,7 +175,7 @@ class RegistryRequests:
         """Send a GET to an endpoint; return a response with an expected status."""
         url = f"{endpoint.url}/v2/{reference.path}/{request.target}"
         response = await self._send(endpoint, url, request, None if endpoint.is_mirror else auth)
-        # A registry may give a blob any media type, but only a proxy sends a manifest as a page.
+        # A registry may give a blob any media type, but only a proxy answers other paths with HTML.
         is_page = response.content_type == "text/html" and not request.target.startswith("blobs/")
         if response.status in _FOUND and not is_page:
             return response
@@ -195,7 +195,7 @@ class RegistryRequests:
         """Reject a response that is not the registry's. Errors: RegistryBusy, RegistryUnreachable.
 
         Some registries send errors without the specification's JSON. Such an error is the
-        registry's own if `/v2/` shows that the registry is there.
+        registry's own if a ping of `/v2/` reaches the registry.
         """
         if (
             response.status >= HTTPStatus.INTERNAL_SERVER_ERROR

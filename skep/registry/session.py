@@ -1,7 +1,7 @@
 """The HTTP session for all registries, and the translation of its errors.
 
-A record of activity shows the caller of a pull which server it waits for, and whether bytes still
-arrive. It travels in a context variable, so it covers all the tasks that the pull starts.
+`RegistryActivity` tells the caller which server a pull is waiting for, and whether data is still
+arriving. It is stored in a context variable, so it covers all the tasks that the pull starts.
 """
 
 from __future__ import annotations
@@ -209,7 +209,7 @@ def record_wait(host: str, *, is_answered: bool = True) -> Iterator[None]:
 
 
 async def record_chunks(host: str, chunks: AsyncIterable[bytes]) -> AsyncIterator[bytes]:
-    """Yield the chunks of a body. The time that the caller takes for one is not a wait."""
+    """Yield the chunks of a body. The caller's processing time does not count as waiting."""
     iterator = aiter(chunks)
     while True:
         with record_wait(host):

@@ -4,8 +4,8 @@
     referrers/DIGEST, manifests/sha256-HEX --> manifests --> blobs   (bundles, Notation)
 
 Both lists of referrers are read: a registry that gained the API later has older signatures only
-in the tag. No list waits for another: a list that a mirror lacks is requested from Docker Hub,
-which may never respond.
+in the tag. The lists are fetched concurrently, because a list that a mirror lacks is requested
+from Docker Hub, which may never respond.
 
 Referrers that are listed as other artifacts are read only if no signature was accepted, since
 Docker Hub counts each manifest as a pull.
@@ -44,7 +44,7 @@ _ACCEPT_MANIFEST = ", ".join(ACCEPTED_MANIFESTS)
 
 
 class SignatureSearch:
-    """One search for the signatures of an image. No problem with one part stops the others.
+    """One search for the signatures of an image. A failure in one part does not stop the rest.
 
     `reasons` names the parts that were rejected or left out. `failure` is the registry's first
     error; if there is one, a valid signature may have been missed.
@@ -90,7 +90,7 @@ class SignatureSearch:
     async def take_proofs(self) -> list[Proof]:
         """Wait for signatures, and return each only once; return [] when `run` has ended."""
         while not self._proofs and not self._is_done:
-            self._are_proofs_rejected.set()  # the caller asks again only then
+            self._are_proofs_rejected.set()  # the caller asks for more only after rejecting all
             self._has_update.clear()
             await self._has_update.wait()
         proofs, self._proofs = self._proofs, []
@@ -151,7 +151,7 @@ class SignatureSearch:
         with self._record_problems(describe_layer("referrer", referrer.digest)):
             content = await self._read_content("manifests", referrer, _ACCEPT_MANIFEST)
             manifest = artifacts.parse_document(content, Manifest)
-            if manifest.layers:  # the specifications allow a signature one layer
+            if manifest.layers:  # by specification, a signature has only one layer
                 await self._fetch_signature(manifest, manifest.layers[0])
 
     async def _fetch_signature(self, manifest: Manifest, layer: Descriptor) -> bool:

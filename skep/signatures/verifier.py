@@ -58,7 +58,7 @@ class Verifier:
                 else:
                     download.cancel()
                     return verified
-        # The order of arrival varies, and the same image should get the same message.
+        # Sort the reasons, which arrive in any order, so that the message is deterministic.
         raise failure or search.failure or NotSigned([*sorted(search.reasons), *sorted(reasons)])
 
     async def verify_proof(self, proof: Proof, digest: str, signers: Sequence[Signer]) -> Verified:

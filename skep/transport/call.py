@@ -11,8 +11,8 @@ from skep.transport.connection import Connection
 from skep.transport.core.http2 import Http2Stream
 from skep.transport.core.messages import PREFIX_BYTES, peek_message
 
-# A large message is written in chunks, each when the previous one has left. A small message passes
-# them, and waits only if the peer is far behind.
+# A large message is written in chunks, each after the previous chunk was sent. Small messages
+# overtake these chunks, and block only if the peer is far behind.
 _CHUNK_BYTES: Final = 256 << 10
 _SMALL_MESSAGE_BYTES: Final = 16 << 10
 _BACKLOG_BYTES: Final = 1 << 20
@@ -51,7 +51,7 @@ class Call(Http2Stream, ABC):
         return message
 
     async def _read_message(self) -> bytes | None:
-        """Return the next message; None after the last. Messages precede the call's failure."""
+        """Return the next message; None at the end. Raise a failure only after all messages."""
         self._messages_in_turn += 1
         if self._messages_in_turn > _MESSAGES_PER_TURN:
             self._messages_in_turn = 0
@@ -69,7 +69,7 @@ class Call(Http2Stream, ABC):
         return message
 
     def _try_write(self, data: bytes) -> bool:
-        """Send a small packed message if that needs no wait; return whether it was sent."""
+        """Try to send a small packed message without blocking; return whether it was sent."""
         http2 = self.connection.http2
         limit_bytes = min(http2.get_send_window(self), _SMALL_MESSAGE_BYTES)
         if len(data) > limit_bytes or self.connection.unsent_bytes >= _BACKLOG_BYTES:

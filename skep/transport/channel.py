@@ -32,7 +32,7 @@ _PING_TIMEOUT_S: Final = 2.0
 
 
 class NotConnected(Unavailable):
-    """The server has not processed the call, so that it is safe to repeat."""
+    """The server has not processed the call, so it is safe to retry."""
 
     def __init__(self, address: str, reason: str) -> None:
         super().__init__(f"failed to connect to {address}: {reason}")
@@ -54,7 +54,7 @@ class Channel:
         self.address = address
         self.server_name = server_name
         self.ping_interval_s = ping_interval_s
-        # The last one takes new calls; earlier ones finish their calls after a GOAWAY.
+        # New calls use the newest connection; older connections drain after a GOAWAY.
         self.connections: list[_ClientConnection] = []
         self._context = context
         self._attempt: asyncio.Task[str | None] | None = None
@@ -112,7 +112,7 @@ class Channel:
     async def connect(self, *, wait_for_ready: bool = False) -> _ClientConnection:
         """Return the connection for new calls; concurrent callers share an attempt to connect.
 
-        wait_for_ready:  repeat failed attempts until cancelled.
+        wait_for_ready:  retry until cancelled.
         Errors:  NotConnected.
         """
         while (connection := self.get_connection()) is None:
@@ -271,7 +271,7 @@ class ClientCall(Call):
             raise self._failure
 
     def try_write(self, request: Any) -> bool:
-        """Send a further request if that needs no wait; return whether it was sent."""
+        """Try to send another request without blocking; return whether it was sent."""
         if self._is_done or not self._try_write(pack_message(self._method.encode_request(request))):
             return False
         self.connection.flush()
@@ -299,7 +299,7 @@ class ClientCall(Call):
             self._finish(Unavailable("the call was cancelled"))
 
     def on_change(self) -> None:
-        """Wake the reader, and end the call if the server has."""
+        """Wake the reader, or finish the call if the server has ended it."""
         if self.is_remote_closed:
             self._finish(parse_error(self.trailers or self.headers or {}))
         elif self.reset_code == ErrorCode.REFUSED_STREAM:
@@ -332,7 +332,7 @@ class ClientCall(Call):
         connection = channel.get_connection()
         if connection is None and not self._is_done:
             connection, remaining_s = await self._connect()
-            if self.id:  # the reader and the writer waited together
+            if self.id:  # a concurrent reader or writer has already opened the stream
                 return
         if connection is not None and not connection.http2.may_open_stream():
             self._finish(NotConnected(channel.address, "too many calls are in progress"))

@@ -28,12 +28,12 @@ from skep.transport.tcp_info import (
 if TYPE_CHECKING:
     from skep.transport.call import Call
 
-_RECORD_BYTES: Final = 16 << 10  # the largest TLS record, so that OpenSSL keeps no data back
+_RECORD_BYTES: Final = 16 << 10  # the largest TLS record, so no data stays buffered in OpenSSL
 _READ_TURN_S: Final = 0.002
-# Calls wait long before the output reaches this size. Only replies to a peer that sends without
+# Calls block well before the output reaches this size. Only replies to a peer that sends without
 # reading can exceed it.
 _UNSENT_LIMIT_BYTES: Final = 8 << 20
-# TCP doubles its wait after each loss, so this allows three losses in a row on a distant link.
+# TCP doubles its retransmission timeout per loss, so this allows three in a row on a slow link.
 _PING_TIMEOUT_ROUND_TRIPS: Final = 20
 _KERNEL_UNSENT_BYTES: Final = 128 << 10
 STALL_TIMEOUT_S: Final = 20.0
@@ -103,7 +103,7 @@ class Connection(ABC, Generic[CallT]):
         return len(self._unsent) + self.http2.output_bytes
 
     def limit_kernel_backlog(self) -> None:
-        """Keep the kernel from queueing megabytes, which could not be taken back on a slow link."""
+        """Limit the kernel's send queue, since queued data cannot be recalled on a slow link."""
         if not self.is_closed:
             self.socket.setsockopt(
                 socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, _KERNEL_UNSENT_BYTES
@@ -235,7 +235,7 @@ class Connection(ABC, Generic[CallT]):
         if waited_s < timeout_s:
             return timeout_s - waited_s
         if read_sender_info(self.socket).has_backlog and measure_silence_s(self.socket) < timeout_s:
-            self._ping_sent_s = time.monotonic()  # the ping may still wait behind moving data
+            self._ping_sent_s = time.monotonic()  # the ping may be queued behind other data
             return timeout_s - measure_silence_s(self.socket)
         if waited_s >= STALL_TIMEOUT_S:
             return 0

@@ -41,7 +41,7 @@ class CsiOutcomeUnknown(CsiError):
 
 _ERROR_CLASS_BY_CODE: Final = {
     "NOT_FOUND": CsiNotFound,
-    # After these, the plugin may still be at work.
+    # After these codes, the operation may still be in progress.
     **dict.fromkeys(("CANCELLED", "DEADLINE_EXCEEDED", "ABORTED"), CsiOutcomeUnknown),
 }
 
@@ -126,7 +126,7 @@ class _PluginSocket:
         return data
 
     async def write(self, data: bytes) -> None:
-        # If the process was stalled until the deadline, another leader may have taken over.
+        # Send nothing after the deadline: if this process stalled, there may be a new leader.
         if self.remaining_s > 0:
             self._writer.write(data)
 

@@ -26,7 +26,7 @@ from skep.transport.tcp_info import has_unread_input, is_established, measure_in
 log = structlog.get_logger(__name__)
 
 URGENT_PROTOCOL: Final = "skep-urgent"
-"""Offered by ALPN and never selected, it moves a handshake ahead of the others."""
+"""An ALPN protocol that clients offer to prioritize their handshake. It is never selected."""
 
 HANDSHAKE_TIMEOUT_S: Final = 10.0
 _BACKLOG: Final = 65_535  # the kernel lowers it to net.core.somaxconn
@@ -100,7 +100,7 @@ class TlsListener:
         self._count_connections = count_connections
         self._on_wait = on_wait
         self._loop = asyncio.get_running_loop()
-        # Ordered sets, oldest first. The last two hold the handshakes that can make a step.
+        # Ordered sets, oldest first. The last two hold the handshakes whose sockets are ready.
         self._pending: dict[_Handshake, None] = {}
         self._started: dict[_Handshake, None] = {}
         self._ready_first: dict[_Handshake, None] = {}
@@ -232,7 +232,7 @@ def _read_file_limit() -> int:
 
 
 def _is_urgent(tcp_socket: socket.socket) -> bool:
-    """Return whether a ClientHello asks to go first. A false claim gains nothing but its turn."""
+    """Return whether a ClientHello asks for priority. A false claim only skips the queue."""
     try:
         return URGENT_PROTOCOL.encode() in tcp_socket.recv(_PEEK_BYTES, socket.MSG_PEEK)
     except OSError:

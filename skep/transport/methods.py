@@ -13,7 +13,7 @@ from google.protobuf.message_factory import GetMessageClass
 
 @dataclass(frozen=True, slots=True)
 class RpcMethod:
-    """A method's full name, its kind, and the coding of its messages; by default they are bytes."""
+    """A method's full name, its kind, and its message codecs, which default to raw bytes."""
 
     path: str
     has_request_stream: bool = False

@@ -140,7 +140,7 @@ class RpcServer:
 
 
 class ServerConnection(Connection["ServerCall"]):
-    """A client's connection. `authorize` may keep its findings about the client in `peer`.
+    """A client's connection. `authorize` may cache the client's identity in `peer`.
 
     `peer_host` is the client's address; "" if it is unknown, as behind a relay.
     """
@@ -156,7 +156,7 @@ class ServerConnection(Connection["ServerCall"]):
         super().__init__(tls_socket, Http2Connection(self._accept_call))
 
     def note_user_agent(self, user_agent: str) -> None:
-        """Notice a client behind a relay. The socket leads to the relay, which watches its link."""
+        """Detect a relayed client: the socket's peer is then the relay, which monitors the link."""
         if user_agent.startswith(RELAYED_USER_AGENT):
             self.peer_host = ""
             self.http2.may_peer_stall = True
@@ -170,7 +170,7 @@ class ServerConnection(Connection["ServerCall"]):
         return _PING_TIMEOUT_S
 
     def may_stay_silent(self, silence_s: float) -> bool:
-        """Omit most pings between calls: a follower may hold such a connection of every node."""
+        """Skip most pings on an idle connection, since a follower may hold one for every node."""
         return self.http2.has_settings and not self.http2.streams and silence_s < _IDLE_PING_S
 
     def on_received(self) -> None:
@@ -254,7 +254,8 @@ class ServerCall(Call):
         if (entry := server.handlers.get(self.path)) is None:
             raise Unsupported(f"the manager has no method {self.path[:100]!r}")
         self._method, handler, needs_task = entry
-        # Again for a late request: the client chooses the delay, and may have lost its rights.
+        # Authorize again if the request arrives late: the client controls the delay, and may have
+        # lost its permissions meanwhile.
         server.authorize(self)
         timeout = self.headers and self.headers.get("grpc-timeout")
         timeout_s = parse_timeout(timeout) if timeout else None
@@ -280,7 +281,7 @@ class ServerCall(Call):
         raise InvalidArgument(f"the call of {self.path} has no request")
 
     def _respond(self, result: Any) -> None:
-        """Send the result of a plain function, without a task if there is room for it."""
+        """Send the result of a plain function, starting a task only if the write would block."""
         if isinstance(result, FeedResponse):
             self._follow(result)
             self._on_feed_woken()
@@ -351,7 +352,7 @@ class ServerCall(Call):
 
     def _fail(self, error: Exception) -> None:
         if isinstance(error, SkepError):
-            # A stored error and its traceback form a cycle, which would keep the connection.
+            # A stored error and its traceback form a cycle, which would leak the connection.
             self._finish(error.with_traceback(None))
         elif isinstance(error, DecodeError):
             self._finish(InvalidArgument(f"a request of {self.path} is malformed"))

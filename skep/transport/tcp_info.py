@@ -19,7 +19,7 @@ _ESTABLISHED: Final = 1
 class SenderInfo(NamedTuple):
     """The sending side of a connection.
 
-    has_backlog:  data waits for the network, and not for a peer that does not read.
+    has_backlog:  unsent data is held up by the network, not by a peer that has stopped reading.
     """
 
     round_trip_s: float

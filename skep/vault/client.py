@@ -156,7 +156,7 @@ class VaultClient:
 
     def _open_session(self) -> OutboundSession:
         if self._session is None:
-            # Each read may create a lease, so none is repeated.
+            # Each read may create a lease, so reads are never retried.
             self._session = OutboundSession(
                 ProxyUse.IF_NEEDED, repeats_reads=False, max_connections=_MAX_CONNECTIONS
             )

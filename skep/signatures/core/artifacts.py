@@ -55,9 +55,9 @@ def parse_document(content: bytes, kind: type[DocumentT]) -> DocumentT:
 
 
 def order_referrers(referrers: Sequence[Descriptor]) -> list[Descriptor]:
-    """Return distinct referrers: first those that seem to be signatures, from the last listed.
+    """Deduplicate referrers and sort them: likely signatures first, in reverse listing order.
 
-    None is left out, because clients write wrong artifact types into the index of the tag.
+    No referrer is dropped, because clients write wrong artifact types into the referrers tag.
     """
     distinct = {referrer.digest: referrer for referrer in reversed(referrers)}
     return sorted(distinct.values(), key=is_other_artifact)
@@ -91,7 +91,7 @@ def check_content(content: bytes, descriptor: Descriptor) -> None:
 
 
 def is_other_artifact(referrer: Descriptor) -> bool:
-    """Return whether a referrer is listed as something else than a signature, such as an SBOM."""
+    """Return whether a referrer is listed as a non-signature artifact, such as an SBOM."""
     kind = referrer.artifactType or _EMPTY_TYPE
     predicate = referrer.annotations.get(_PREDICATE_ANNOTATION, SIGNATURE_PREDICATE)
     is_signature = kind.startswith((_BUNDLE_TYPE, _NOTATION_TYPE, _EMPTY_TYPE))

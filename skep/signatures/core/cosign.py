@@ -81,7 +81,7 @@ def parse_cosign_signature(proof: Proof, digest: str) -> CosignSignature:
 
 
 def check_predicate_type(predicate_type: str) -> None:
-    """Reject an attestation, such as a signed SBOM: it describes an image, and approves none."""
+    """Reject an attestation, such as a signed SBOM: it describes an image without approving it."""
     if predicate_type != SIGNATURE_PREDICATE:
         raise SignatureRejected(f"it is an attestation ({predicate_type}), not a signature")
 

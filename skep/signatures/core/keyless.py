@@ -1,7 +1,7 @@
 """Match a keyless signature with a signer, and prepare it for the library `sigstore`.
 
 The library verifies the certificate, the log entry and the signature. The identity is matched
-before that, so that the signatures of strangers never reach the library.
+before that, so that signatures from untrusted identities never reach the library.
 Source:  Fulcio's docs/oid-info.md; Sigstore's protobuf-specs (sigstore_bundle.proto).
 """
 
@@ -32,10 +32,10 @@ _NO_CERTIFICATE = "it was made with a key, and has no certificate"
 
 
 class BundleCheck(Struct, frozen=True, kw_only=True):
-    """The question whether a bundle proves that the holder of `certificate` signed `payload`.
+    """A request to verify that `bundle` proves the holder of `certificate` signed `payload`.
 
-    The parent has read both from the bundle with its own parser. The child compares them with its
-    own reading, so a bundle that two parsers read differently is rejected.
+    The parent process extracts both fields from the bundle. The child parses the bundle again and
+    compares the results, so a bundle that the two parsers read differently is rejected.
     """
 
     bundle: bytes
@@ -95,7 +95,7 @@ class _InclusionPromise(Struct, rename="pascal"):
 
 
 def prepare_bundle_check(proof: Proof, signature: CosignSignature) -> BundleCheck:
-    """Return the question that the library must answer. Errors: SignatureRejected."""
+    """Build the verification request for the `sigstore` library. Errors: SignatureRejected."""
     is_dsse = proof.format is SignatureFormat.COSIGN_BUNDLE
     certificate = _read_bundle_certificate(proof) if is_dsse else _read_tag_certificate(proof)
     bundle = proof.content if is_dsse else _convert_to_bundle(proof, signature, certificate)
@@ -157,7 +157,7 @@ def _read_tag_certificate(proof: Proof) -> bytes:
 
 
 def _convert_to_bundle(proof: Proof, signature: CosignSignature, certificate: bytes) -> bytes:
-    """Express a signature of the tag format as a bundle, the only input of the library.
+    """Convert a tag-format signature to a bundle, the only input that the library accepts.
 
     This format has the log's signed promise of inclusion, but no proof of inclusion. The library's
     parser requires a proof, so the bundle has a placeholder that would never verify.

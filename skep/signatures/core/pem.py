@@ -8,7 +8,7 @@ import re
 from skep.api.errors import InvalidArgument
 
 _BLOCK = re.compile(r"-----BEGIN ([A-Z0-9 ]{1,40})-----([^-]*)-----END \1-----")
-_LAYOUT = re.compile(r"\s|\\[nr]|\ufeff")  # with line breaks that were left escaped
+_LAYOUT = re.compile(r"\s|\\[nr]|\ufeff")  # also matches escaped line breaks
 
 
 def read_der_blocks(text: str, *labels: str) -> list[bytes]:

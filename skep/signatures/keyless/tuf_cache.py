@@ -1,6 +1,6 @@
 """Fetch a Sigstore instance's trusted root by TUF, and cache it. Runs in the child process.
 
-The repository is asked at most once an hour. While it is unreachable, the cached root stays in use
+The repository is queried at most hourly. While it is unreachable, the cached root stays in use
 until the first of the signed metadata files expires.
 """
 
@@ -64,7 +64,7 @@ def fetch_trusted_root(
     """
     mirror = instance.TUFMirror or DEFAULT_TUF_URL
     first_root = instance.TUFRoot.encode() or read_embedded("root.json", DEFAULT_TUF_URL)
-    # Metadata that was trusted under one first root must not be used under another.
+    # Metadata that was trusted under one bootstrap root must not be used under another.
     directory = cache_dir / hashlib.sha256(f"{mirror} {instance.TUFRoot}".encode()).hexdigest()[:32]
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     cache_file = directory / "cache.json"

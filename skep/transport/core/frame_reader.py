@@ -1,4 +1,4 @@
-"""Split the bytes from an HTTP/2 peer into frames, and limit its frames without content.
+"""Split the bytes from an HTTP/2 peer into frames, and rate-limit overhead frames.
 
 Source:  RFC 9113, sections 3.4, 4 and 10.5.
 """
@@ -20,7 +20,7 @@ from skep.transport.core.frames import (
 from skep.transport.core.header_blocks import HEADERS_LIMIT_BYTES
 
 OVERHEAD_FRAME_LIMIT: Final = 5_000
-"""The frames without content (pings, resets, settings, empty frames) allowed in a second."""
+"""The maximum number of overhead frames (pings, resets, settings, empty frames) per second."""
 
 Frame = tuple[int, int, int, bytes]
 """A frame's type, flags, stream id and payload."""
@@ -67,7 +67,7 @@ class FrameReader:
         self._partial_frame = data[offset:]
 
     def count_overhead(self) -> None:
-        """Count a frame without content. Errors: Http2Error beyond the limit."""
+        """Count an overhead frame. Errors: Http2Error beyond the limit."""
         self._overhead_frames += 1
         if self._overhead_frames > OVERHEAD_FRAME_LIMIT:
             raise Http2Error("too many frames without content", ErrorCode.ENHANCE_YOUR_CALM)

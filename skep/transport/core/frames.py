@@ -34,7 +34,7 @@ class Setting(IntEnum):
     INITIAL_WINDOW_SIZE = 4
     MAX_HEADER_LIST_SIZE = 6
     MAY_STALL = 0xF5EB
-    """Skep's own: an event loop answers the sender's pings, so they may be answered late."""
+    """A Skep extension: the sender answers pings on its event loop, so its ACKs may be late."""
 
 
 class ErrorCode(IntEnum):

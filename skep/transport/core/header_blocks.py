@@ -50,7 +50,7 @@ class BlockDecoder:
         self._decoder: hpack.Decoder | None = hpack.Decoder(HEADERS_LIMIT_BYTES)
 
     def decode(self, block: bytes) -> Headers:
-        """Return a block's headers; of a repeated name, the last value. Errors: Http2Error."""
+        """Return a block's headers; a repeated name keeps its last value. Errors: Http2Error."""
         if self._decoder is not None and block.startswith(EMPTY_TABLE_UPDATE):
             self._decoder = None
         if self._decoder is not None:

@@ -33,11 +33,11 @@ from skep.transport.core.header_blocks import (
 )
 
 MAX_STREAMS: Final = 4096
-# A stream regains its window in steps, as the application consumes whole messages. The window
+# A stream window is refilled in steps, as the application consumes whole messages. The window
 # therefore has to hold the largest message in addition to one step.
 STREAM_WINDOW_BYTES: Final = 6 << 20
 _WINDOW_STEP_BYTES: Final = 1 << 20
-# The connection regains its window as data arrives: if it waited for the application too, several
+# The connection window is refilled as data arrives: if it waited for the application too, several
 # incomplete messages could block each other. The unread data of all streams has a limit instead.
 _CONNECTION_WINDOW_BYTES: Final = 16 << 20
 UNREAD_LIMIT_BYTES: Final = 64 << 20
@@ -141,7 +141,7 @@ class Http2Connection(Generic[StreamT]):
         return self.take_changed()
 
     def take_changed(self) -> Iterable[StreamT]:
-        """Return the streams that changed; after an error, `receive` has not returned them."""
+        """Return and clear the changed streams. Call this directly if `receive` raised an error."""
         changed, self._changed = self._changed, {}
         return changed
 
@@ -195,7 +195,7 @@ class Http2Connection(Generic[StreamT]):
             self._remove(stream)
 
     def ping(self) -> None:
-        """Ask the peer for a sign of life."""
+        """Send a PING frame."""
         self._send_frame(frames.PING, 0, 0, bytes(_PING_BYTES))
 
     def go_away(self, code: ErrorCode = ErrorCode.NO_ERROR, reason: str = "") -> None:

@@ -17,7 +17,7 @@ from skep.api.errors import InvalidArgument, SkepError
 from skep.transport.core.header_blocks import Headers, encode_block
 
 RELAYED_USER_AGENT: Final = "skep-relayed"
-"""Starts the user agent of a client whose connection passes a follower's relay."""
+"""The user agent prefix of a client that connects through a follower's relay."""
 
 STATUS_CODES: Final = (
     "OK", "CANCELLED", "UNKNOWN", "INVALID_ARGUMENT", "DEADLINE_EXCEEDED", "NOT_FOUND",

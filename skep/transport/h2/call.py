@@ -41,7 +41,7 @@ class Call:
         self.trailers: dict[str, str] = {}
         self.access: AccessRequest | None = None
         self.render: Callable[[Message], Message] = _keep
-        """Returns a response as the caller may see it."""
+        """Redacts the parts of a response that the caller may not see."""
         self.unsent = bytearray()
         self.end_stream: Callable[[], None] | None = None
         self._pending = bytearray()

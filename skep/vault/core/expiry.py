@@ -44,7 +44,7 @@ _POLLED_SHARE_OF_DELAY: Final = 0.25
 
 
 def is_stored(response: VaultResponse) -> bool:
-    """Return whether users have stored the fields, so that their names carry no meaning."""
+    """Return whether the response comes from a key-value store, whose field names are arbitrary."""
     if response.mount_type:
         return response.mount_type in _STORES
     # An older Vault does not name the engine. KV 1 has a duration without a lease.

@@ -59,10 +59,10 @@ class VaultSource(Struct, frozen=True, kw_only=True):
 
     field, template:  select the value from the response; without either, it is all fields as JSON.
     role:             the role to log in with; "" for the swarm's.
-    interval_s:       the time in which a synced secret follows a change.
-    refresh_s:        the age at which a leased secret is fetched again at the latest; 0 for none.
+    interval_s:       how often a synced secret is checked for changes.
+    refresh_s:        the maximum age of a leased secret before it is refetched; 0 for no limit.
     grace_s:          how long a lease outlives its replacement.
-    params:           the body of a leased secret's request, which is a write if there is any.
+    params:           the request body for a leased secret; if set, the request is a write.
     """
 
     path: str

@@ -59,13 +59,13 @@ def check_version(path: str, response: VaultResponse) -> None:
 
 
 def split_query(path: str) -> tuple[str, dict[str, str]]:
-    """Return a secret's path without its pinned version, and the query that asks for that."""
+    """Split a secret's path into the bare path and the query for its pinned version."""
     path, _, version = path.partition("?version=")
     return path, {"version": version} if version else {}
 
 
 def render_value(path: str, fields: Mapping[str, Any], field: str, template: str) -> bytes:
-    """Return a secret's data, which is never empty. Errors: UnusableValue, without any value."""
+    """Return a secret's data, which is never empty. Errors: UnusableValue (quotes no values)."""
     if not fields:
         raise UnusableValue(f"Vault has no fields at {path}")
     if template:
@@ -139,7 +139,7 @@ def _build_functions(values: Mapping[bytes, Value]) -> dict[str, Function]:
 
 
 def _index(budget: Budget, value: Value, *keys: Value) -> Value:
-    """Look keys up as Go's `index` does, which however gives "" for a key that a map lacks."""
+    """Implement Go's `index`, except that a missing map key is absent instead of ""."""
     for key in keys:
         is_lacking = isinstance(value, dict) and isinstance(key, bytes) and key not in value
         if is_lacking or isinstance(value, Missing):

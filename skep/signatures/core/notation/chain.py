@@ -166,7 +166,7 @@ def load_revocation_lists(text: str) -> tuple[x509.CertificateRevocationList, ..
 def check_revocation(
     chain: Sequence[x509.Certificate], signer: NotationSigner, now: datetime
 ) -> list[datetime]:
-    """Check each certificate but the authority's; return when the lists that it needs expire.
+    """Check each non-root certificate for revocation; return the expiries of the required CRLs.
 
     Errors:  SignatureRejected.
     """

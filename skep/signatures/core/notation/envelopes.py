@@ -72,7 +72,7 @@ class _Jws(Struct):
 
 
 class _RefusedTags(dict[int, Callable[..., NoReturn]]):
-    """Decoders that refuse each CBOR tag but the time's; the defaults compile patterns and more."""
+    """Rejects all CBOR tags except timestamps; the default decoders would even compile regexes."""
 
     def __missing__(self, tag: int) -> Callable[..., NoReturn]:
         if tag == _CBOR_TIME_TAG:

@@ -131,7 +131,7 @@ def _check_algorithm(headers: ProtectedHeaders, family: str, hash_: hashes.HashA
 
 
 def _check_times(headers: ProtectedHeaders, leaf: x509.Certificate, now: datetime) -> None:
-    """Check the signed times. The signer chooses its signing time, so that extends no validity."""
+    """Check the expiry and signing time. The latter is self-asserted and never extends validity."""
     if headers.expiry and headers.expiry <= now:
         raise SignatureRejected(f"it expired at {headers.expiry.isoformat()}")
     if headers.signing_time is None:
