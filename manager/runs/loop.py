@@ -55,7 +55,7 @@ class OneOffLoop:
     async def reconcile(self) -> float:
         """Check every task."""
         now_s = self._clock.now_s()
-        # A leader that has stalled could not take renewals, so that time does not count.
+        # Cap the elapsed time, because a stalled leader could not accept renewals.
         elapsed_s, self._checked_s = min(now_s - self._checked_s, 2 * _INTERVAL_S), now_s
         for task_id in list(self._remaining_s):
             self._remaining_s[task_id] -= elapsed_s

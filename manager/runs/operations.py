@@ -50,7 +50,7 @@ async def create_one_off(env: RunsEnv, ref: str, request: OneOffRequest) -> RunT
 
 
 async def start_one_off(env: RunsEnv, ref: str) -> None:
-    """Start a one-off task; a repetition does nothing. Errors: NoSuchTask, Conflict."""
+    """Start a one-off task; idempotent. Errors: NoSuchTask, Conflict."""
 
     def change(tx: Transaction) -> None:
         task = _resolve_one_off(tx.tasks, ref)
@@ -75,7 +75,7 @@ async def renew_one_off(env: RunsEnv, ref: str) -> RunTask:
 
 
 async def remove_one_off(env: RunsEnv, ref: str) -> None:
-    """Have a one-off task stopped and deleted. Errors: NoSuchTask, InvalidArgument."""
+    """Mark a one-off task to be stopped and deleted. Errors: NoSuchTask, InvalidArgument."""
 
     def change(tx: Transaction) -> None:
         tx.tasks.update(replace(_resolve_one_off(tx.tasks, ref), desired_state=TaskState.REMOVE))

@@ -50,12 +50,12 @@ log = structlog.get_logger(__name__)
 _CHUNK_SIZE = 100
 # The decisions for small services are committed together, up to about this number.
 _DECISIONS_PER_COMMIT = 400
-# Unschedulable tasks are retried after each change of any node, which a large cluster cannot
-# afford. The next retry waits this long for each step of the last one, unless that is very short.
+# Any node change triggers a retry of the unschedulable tasks, which is costly in a large cluster.
+# So pause this long for each node or task that a retry visits, and skip very short pauses.
 _RETRY_PAUSE_PER_STEP_S = 20e-6
 _MIN_RETRY_PAUSE_S = 0.01
 _MAX_RETRY_PAUSE_S = 10.0
-# Broken paths are not in the store, so no event reports that a node is reachable again.
+# Poll for cut-off nodes: broken paths are not in the store, so no event reports their recovery.
 _CUT_OFF_POLL_S = 1.0
 
 
@@ -65,7 +65,7 @@ class ClaimHooks:
 
     may_apply:  whether a task can have a claim at all.
     pin:        returns a pending task with the node of its data, or with `NO_NODE`.
-    reserve:    claims an assigned task's node; returns None if its data has another home.
+    reserve:    claims an assigned task's node; returns None if its data is on another node.
     explain:    rewrites the reason why a task is pending in terms of its data.
     """
 
@@ -113,7 +113,7 @@ class ScheduleLoop:
         await run_controller(self, self._store, self._clock, *filters)
 
     def resync(self, view: View) -> None:
-        """Start again. `reconcile` reads all nodes and tasks before it schedules."""
+        """Reset the scheduler. `reconcile` reads all nodes and tasks before it schedules."""
         self._scheduler = create_scheduler(self._store.view)
         self._decision_batches = iter(())
         self._unread = chain(view.nodes, view.tasks.scan())
@@ -178,7 +178,7 @@ class ScheduleLoop:
         self._scheduler.set_task(self._pin(task), now_ns)
 
     def _pin(self, task: Task) -> Task:
-        """Return a task as the scheduler must see it, and remember the home of a pending one."""
+        """Pin a pending task to the node with its data, and record the pin; return the task."""
         view = self._store.view()
         if task.status.State is not TaskState.PENDING or not (task.slot or task.one_off):
             self._pins.pop(task.id, None)
@@ -188,7 +188,7 @@ class ScheduleLoop:
         return task
 
     def _refresh_pins(self) -> None:
-        """Schedule the pending tasks again whose home has changed."""
+        """Requeue the pending tasks whose pinned node has changed."""
         self._may_have_stale_pins = False
         tasks = self._store.view().tasks
         for task_id, node_id in [*self._pins.items()]:
@@ -223,7 +223,7 @@ class ScheduleLoop:
                 self._has_more_batches = True
                 break
         for service_id, error in self._scheduler.pop_errors().items():
-            # Each change of a node repeats the attempt, and the error.
+            # Log each error only once, since every node change causes a retry.
             if self._logged_errors.get(service_id) != repr(error):
                 self._logged_errors[service_id] = repr(error)
                 log.error("scheduler.failed", service_id=service_id, exc_info=error)
@@ -261,7 +261,7 @@ class ScheduleLoop:
 
 
 def _may_move_pins(event: StoreEvent) -> bool:
-    """Return whether an event can change a task's home, or end its wait for a former writer."""
+    """Return whether an event can change a task's pin, or end its wait for a previous writer."""
     if isinstance(event.object, Task):
         return event.action is Action.REMOVE or event.object.status.State > TaskState.RUNNING
     return True

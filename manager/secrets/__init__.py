@@ -6,7 +6,7 @@
     queries.py                            history, usage and progress
     distribute.py                         gives a new version to the services
     kinds.py                              the differences between secrets and configs
-    sources.py  complete_spec.py          the table of sources; asks one for a spec's value
+    sources.py  complete_spec.py          the table of sources; fetches a spec's value from one
     findings.py  metrics.py               `skep status`; gauges
     retention_loop.py                     removes older versions
     core/                                 decisions about versions, their expiry, and reloads

@@ -1,7 +1,7 @@
 """Complete the spec of a secret that has no data, because its value comes from a source.
 
-A client sends such a spec again with every deploy. The stored value stays unless the spec asks for
-another one.
+A client sends such a spec again with every deploy. The stored value is kept unless the spec
+requests a different value.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from skep.api.types.stacks import NAMESPACE_LABEL
 async def complete_spec(env: ClusterEnv, spec: SecretSpec, current: Secret | None) -> SecretSpec:
     """Return a client's spec with its driver's options as labels, and with a value if it needs one.
 
-    Errors:  InvalidSpec, and those of the source.
+    Errors:  InvalidSpec, and any error that the source raises.
     """
     source = find_source(spec)
     if source is None or spec.Driver is None:
@@ -57,7 +57,7 @@ def _predict_owner(env: ClusterEnv, spec: SecretSpec, current: Secret | None) ->
 
 
 def keeps_value(current: Secret, spec: SecretSpec) -> bool:
-    """Return whether a spec has a secret's source, and asks it for the same value."""
+    """Return whether a spec requests the same value from the same source as the current secret."""
     source = find_source(current.spec)
     return (
         source is not None

@@ -1,4 +1,4 @@
-"""The life of a one-off task: derive it from its service, describe it, stop it and delete it."""
+"""The lifecycle of a one-off task: derive it from its service, describe, stop and delete it."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ from skep.api.types.runs import ONE_OFF_LABEL, OneOffRequest, RunTask
 from skep.api.types.tasks import RestartCondition, RestartPolicy, TaskSpec, TaskState, TaskStatus
 from skep.process.times import to_api_time
 
-# These would route requests to the task, make it wait for a port, or bind its slot.
+# Labels to strip: they would route requests to the task, make it wait for a port, or bind its slot.
 _REPLICA_LABELS: Final = (HTTP.prefix, STATEFUL.name, "traefik.")
-# The output may be a dump or a secret, which belongs to the client alone.
+# Disable logging: the output may be a database dump or a secret, meant only for the client.
 _NO_LOG: Final = Driver(Name="none")
 _RELEASES_WITHOUT_END_OF_INPUT: Final = ("0.1.", "0.2.", "0.3.")
 
@@ -68,7 +68,7 @@ def build_one_off(
     return Task(
         id=task_id,
         spec=_build_spec(service, request),
-        # The scheduler shares requirements between the tasks of a version; no spec has this one.
+        # Use a version that no spec has, because the scheduler caches requirements by version.
         spec_version=-1 - crc32(task_id.encode()),
         service_id=service.id,
         service_name=service.spec.Name,
@@ -87,7 +87,7 @@ def describe_task(view: View, task: Task) -> RunTask:
     node, container = view.nodes.get(task.node_id), task.spec.ContainerSpec
     state, exit_code, error = task.status.State, _get_exit_code(task), task.status.Err
     if exit_code is None and task.one_off is not None and task.one_off.stop_reason:
-        # A lost node never reports the end.
+        # Report the task as shut down, since a lost node never reports its exit.
         state, error = max(state, TaskState.SHUTDOWN), task.one_off.stop_reason
     return RunTask(
         ID=task.id,
@@ -106,7 +106,8 @@ def _build_spec(service: Service, request: OneOffRequest) -> TaskSpec:
     assert template.ContainerSpec is not None
     placement, resources = template.Placement, template.Resources
     if resources is not None and resources.Reservations is not None:
-        # A reservation would keep the task off a full node, or the service's next task off its own.
+        # Drop CPU and memory reservations. They would keep this task off a full node, or keep the
+        # service's next task off its node.
         reservations = replace(resources.Reservations, NanoCPUs=0, MemoryBytes=0)
         resources = replace(resources, Reservations=reservations)
     return replace(
@@ -181,7 +182,7 @@ def clean_up(view: View, task: Task, *, is_abandoned: bool) -> Task | None:
 def _may_delete(view: View, task: Task) -> bool:
     """Return whether no node will report on a task.
 
-    A lost node removes the container when it returns. Only a cluster volume must wait for that.
+    A lost node removes the container when it reconnects. Only tasks with cluster volumes wait.
     """
     if not TaskState.ASSIGNED <= task.status.State <= TaskState.RUNNING:
         return True

@@ -80,7 +80,7 @@ def _find_claimed(tx: Transaction, service: Service, slot: int) -> Position | No
 def _find_data(
     tx: Transaction, service: Service, slot: int, started: list[Task]
 ) -> Position | None:
-    """Return the node with the data that no claim binds; None if any node will do.
+    """Return the node that holds the service's unclaimed data; None if any node will do.
 
     Errors:  Conflict if several nodes have a volume, and no task shows which one is in use.
     """
@@ -171,7 +171,7 @@ def _has_host_data(service: Service) -> bool:
 
 
 def _has_started(task: Task) -> bool:
-    """Return whether a task has run. One that waits for its predecessor has written nothing."""
+    """Return whether a task has run. A task that waits for its predecessor has written nothing."""
     was_started = task.running_ns or task.status.State in _STARTED_STATES
     return task.status.ContainerStatus is not None and bool(was_started)
 
@@ -182,7 +182,7 @@ def _is_running(tx: Transaction, task: Task) -> bool:
 
 
 def _rank(tx: Transaction, task: Task) -> tuple[int, int, int]:
-    """Order tasks: the running ones by slot and from the oldest, then the rest from the newest."""
+    """Return a sort key: running tasks by slot, oldest first; then other tasks, newest first."""
     if _is_running(tx, task):
         return 0, task.slot, task.meta.created_ns
     return 1, 0, -task.meta.created_ns

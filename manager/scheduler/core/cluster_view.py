@@ -24,7 +24,7 @@ class ClusterView:
     def __init__(self) -> None:
         self._infos: dict[str, NodeInfo] = {}
         self._last_order = 0
-        # The nodes of the placed tasks that the store does not show on them yet.
+        # Maps each task whose assignment is not committed yet to its node.
         self._unconfirmed: dict[str, NodeInfo] = {}
         self._by_service: dict[str, dict[NodeInfo, int]] = {}
         self._by_failure: dict[ServiceVersion, set[NodeInfo]] = {}

@@ -40,10 +40,10 @@ def select_avoided_nodes(
     slot_tasks: Iterable[Task],
     data_node_ids: Iterable[str],
 ) -> frozenset[str]:
-    """Return the cut-off nodes that new tasks must not get.
+    """Return the cut-off nodes that new tasks must avoid.
 
-    A task stays with its data. It also takes a cut-off node if no other could ever run it, unless
-    it would replace a task of its slot that is still reached.
+    A cut-off node is still allowed if it has the task's data. It is also allowed if no other node
+    is eligible, unless the new task would replace a task that is still reachable.
     """
     has_alternative = not cut_off_ids.issuperset(eligible_ids)
     if has_alternative or any(

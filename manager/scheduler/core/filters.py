@@ -229,7 +229,7 @@ class CutOffFilter(Filter):
 
 
 def names_cut_off_node(explanation: str) -> bool:
-    """Return whether the scheduler's explanation names a node that suits, but is cut off."""
+    """Return whether the scheduler's explanation names an eligible node that is cut off."""
     return CutOffFilter.reason.partition("{")[0] in explanation
 
 

@@ -36,7 +36,7 @@ class NodePool:
         return self.active / len(self.loads)
 
     def push(self, info: NodeInfo) -> None:
-        """Add a node, return a popped node, or record a node's new load."""
+        """Add a node, put back a popped node, or record a node's new load."""
         self.active += info.active - self.loads.get(info, 0)
         self.loads[info] = info.active
         heappush(self._heap, (info.active, info.order, info))
@@ -44,7 +44,7 @@ class NodePool:
             self._rebuild_heap()
 
     def pop(self) -> NodeInfo | None:
-        """Return the next node by load, until it is pushed again. A node may come twice."""
+        """Pop the least loaded node, which stays out until pushed again. May return duplicates."""
         while self._heap:
             load, _, info = heappop(self._heap)
             if self.loads.get(info) == load:  # else the entry is outdated
@@ -83,7 +83,7 @@ class EligibleNodeTree:
     def __init__(self, requirements: Requirements) -> None:
         self._pipeline = FilterPipeline(requirements)
         self._preferences = requirements.preferences
-        # The version of each node that was filtered, and its path; also of ineligible nodes.
+        # The last filtered version of each node, and its path. Includes ineligible nodes.
         self._nodes: dict[NodeInfo, Node] = {}
         self._paths: dict[NodeInfo, LabelPath] = {}
         self._pools: dict[LabelPath, NodePool] = {}

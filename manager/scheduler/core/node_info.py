@@ -190,6 +190,6 @@ _records: Interner[_TaskRecord] = Interner()
 def _build_record(
     requirements: Requirements, generic_resources: list[GenericResource], *, is_active: bool
 ) -> _TaskRecord:
-    """Return a record, which tasks without generic resources share."""
+    """Return a task record, interned unless the task has generic resources."""
     record = _TaskRecord(requirements, generic_resources, is_active)
     return record if generic_resources else _records.intern((id(requirements), is_active), record)

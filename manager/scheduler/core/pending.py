@@ -99,7 +99,7 @@ class PendingTasks:
             self._unschedulable.add(version)
 
     def count_unschedulable(self) -> tuple[int, int]:
-        """Return the number of versions that are marked unschedulable, and of their tasks."""
+        """Return the number of unschedulable versions, and their total number of tasks."""
         groups = [self._groups[version] for version in self._unschedulable]
         return len(groups), sum(len(group.preassigned) + len(group.unassigned) for group in groups)
 

@@ -16,7 +16,7 @@ from manager.scheduler.core.spread import DecisionTree, ServiceLoad
 from skep.api.types.resources import GenericResource
 
 NO_NODE: Final = "-"
-"""The node of a task that must wait wherever it is: no node has this id."""
+"""A node id that matches no node. A task pinned to it stays pending."""
 ASSIGNED_MESSAGE = "scheduler assigned task to node"
 CONFIRMED_MESSAGE = "scheduler confirmed task can run on preassigned node"
 

@@ -1,6 +1,6 @@
 """Choose the nodes for a task whose predecessor could not reach its registry.
 
-Managers do not know the nodes' images. A node probably has one if a task has had a container of it.
+Managers do not track images, so a node is assumed to have an image if it has run a task with it.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from manager.state.core.query import View
 from manager.state.objects.task import Task
 from skep.api.types.tasks import TaskState
 
-# Tasks report errors only as text.
+# Tasks report errors only as text, so detect an outage by its message.
 _REGISTRY_OUTAGE: Final = re.compile(r'Get "https?://|HTTP status 5|toomanyrequests')
 
 
@@ -35,7 +35,7 @@ class PullRetryFilter(Filter):
 
 
 def find_failed_pulls(task: Task, slot_tasks: Iterable[Task]) -> frozenset[str]:
-    """Return the nodes on which a slot's latest attempts failed for an outage of the registry."""
+    """Return the nodes on which a slot's latest attempts failed due to a registry outage."""
     node_ids = set()
     for other in sorted(slot_tasks, key=lambda other: -other.meta.created_ns):
         if other.id == task.id or other.spec_version != task.spec_version:
@@ -48,7 +48,7 @@ def find_failed_pulls(task: Task, slot_tasks: Iterable[Task]) -> frozenset[str]:
 
 
 def find_image_nodes(view: View, task: Task) -> set[str]:
-    """Return the nodes on which a task of any service has had a container of the task's image."""
+    """Return the nodes that have created a container from the task's image, for any service."""
     image = get_image(task.spec)
     return {
         other.node_id

@@ -29,7 +29,7 @@ ServiceVersion = tuple[str, int]
 _NO_PLACEMENT = Placement()
 
 PREFERENCE_LIMIT = 64
-"""Each preference is a level of a tree that the scheduler walks recursively."""
+"""Limits recursion: each preference adds a level to a tree that the scheduler walks."""
 
 _LABEL_PREFIXES = ("node.labels.", "engine.labels.")
 
@@ -84,7 +84,7 @@ def build_requirements(task: Task, scope_constraints: tuple[Constraint, ...] = (
     mounts = list_mounts(spec)
     host_mode_subnets = list_host_mode_subnets(task.service_labels, task.endpoint.Spec.Ports)
     return Requirements(
-        service_id=task.service_id if task.one_off is None else "",  # it counts as no replica
+        service_id=task.service_id if task.one_off is None else "",  # one-offs are not replicas
         spec_version=task.spec_version,
         reservation=get_reservation(spec),
         ports=host_ports(task.endpoint.Ports),

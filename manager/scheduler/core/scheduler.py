@@ -107,7 +107,7 @@ class Scheduler:
 
     @property
     def has_new_work(self) -> bool:
-        """Return whether tasks wait that were not tried yet."""
+        """Return whether any pending tasks have not been tried yet."""
         return self._pending.has_schedulable
 
     def pop_errors(self) -> dict[str, Exception]:
@@ -223,7 +223,7 @@ class Scheduler:
         Several tasks may be placed for one free volume. The commit reserves it for the first, and
         undoes the other decisions.
         """
-        # First, so that a task that is added between two batches clears the mark.
+        # Mark the version first, so that a task added between two batches clears the mark.
         self._pending.mark_unschedulable(version)
         task_ids = self._pending.unassigned(version)
         size = 1 if has_placeholders(list_cluster_mounts(sample.spec)) else _MIN_BATCH_SIZE
@@ -270,7 +270,7 @@ class Scheduler:
     def _select_avoided_nodes(
         self, sample: Task, task_ids: Sequence[str], extra: Sequence[Filter]
     ) -> frozenset[str]:
-        """Return the cut-off nodes that these tasks must not get."""
+        """Return the cut-off nodes that these tasks must avoid."""
         cut_off_ids = self._cut_off.select(sample) if self._cut_off else frozenset()
         if not cut_off_ids:
             return cut_off_ids
@@ -302,7 +302,7 @@ class Scheduler:
         return preferred, waits
 
     def _explain_wait(self, task: Task, info: NodeInfo, pipeline: FilterPipeline) -> str:
-        """Return why the node with a task's data cannot take it now, but soon can; or ""."""
+        """Return why the node with a task's data is temporarily unable to run it; "" otherwise."""
         node = info.node
         if node.spec.Availability != NodeAvailability.ACTIVE or pipeline.fits(info):
             return ""
@@ -392,7 +392,7 @@ class Scheduler:
         return [*filter(None, map(self._place_in_place, task_ids))]
 
     def _place_pull_retries(self, sample: Task, task_ids: list[str], now_ns: int) -> list[Decision]:
-        """Place tasks that follow a failed pull: on a node with the image, or else on another one.
+        """Place retries of failed pulls on a node with the image, or else on any untried node.
 
         Tasks that fit on neither are left to the usual placement, and so are tasks with data.
         """
@@ -420,7 +420,7 @@ class Scheduler:
     def _place_in_place(self, task_id: str) -> Assignment | None:
         """Let a task and its stop-first replacement share their reservations, if they need to.
 
-        The task may come second, when it is restarted while the replacement waits.
+        Either may be the pending task: the old task can be restarted while its replacement waits.
         """
         task = self._pending.task(task_id)
         if task is None or not (task.replaced_task_id or task.attempt):

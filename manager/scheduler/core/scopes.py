@@ -44,9 +44,9 @@ def get_task_constraints(state: View | Transaction, task: Task) -> tuple[Constra
 def restrict_nodes(
     state: View | Transaction, service: Service, nodes: Iterable[Node]
 ) -> Iterable[Node]:
-    """Return the nodes as a service must see them: those that its scope excludes are paused.
+    """Return the nodes, marking as paused any node that the service's scope excludes.
 
-    A paused node gets no new tasks, and keeps those that it has.
+    A paused node gets no new tasks, but keeps its existing tasks.
     """
     scope = find_scope(state, service)
     if scope is None:

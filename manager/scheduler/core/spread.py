@@ -27,7 +27,7 @@ _Candidates = Sequence[tuple[NodeInfo, LabelPath]]
 
 
 class ServiceLoad(Struct, frozen=True):
-    """One service's numbers on each node; a node without an entry has 0.
+    """One service's task and failure counts per node; a node without an entry has 0.
 
     tasks:     the active tasks, which count for spreading even if the node is full.
     leaving:   the tasks among them that are about to be replaced, and so do not count.

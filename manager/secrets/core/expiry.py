@@ -1,4 +1,4 @@
-"""Compute when a version of a secret or config expires, and from when that deserves a warning.
+"""Compute when a version of a secret or config expires, and when to start warning about it.
 
 The time comes from the X.509 certificates in its data, or from the label `skep.expires`.
 Expiry only causes warnings. It is computed on demand and never stored, so it also covers versions

@@ -35,9 +35,9 @@ from skep.process.printable import sanitize_line
 from skep.process.times import MINUTE_NS, SECOND_NS
 
 OBSTACLE_TIMEOUT_NS: Final = 30 * SECOND_NS
-"""How long an update may stand still for a known reason, such as a task without a node."""
+"""How long an update may stall for a known reason, such as a task without a node."""
 SILENCE_TIMEOUT_NS: Final = 10 * MINUTE_NS
-"""How long it may stand still without one, as during the pull of a large image."""
+"""How long an update may stall for no known reason, as during the pull of a large image."""
 
 
 def assess_rotation(
@@ -90,7 +90,7 @@ def _compute_state(
     ready = sum(_is_ready(service, task, other_ids, now_ns) for task in tasks)
     summary = _summarize(tasks, ready)
     is_new = not view.tasks.count(service=service.id) and count_wanted_tasks(view, service) > 0
-    # The rollout of another change goes on; only its tasks are replaced.
+    # Do not wait for an unrelated rollout to end, only for its tasks to get the new version.
     if ready == len(tasks) and not is_new and (rollout is not None or not is_updating(service)):
         return RotationState.DONE, summary
     obstacle = _find_obstacle(view, service, tasks)

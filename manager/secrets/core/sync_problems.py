@@ -1,4 +1,4 @@
-"""Show why a secret does not follow its external store: on tasks, as findings and as events.
+"""Report why a secret is out of sync with its external store: on tasks, as findings and events.
 
 A source's loop stores each reason as a `SyncProblem`. An outage of the whole store is one problem,
 whose id is the name of the secrets' driver.
@@ -24,12 +24,12 @@ from skep.api.types.tasks import TaskSpec
 
 
 def format_problem_id(secret_name: str) -> str:
-    """Return the id of a secret's problem, which outlasts its versions."""
+    """Return the id of a secret's sync problem, which is the same for all its versions."""
     return f"secret/{secret_name}"
 
 
 def find_problem(view: View, secret: Secret) -> SyncProblem | None:
-    """Return why a secret, in any version, does not follow its store."""
+    """Return why a secret, in any version, is out of sync with its store."""
     if not (driver := _get_copying_driver(secret)):
         return None
     rows = view.sync_problems
@@ -37,7 +37,7 @@ def find_problem(view: View, secret: Secret) -> SyncProblem | None:
 
 
 def describe_current_problem(view: View, version: Secret | Config) -> str:
-    """Return why a current version does not follow its store; "" for any other version."""
+    """Return why a current version is out of sync with its store; "" for any other version."""
     if isinstance(version, Config) or is_older_version(version):
         return ""
     problem = find_problem(view, version)
@@ -56,7 +56,7 @@ def describe_task_problem(view: View, spec: TaskSpec) -> str:
 
 
 def check_synced_secrets(view: View) -> Iterator[Finding]:
-    """Report each secret that does not follow its store, and an outage once."""
+    """Report each secret that is out of sync. An outage of a store is a single finding."""
     for problem in view.sync_problems:
         name, reason = problem.secret_name, problem.reason
         if not name and (names := _list_affected_names(view, problem)):

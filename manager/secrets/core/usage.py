@@ -26,7 +26,7 @@ from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState
 
 LabelUses: TypeAlias = Mapping[str, Sequence[tuple[str, str]]]
-"""For the id of a version, the name of each referrer and the kind of its use."""
+"""Maps a version id to its (referrer name, kind of use) pairs."""
 
 
 def is_active(task: Task) -> bool:

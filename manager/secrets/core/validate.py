@@ -1,8 +1,9 @@
 """Validate specs of secrets and configs.
 
 A scope must not obtain an administrator's secret or config by taking its name first.
-A scope may take any name that no other scope reserves. Its versions would otherwise pass their
-owner on to the administrator's value, and a rotation would give that value to its services.
+A scope may take any name that no other scope reserves. Without the ownership checks here, an
+administrator's new value would inherit the scope's owner, and a rotation would give that value to
+the scope's services.
 """
 
 from __future__ import annotations
@@ -82,7 +83,7 @@ def _check_templating(driver: Driver | None, data: bytes, *, is_secret: bool) ->
 
 
 def check_older_versions(tx: Transaction, spec: SecretSpec | ConfigSpec) -> None:
-    """Refuse a free name whose older versions are in another scope. Errors: Conflict."""
+    """Reject an unused name whose older versions belong to another scope. Errors: Conflict."""
     rows: Rows[Any] = tx.secrets if isinstance(spec, SecretSpec) else tx.configs
     if rows.find(name=spec.Name) is None:
         for version in list_older_versions(rows, spec.Name):
