@@ -176,7 +176,7 @@ def _remove_services(tx: Transaction, revision: StackRevision, object_ids: Colle
 def _clean_up(tx: Transaction, revision: StackRevision, object_ids: Collection[str]) -> list[str]:
     """Remove these objects and old versions of pruned secrets; return the names still in use.
 
-    A removed secret that a kept revision needs becomes an older version, until that revision goes.
+    A removed secret that a kept revision needs is retained as an older version.
     """
     _remove_services(tx, revision, object_ids)
     in_use = [

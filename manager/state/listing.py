@@ -13,8 +13,8 @@ from skep.api.paging import Page, PageRequest, select_page
 
 get_id: Final = attrgetter("id")
 
-# More ids than these are found by a walk through the table's buckets. For an index, the walk also
-# passes the objects outside it, so it pays off later.
+# Above these sizes, walk the table's buckets instead of sorting all ids. The threshold is higher
+# for an index, because the walk also visits the objects that are not in it.
 _MAX_SORTED_ROWS: Final = 2000
 _MAX_SORTED_INDEX_IDS: Final = 20_000
 

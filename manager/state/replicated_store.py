@@ -40,8 +40,8 @@ R = TypeVar("R")
 
 _MAX_VOID_INDEXES: Final = 64
 _MAX_FILL_FACTOR: Final = 10
-# Clients' writes are a burst at a third of the rate of the loops' batches, which wait for each
-# other. Otherwise the cost of the wake-ups could keep a client below the rate that merges them.
+# For burst detection, a client write counts as three batches of the control loops, which wait for
+# each other. Otherwise wake-up overhead could keep a client below the rate that enables coalescing.
 _UPDATE_WEIGHT: Final = 3
 
 
@@ -94,7 +94,7 @@ class ReplicatedStore:
     async def read_current(self) -> View:
         """Return a state with all acknowledged changes, which a new leader's `view` may still lack.
 
-        For the reads of a write before its transaction. Errors: as `update`.
+        Use it for reads that precede a write transaction. Errors: as `update`.
         """
         await self.update(lambda _: None)
         return self.view()
@@ -181,7 +181,7 @@ class ReplicatedStore:
             builder = await self._run_in_thread(slow)
         else:
             builder = EntryBuilder(base, self.now_ns(), self._limits, self._reader)
-        # If commits are slow, small entries would lower the throughput and shorten no wait.
+        # If commits are slow, small entries would lower throughput without reducing latency.
         usual_s = self._limits.max_fill_s
         fill_s = min(max(usual_s, self._last_commit_s / 3), usual_s * _MAX_FILL_FACTOR)
         batches = ([slow] if slow else []) + self._queue.fill_entry(builder, TimeSlice(fill_s))

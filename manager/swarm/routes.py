@@ -66,7 +66,7 @@ async def get_unlock_key(env: Env) -> Response:
         return response
 
     async def send_and_lock() -> AsyncIterator[bytes]:
-        # The client has the key before any disk needs it, and its command ends after that.
+        # Send the key before locking any manager with it; end the response once they are locked.
         yield bytes(response.body)
         await run_to_completion(lock_managers())
 

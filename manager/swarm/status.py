@@ -19,9 +19,9 @@ class ManagerReport(Struct, frozen=True, kw_only=True):
     Lag:     the highest commit index of all managers, minus this manager's applied index.
     Schema:  the newest schema of the cluster's state that this manager can read.
     AutoUnlockError:  why this manager might not unlock itself after its next restart.
-    LagSeconds:  how long work waits at this manager.
-    RoundTripSeconds:  between this manager and the leader.
-    IsLinkSaturated:  changes wait for the leader's link to this manager.
+    LagSeconds:  the queueing delay on this manager.
+    RoundTripSeconds:  the round-trip time between this manager and the leader.
+    IsLinkSaturated:  replication is limited by the bandwidth from the leader to this manager.
     DeposedSecondsAgo:  the last times that this manager lost leadership without handing it over.
     """
 
@@ -63,7 +63,7 @@ class ClusterStatus(Struct, frozen=True, kw_only=True):
 
 
 async def get_cluster_status(env: ManagerEnv) -> ClusterStatus:
-    """Return the status of all managers. Waits two seconds for a silent one."""
+    """Return the status of all managers. An unresponsive manager times out after 2 s."""
     members = await env.members.list_from_leader()
     local = env.statuses.local_status()
     statuses = await asyncio.gather(*(_query_status(env, member, local) for member in members))

@@ -18,7 +18,7 @@ _IDLE_S: Final = 120.0
 _TASKS_PER_STEP: Final = 100
 _STEPS_PER_REPORT: Final = 30
 _FREQUENT_S: Final = 6.0
-# Fewer tasks are quickly counted. For more, reports alone do not justify the index's memory.
+# Below this range, direct counting is fast. Above it, reports do not justify the index's memory.
 _WORTHWHILE_TASKS: Final = range(1_000, 150_000)
 
 

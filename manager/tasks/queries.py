@@ -166,7 +166,7 @@ class TaskFilters:
         )
 
     def _has_labels(self, task: StoredTask) -> bool:
-        """Select as the filter `service` does, without one-off tasks: labels stand for stacks."""
+        """Match service labels, which select stacks. Like `service`, exclude one-off tasks."""
         return task.one_off is None and has_labels(task.service_labels, self._labels)
 
     def _is_up_to_date(self, task: StoredTask) -> bool:

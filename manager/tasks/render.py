@@ -61,9 +61,9 @@ def to_api(task: StoredTask, view: View) -> Task:
 def get_displayed_status(task: StoredTask, view: View) -> TaskStatus:
     """Return the last reported status, but PENDING for a task that is stuck on a down node.
 
-    The task may still be running there, but clients would wrongly count it as available. A task
-    that finds no node also names the reason why its update is blocked, and a running task why its
-    reload failed or its secret is not synced.
+    The task may still be running there, but clients would wrongly count it as available. The error
+    of an unschedulable task also says why its update is blocked. The error of a running task says
+    why its reload failed or its secret is not synced.
     """
     if is_refused_by_scheduler(task) and task.desired_state is TaskState.RUNNING:
         service = view.services.get(task.service_id)

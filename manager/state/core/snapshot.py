@@ -30,7 +30,7 @@ FORMAT: Final = "skep-store"
 CHUNK_OBJECTS: Final = 250
 CHUNK_BYTES: Final = 256 * 1024
 _LENGTH_BYTES: Final = 4
-# The objects that are grouped, or stored, in one step of a few milliseconds.
+# The number of objects to group or load per step; a step takes a few milliseconds.
 _STEP_OBJECTS: Final = 2_000
 
 _Groups: TypeAlias = dict[tuple[str, str], list[StoredObject]]
@@ -80,7 +80,7 @@ _FRAME_DECODER: Final[Decoder[SnapshotHeader | RowChunk | SnapshotTrailer]] = De
 
 
 def encode_snapshot(state: StoreState) -> Iterator[bytes]:
-    """Yield the snapshot of a state in steps of a few milliseconds: a frame, or no bytes.
+    """Encode a snapshot in steps of a few milliseconds; each step yields a frame or b"".
 
     A state never changes, so this can run between other work, or in its own thread.
     """
@@ -104,7 +104,7 @@ def encode_snapshot(state: StoreState) -> Iterator[bytes]:
 def _group_objects(table: TableState[Any]) -> Generator[bytes, None, _Groups]:
     """Return the objects by group, so that neighbours differ in few fields.
 
-    A group is split by the start of the ids, since sorting all of it might take too long a step.
+    Each group is split by id prefix, since sorting a whole group in one step could take too long.
     """
     groups: defaultdict[tuple[str, str], list[StoredObject]] = defaultdict(list)
     for count, item in enumerate(table.all(), 1):

@@ -66,7 +66,7 @@ class _History(Generic[T]):
 
 
 class TableState(Generic[T]):
-    """One version of a table. No result of a read changes afterwards."""
+    """One immutable version of a table. Later commits never affect the results of its reads."""
 
     __slots__ = ("__weakref__", "_history", "_number", "_objects", "_overlay", "_undo", "table")
 
@@ -77,7 +77,7 @@ class TableState(Generic[T]):
         self._objects = history.storage.objects
         # None while this is the newest version.
         self._overlay: Overlay[T] | None = None
-        # The first record that the overlay lacks.
+        # The first undo record that has not been merged into the overlay yet.
         self._undo: _UndoRecord[T] = _UndoRecord()
 
     def __eq__(self, other: object) -> bool:
@@ -206,8 +206,8 @@ class TableState(Generic[T]):
     def _compact(self) -> None:
         """Merge the records between the versions in use.
 
-        A forgotten version thus keeps at most one state of each object in memory, instead of every
-        later change.
+        A long-lived reference to an old version then retains at most one state of each object,
+        instead of every later change.
         """
         history = self._history
         versions = [version for weak in history.versions if (version := weak()) is not None]
@@ -246,7 +246,7 @@ class Overlay(Generic[T]):
                     index[key].add(object_id)
 
     def merge_ids(self, keys: Mapping[str, str], base_ids: Collection[str]) -> set[str]:
-        """Return the ids that have a key in each of some indexes, given those in the base table."""
+        """Return the ids that match all `keys`, given the matching ids in the base table."""
         objects, indexes = self.objects, self._table.indexes
         ids = set(base_ids).difference(objects)
         candidates = [self._get_index(name).get(key, ()) for name, key in keys.items()]

@@ -209,7 +209,7 @@ def _endpoints_of_service(service: Service) -> list[str]:
 
 
 def _lost_session(node: Node) -> tuple[str, ...]:
-    """Mark the nodes that may serve without a session. A new leader's unknown nodes return soon."""
+    """Index nodes that may serve without a session, except UNKNOWN ones, which reconnect soon."""
     is_lost = node.status.State == NodeState.DISCONNECTED or node.is_serving
     return ("lost",) if is_lost else ()
 

@@ -141,7 +141,7 @@ class EditableRows(Rows[T]):
 
 
 class _EditableRowsAttribute(Generic[T]):
-    """A transaction's attribute for one table. After the first read, it is a plain one."""
+    """Descriptor for one table's rows, which are cached on the transaction after first access."""
 
     __slots__ = ("_name", "_table")
 

@@ -17,10 +17,10 @@ _NO_CREDENTIAL: Final = Credential(
 
 
 class AccessSettings(StoredObject, frozen=True, kw_only=True):
-    """The cluster's only object of this kind; it exists from the first policy on.
+    """The cluster's only object of this kind; it is created with the first policy.
 
     authority_certificate, authority_key: the CA of users' certificates, in PEM. It differs from the
-    nodes' CA, so that no user's certificate opens the managers' gRPC port.
+    nodes' CA, so that a user's certificate is never accepted on the managers' gRPC port.
     """
 
     policy: AccessPolicy | None = None

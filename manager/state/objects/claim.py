@@ -26,9 +26,10 @@ class Claim(StoredObject, frozen=True, kw_only=True):
     hostname:  the node's name, kept for messages after the node has been removed.
     volumes:   the volumes that the slot's containers have mounted; empty before the first one.
     owner:     the stack of the service, which the claim outlives.
-    source:    the volume's name or the folder's path; "" in the claim of a slot. The service is
-               then the first that mounted it, and the slot is 0 unless the volume is unnamed.
-    reserved:  the volumes that a task was assigned with, before any container has mounted them.
+    source:    the volume's name or the folder's path; "" in a slot's claim. If it is set,
+               `service_name` is the first service to mount it, and `slot` is 0 unless the volume
+               is anonymous.
+    reserved:  the volumes of an assigned task that no container has mounted yet.
 
     A claim with a source and no node only records a release: older copies are not adopted again.
     """

@@ -42,7 +42,7 @@ class RootCA(Struct, frozen=True, kw_only=True):
     digest:       the digest of the certificate, which join tokens contain.
     rotation:     set while a root rotation is in progress.
     last_forced:  the last `ForceRotate` value of the spec that was applied.
-    expiring_tokens:  if tokens expire, the current ones and those before them.
+    expiring_tokens:  the current and previous join tokens, if token expiry is enabled.
     """
 
     certificate: str = ""

@@ -13,7 +13,7 @@ _MAX_VALUES = 1024
 class Interner(Generic[T]):
     """A bounded cache that returns the first value given for a key. It is cleared when full.
 
-    A key may contain the `id` of an object that its value refers to, and so keeps alive.
+    A key may contain the `id()` of an object, provided that the value keeps that object alive.
     """
 
     def __init__(self) -> None:

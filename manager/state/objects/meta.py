@@ -18,7 +18,7 @@ class Meta(Struct, frozen=True, gc=False):
 
 
 class MetaCache(dict[int, Meta]):
-    """The metadata for one command's writes, by the time of creation.
+    """The metadata for one command's writes, keyed by creation time.
 
     Objects that were created together and change together share one `Meta`, to save memory.
     """

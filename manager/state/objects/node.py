@@ -127,7 +127,7 @@ class VolumeInventory(StoredObject, frozen=True, kw_only=True):
 
     digest:          "" while a report is being stored.
     is_complete:     the report had all of the node's named volumes.
-    engine_version:  the version that reported. After a downgrade, the node may report no more.
+    engine_version:  the reporting engine's version. A downgraded node may stop reporting.
     """
 
     digest: str = ""

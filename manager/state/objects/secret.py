@@ -1,4 +1,4 @@
-"""Secrets, the records of their versions, and the reasons why synced ones do not follow Vault.
+"""Secrets, their version history, and their Vault sync problems.
 
 The managers send a secret's data only to nodes that run a task which uses it.
 """
@@ -16,7 +16,7 @@ NO_DATA_REASON = "has a value for each task, which the managers never store"
 
 
 class VersionRecord(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
-    """One line of a history. An object has several if rollbacks have made it current again.
+    """A history entry. An object has several if rollbacks have made it current again.
 
     restored_number: the number that the object had before, if it is not new.
     """
@@ -29,7 +29,7 @@ class VersionRecord(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fa
 
 
 class SyncProblem(StoredObject, frozen=True, kw_only=True):
-    """A problem of one secret or, without a secret's name, of all. It is removed when it ends.
+    """A sync problem of one secret, or of all if `secret_name` is empty. Removed once resolved.
 
     is_rollback: nothing has failed, but a user has rolled back the value that Vault still has.
     """
@@ -42,7 +42,7 @@ class SyncProblem(StoredObject, frozen=True, kw_only=True):
 
 
 class RemovedValue(Struct, frozen=True, kw_only=True, gc=False):
-    """The digest of a removed version's data, with that version's first number and its creation.
+    """The digest of a removed version's data, with its original number and creation time.
 
     is_rotated: a rotation stored the value, and not a stack's file.
     """
@@ -58,10 +58,10 @@ class Secret(StoredObject, frozen=True, kw_only=True):
     """A secret.
 
     is_internal: the managers created it for their own use, and it is hidden from users.
-    records: its lines in the history of its name, oldest first.
-    last_removed_number: the number of a later version that was removed, and is not given again.
+    records: its entries in the name's version history, oldest first.
+    last_removed_number: the number of a later version that was removed, and must not be reused.
     owner: read it with `get_owner`. A new version inherits it.
-    removed_values: by these a deploy recognizes the old values of its name. Never show them.
+    removed_values: digests that let a deploy recognize the name's old values. Never expose them.
     """
 
     spec: SecretSpec = field(default_factory=SecretSpec)

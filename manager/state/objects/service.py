@@ -64,9 +64,9 @@ class Service(StoredObject, frozen=True, kw_only=True):
     image_checks: list[ImageCheck] = field(default_factory=list)
     """The results for the service's last images, oldest first."""
     owner: str = ""
-    """Read it with `get_owner`."""
+    """The owning stack; read it with `get_owner`."""
     confinement: Confinement = Confinement.NONE
-    """Nodes apply it to the volumes and images of tasks, which managers do not know."""
+    """Enforced by the nodes, since managers cannot see a task's local volumes and images."""
     immediate_rollback_at: str = ""
     """The `StartedAt` of the last rollback that was immediate."""
     started_releases: list[str] = field(default_factory=list)

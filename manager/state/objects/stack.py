@@ -58,7 +58,7 @@ class WatchedService(Struct, frozen=True, gc=False):
 class ImagePull(Struct, frozen=True, kw_only=True, gc=False):
     """A service's new image, and the nodes that get it before the deploy changes anything.
 
-    needs_all: each of the nodes must run a task, so no other node can stand in for it.
+    needs_all: each of the nodes must run a task, so the pull must succeed on all of them.
     """
 
     service: str
@@ -98,7 +98,7 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
     errors:    the errors of the tasks that made the deploy fail.
     failed_tasks:  some of those tasks, with their last output.
     defaults:  the stack's defaults from this revision on, whatever its result.
-    project:   what clients remember of its files, likewise.
+    project:   client-supplied metadata about the stack's files; also kept whatever the result.
     step:      the step that the deploy is in, or ended in; None before the first of several, and
                if it has only one.
 
@@ -110,8 +110,8 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
     created_ids:  the objects that the deploy has created, and that a rollback removes.
     inherited_names:  the services that a replaced deploy has written, and a rollback restores.
     pruned_ids:   the objects to remove once the deploy has succeeded.
-    entitlements: those of a restricted author, which limit the deploy's later writes; else None.
-    confinement:  that of the services which a restricted author writes.
+    entitlements: a restricted author's rights, which limit the deploy's later writes; else None.
+    confinement:  the confinement to apply to the services that a restricted author writes.
     progress_ns:  when the state last changed, or a service became ready.
     deadline_ns:  the longest time without progress.
     """

@@ -27,7 +27,7 @@ class TaskReload(Struct, frozen=True, kw_only=True, gc=False):
     """A running task's last switch to other versions of its secrets and configs.
 
     number:        counts the task's reloads from 1; the node's reports repeat it.
-    notified_ids:  the secrets and configs that the task was last told of.
+    notified_ids:  the secrets and configs that the task was last notified about.
     healthy_ns:    when the managers learned that the task stayed healthy; 0 until then.
     failed_ns:     when they learned that the switch failed or the task is unhealthy; else 0.
     """
@@ -43,7 +43,7 @@ class CrashCount(Struct, frozen=True, kw_only=True, gc=False):
     """The recent crashes of the tasks that preceded a task in its slot.
 
     longest_run_ns:  the longest time that a task ran between two of the crashes.
-    task_id, error:  those of the last crash.
+    task_id, error:  the task and the error of the last crash.
     """
 
     count: int
@@ -90,9 +90,10 @@ class Task(StoredObject, frozen=True, kw_only=True):
 
     `drained_node_id` is set if the task replaces a task on that node because of its drain.
     `ending_task_id` is set if it replaces that task because a leased secret expires.
-    `one_off` is set if it is no replica of its service, but runs a command: see `manager.runs`.
+    `one_off` is set if the task runs a command and is not a replica: see `manager.runs`.
     `pull_for` is the id of a stack's revision, if the task only pulls an image for its deploy.
-    `replaced_task_id` is set if that task runs until this one can start, and then stops first.
+    `replaced_task_id` names an old task that keeps running until this task is ready to start, and
+    is then stopped first.
     """
 
     spec: TaskSpec = field(default_factory=TaskSpec)

@@ -34,7 +34,7 @@ class CsiCall(Struct, frozen=True):
 
 
 class OpenCsiCall(Struct, frozen=True):
-    """A call that may still take effect. If `is_repeat`, so may an equal, earlier call."""
+    """An in-flight call. If `is_repeat`, an earlier identical call may also still take effect."""
 
     id: str
     call: CsiCall
@@ -44,7 +44,7 @@ class OpenCsiCall(Struct, frozen=True):
 class Publication(Struct, frozen=True, kw_only=True):
     """A volume's use on a node, from before it is attached until after it is detached.
 
-    plugin_node_id:  the plugin's name for the node, which a detach needs after the node's removal.
+    plugin_node_id:  the plugin's id for the node, kept for detaching after the node is removed.
     tasks:           the ids of the tasks that may have the volume open, and whether each may write.
     """
 

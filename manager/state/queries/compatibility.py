@@ -1,7 +1,7 @@
 """The cluster's compatibility level: the release whose behaviour it keeps.
 
 Releases before 0.4.0 stored no level, but their state's schema tells which of them the cluster
-last ran, also in a backup. The entry that raises the schema past theirs stores the level.
+last ran, also in a backup. The level is stored when the schema is raised to `LEVEL_SCHEMA`.
 """
 
 from __future__ import annotations

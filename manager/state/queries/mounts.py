@@ -15,7 +15,7 @@ from skep.api.types.tasks import TaskSpec
 
 _PROBE_SLOTS: Final = (1, 2)
 _PROBE_VALUES: Final = ("a", "b")
-"""A source that differs between these depends on a placeholder whose value is unknown."""
+"""Stand-ins for unknown placeholders. If a source's expansions differ, it depends on one."""
 
 
 class SourceExpander(Struct, frozen=True):

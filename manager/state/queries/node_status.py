@@ -73,7 +73,7 @@ def mark_ready(node: Node, registration: Registration) -> Node:
 
 
 def mark_disconnected(node: Node) -> Node:
-    """Return the node as DISCONNECTED because its session is lost, unless it shows a reason."""
+    """Return the node as DISCONNECTED after a lost session, unless another cause is recorded."""
     if node.status.State != NodeState.READY and node.status.Message != LEADER_CHANGED_MESSAGE:
         return node
     status = replace(node.status, State=NodeState.DISCONNECTED, Message=DISCONNECTED_MESSAGE)
@@ -146,7 +146,7 @@ def is_marked_overloaded(node: Node) -> bool:
 
 
 def mark_mesh_error(node: Node, reason: str) -> Node:
-    """Return the node with the reason why it has no ingress address, or none, if it is ready."""
+    """Set or clear the message that explains why a ready node has no ingress address."""
     mesh_message = reason and NO_MESH_PREFIX + reason
     return _with_ready_message(node, mesh_message, is_overloaded=is_marked_overloaded(node))
 

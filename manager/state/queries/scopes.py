@@ -36,8 +36,8 @@ def find_scope(state: View | Transaction, owned: object) -> AccessScope | None:
 def may_use_volume(state: View | Transaction, stack: str, volume: str, owner: str) -> bool:
     """Return whether a stack that mounts this name gets the volume of `owner`.
 
-    A service outside all scopes may mount any volume. But anybody can take a name that no stack
-    reserves, and must not be able to divert such a service from its own data.
+    A service outside all scopes may mount any volume. The exception is a scoped volume with an
+    unreserved name: any user could squat on that name to divert the service from its own data.
     """
     scopes = _find_scopes(state)
     if scopes is None:

@@ -44,7 +44,7 @@ def format_old_version_name(name: str, object_id: str) -> str:
 def check_version_label(name: str, labels: Mapping[str, str], stored: Mapping[str, str]) -> None:
     """Reject a label that would make an object a version of another name. Errors: InvalidSpec.
 
-    A copy of an older version may have the label: its name shows what it is.
+    The label is allowed on a copy of an older version, which is recognized by its name prefix.
     """
     original = labels.get(VERSION_OF_LABEL)
     if original is None or original == stored.get(VERSION_OF_LABEL):

@@ -39,7 +39,7 @@ def find_endpoint_users(tx: Transaction, keys: Iterable[str], except_id: str) ->
     ids: set[str] = set()
     for key in keys:
         ids.update(tx.services.list_ids(endpoint=key))
-        # The stable side of a rollout has the ports of a revision.
+        # During a rollout, the stable revision still holds its ports.
         ids.update(revision.service_id for revision in tx.revisions.by(endpoint=key))
     services = filter(None, map(tx.services.get, sorted(ids - {except_id})))
     return [service for service in services if not service.is_removed]

@@ -14,7 +14,7 @@ from manager.state.queries.node_status import is_up
 
 T = TypeVar("T")
 
-_MIN_TASKS: Final = 20  # fewer are counted again, which spares a visit of all nodes
+_MIN_TASKS: Final = 20  # smaller services are not cached, which avoids scanning all nodes
 
 
 class TaskSummaries:
@@ -55,5 +55,5 @@ class TaskSummaries:
 
     @cached_property
     def _up_nodes_hash(self) -> int:
-        """A hash of the nodes that are up; each kept value would otherwise hold all their ids."""
+        """A hash of the nodes that are up; it avoids storing their ids with each cached value."""
         return hash(frozenset(node.id for node in self._view.nodes.scan() if is_up(node)))

@@ -1,6 +1,6 @@
 """Keep each service's tasks sorted and counted, so that a request visits only changed tasks.
 
-The store's memos do not suffice here: one changed task discards those of its whole service.
+The store's memos do not suffice here: one changed task invalidates its whole service's memo.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ class IndexedTasks:
         return self.current if selection is TaskSelection.CURRENT else self.problems
 
     def count_slots(self) -> SlotCounts:
-        """Return the overview's facts about a replicated service."""
+        """Return a replicated service's slot counts for the overview."""
         others = tuple(self._unsteady_slots)
         return SlotCounts(len(self._slots) - len(others), others, self._running_error_count > 0)
 
@@ -109,7 +109,7 @@ class TaskIndex:
         return part
 
     def count_tasks(self, services: Iterable[Service]) -> tuple[int, int]:
-        """Return the running and the desired tasks. A job desires only the tasks that run."""
+        """Return the running and the desired tasks. For a job, desired equals running."""
         running = desired = 0
         for service in services:
             tasks, replicated = self.get(service.id), service.spec.Mode.Replicated
@@ -121,16 +121,16 @@ class TaskIndex:
         return running, desired
 
     def sum_tasks(self, services: Iterable[Service]) -> tuple[int, int]:
-        """Count without surplus tasks, which would hide another service's missing tasks."""
+        """Like `count_tasks`, but ignore surplus tasks, which would mask another service's gap."""
         counts = [self.count_tasks([service]) for service in services]
         return sum(map(min, counts)), sum(desired for _, desired in counts)
 
     def count_slots(self, services: Iterable[Service]) -> dict[str, SlotCounts]:
-        """Return the overview's facts about the replicated services, by id."""
+        """Return the slot counts of the replicated services, keyed by service id."""
         return {s.id: self.get(s.id).count_slots() for s in services if s.spec.Mode.Replicated}
 
     def move_to(self, view: View) -> None:
-        """Mark the entries that differ in another state, even if the last update is unfinished."""
+        """Switch to `view`, and mark changed entries as stale. Safe to call during an update."""
         earlier, self._view = self._view, view.unfiltered
         self._outdated_ids.update(view.list_changed_ids(TASKS, earlier))
         if len(earlier.tasks):  # otherwise all tasks are marked already

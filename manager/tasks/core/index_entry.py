@@ -75,12 +75,12 @@ def build_entry(task: Task, service: Service, node: Node | None) -> TaskEntry:
 
 
 def get_node_inputs(node: Node | None) -> object:
-    """Return the facts about a node on which the entries of its tasks depend."""
+    """Return the node properties that its tasks' index entries depend on."""
     return node and (node.display_name, is_up(node), is_temporarily_down(node))
 
 
 def get_service_inputs(service: Service | None) -> object:
-    """Return the facts about a service on which the entries of its tasks depend."""
+    """Return the service properties that its tasks' index entries depend on."""
     return service and (service.job and service.job.iteration,)
 
 
