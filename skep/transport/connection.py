@@ -121,7 +121,7 @@ class Connection(ABC, Generic[CallT]):
             self._writable.notify()
 
     def schedule_flush(self) -> None:
-        """Send the output with that of other calls: after the current read, or in the next turn."""
+        """Batch the output: flush after the current read, or in the next loop iteration."""
         if not self._is_flush_scheduled and not self._is_reading:
             self._is_flush_scheduled = True
             self.loop.call_soon(self.flush)
