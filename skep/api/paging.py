@@ -1,4 +1,4 @@
-"""Pages of lists: a request's limit and cursor, and the selection of the items on a page.
+"""Pagination of lists: parse a request's limit and cursor, and select the items of a page.
 
 A list is sorted by id, and a cursor names the last id of a page. So a cursor needs no state on a
 server and never expires, and each object that outlives the listing is on exactly one page.

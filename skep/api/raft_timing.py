@@ -1,7 +1,7 @@
 """The meaning and the limits of `ElectionTick` and `HeartbeatTick` in a swarm's spec.
 
 The defaults are Docker's numbers, but Docker's tick is a second. Earlier releases stored any
-value, so one beyond the limits is not refused: the nearest limit applies.
+value, so an out-of-range value is clamped, not rejected.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 TIMING_SCHEMA: Final = 4
-"""The cluster state's schema from which the ticks apply. Older managers need fast heartbeats."""
+"""The first cluster schema in which the ticks apply. Older managers need fast heartbeats."""
 DEFAULT_ELECTION_TICK: Final = 10
 ELECTION_TICK_S: Final = 0.07
 ELECTION_TICKS: Final = range(DEFAULT_ELECTION_TICK, 1001)
@@ -27,7 +27,7 @@ def limit_ticks(election_tick: int, heartbeat_tick: int) -> tuple[int, int]:
 
 
 def list_tick_violations(election_tick: int, heartbeat_tick: int) -> list[tuple[str, int, str]]:
-    """Return the name, the value that applies, and the rule of each setting beyond its limits."""
+    """Return the name, effective value and violated rule of each out-of-range setting."""
     election, heartbeat = limit_ticks(election_tick, heartbeat_tick)
     violations = []
     if election_tick not in {0, election}:

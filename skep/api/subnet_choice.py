@@ -1,4 +1,4 @@
-"""Choose subnets that overlap no real network, which containers could then not reach."""
+"""Choose subnets that overlap no real network, since an overlap would hide it from containers."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Give a session of `requests` the common proxies and CAs, for the libraries of ACME and TUF.
+"""Configure a `requests` session with Skep's proxies and CAs, for the ACME and TUF libraries.
 
-The library is large, so the functions import it. Call them in a thread.
+`requests` is large, so the functions import it lazily. Call them in a thread.
 """
 
 from __future__ import annotations

@@ -21,7 +21,7 @@ _Server = tuple[str, int]
 
 
 def get_proxies() -> Proxies:
-    """Return the proxies of this process. The daemon puts its key `proxies` into the variables."""
+    """Read the proxies from the environment, to which the daemon exports its `proxies` setting."""
     return read_proxies(os.environ)
 
 
@@ -64,7 +64,7 @@ def build_curl_environment(url: str) -> dict[str, str]:
 class DirectServers:
     """Finds out which servers this machine reaches without a proxy.
 
-    A server that was reachable once stays direct, so that its outage sends no token to the proxy.
+    A server that was reachable once stays direct, so no token reaches the proxy during an outage.
     """
 
     def __init__(self) -> None:
@@ -74,7 +74,7 @@ class DirectServers:
     def includes(self, server: _Server) -> bool:
         """Return whether to connect directly. May block for `PROBE_TIMEOUT_S`."""
         if server not in self._reachable and self._next_probe_s.get(server, 0) <= time.monotonic():
-            # A lookup has no time-out of its own. A late result counts from the next call on.
+            # Probe in a thread, since DNS lookups have no timeout. Later calls use a late result.
             probe = threading.Thread(target=self._probe, args=(server,), name="probe", daemon=True)
             probe.start()
             probe.join(PROBE_TIMEOUT_S)

@@ -39,7 +39,7 @@ class UnusableProxy(OSError):
 
 
 class _FinalFailure(Exception):
-    """Carries its argument, a network error, past aiohttp's retry."""
+    """Wraps a network error, so that aiohttp does not retry the request."""
 
 
 class OutboundSession:
@@ -47,7 +47,7 @@ class OutboundSession:
 
     It follows no redirect, keeps no cookie, and ignores `.netrc`.
     is_transfer:     bodies are large, and are passed on as the server encoded them.
-    repeats_reads:   a GET is sent again if a kept connection turns out to be closed.
+    repeats_reads:   a GET is retried if a keep-alive connection turns out to be closed.
     max_connections: 0 for no limit.
     socket_path:     a unix socket that gets all requests.
     """

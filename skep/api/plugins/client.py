@@ -1,4 +1,4 @@
-"""Call a plugin: each call is a POST with JSON, and the first follows a handshake."""
+"""Call a plugin: each call is a JSON POST, and a handshake precedes the first call."""
 
 from __future__ import annotations
 

@@ -102,7 +102,7 @@ def find_plugin(name: str, directories: PluginDirectories) -> PluginAddress:
 
 
 def list_legacy_plugins(directories: PluginDirectories) -> dict[str, int]:
-    """Return each legacy plugin's name, and when its file has changed, in nanoseconds. Blocks."""
+    """Map each legacy plugin's name to the ctime of its file, in nanoseconds. Blocks."""
     plugins = {}
     for directory, suffixes in directories.iter_search_path():
         with suppress(OSError):
@@ -129,7 +129,7 @@ def _read_index(directories: PluginDirectories) -> dict[str, ManagedAddress]:
 def _find_file(name: str, directories: PluginDirectories) -> Path | None:
     for directory, suffixes in directories.iter_search_path():
         for path in _iter_candidates(directory, name, *suffixes):
-            with suppress(PermissionError):  # root's plugins are not those of a rootless daemon
+            with suppress(PermissionError):  # a rootless daemon skips root's plugins
                 if path.is_socket() if path.suffix == ".sock" else path.is_file():
                     return path
     return None

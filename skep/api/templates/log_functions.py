@@ -17,7 +17,7 @@ from skep.process.times import SECOND_NS
 _JSON_SPECIAL = re.compile('[\0-\x1f"\\\\\u2028\u2029\udc80-\udcff]')
 _NOT_ASCII = re.compile("[^\0-\x7f]")
 # Go's `strings.Title` starts a word after whitespace, or any ASCII but letters, digits and `_`.
-# The last set is a to z and all but ASCII, in the form that compiles 5 ms faster.
+# The last character class matches a-z and non-ASCII. It is negated, which compiles 5 ms faster.
 _WORD_START = re.compile(r"(?:\A|(?<=[\s\0-/:-@\[-^`{-\x7f]))[^\0-`{-\x7f]")
 
 # Maps the elements of Go's reference time layout to strftime. Longer keys precede their prefixes.
@@ -39,7 +39,7 @@ def _escape_json(rune: str) -> str:
 
 def _json(budget: Budget, value: Value) -> bytes:
     budget.spend_steps(2)
-    if isinstance(value, Missing):  # inside a map or a list, where JSON shows what it is
+    if isinstance(value, Missing):  # nested in a map or a list: encode its plain value
         value = value.plain
     if isinstance(value, Record) and b"MarshalText" in value.methods:
         value = value.methods[b"MarshalText"].call(budget)

@@ -25,7 +25,7 @@ class Byte(int):
 class Missing(Struct, frozen=True):
     """A value that a template may test, but not use: it must not become part of a secret.
 
-    plain:  the value in a comparison and in JSON.
+    plain:  the value that stands in for it in comparisons and in JSON.
     may_be_skipped:  `with` and `range` need no `else` for it.
     """
 
@@ -44,7 +44,7 @@ class MissingValue(CallError):
 
 
 OPTIONAL = Missing(may_be_skipped=True)
-"""A missing key where Go's tests of it, including `with`, keep working."""
+"""A missing key that templates can still test as in Go, including by `with`."""
 
 
 class Function(Struct, frozen=True):

@@ -26,7 +26,7 @@ class Entitlement(StrEnum):
 
 
 class Quota(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Limits for the sum of a scope's tasks; None is no limit. `Memory` is a size, as in `8g`."""
+    """Limits on a scope's tasks in total; None is no limit. `Memory` is a size, as in `8g`."""
 
     CPUs: float | None = None
     Memory: str | None = None
@@ -36,7 +36,7 @@ class Quota(Struct, frozen=True, kw_only=True, omit_defaults=True):
 class AccessScope(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A set of stacks, and everything outside them that they may use.
 
-    Stacks:      the stack with the scope's name if empty. A stack is in at most one scope.
+    Stacks:      defaults to the stack named like the scope. A stack is in at most one scope.
     Nodes:       placement constraints, which all must hold.
     Managers:    whether its tasks, containers and builds may run on managers.
     Hosts:       host names of the HTTP gateway; `*.DOMAIN` matches the names below a domain.
@@ -132,7 +132,7 @@ class Credential(Struct, frozen=True, kw_only=True):
 
     ID:       the SHA-256 of the token, or of the certificate in DER, in hex.
     Expires:  in seconds since the epoch, as is `Created`.
-    ParentID: the credential with which its user obtained it, and with which it is revoked.
+    ParentID: the credential that was used to obtain this one. Revoking it revokes this one too.
     """
 
     ID: str
@@ -155,7 +155,7 @@ class AccessChange(Struct, frozen=True, kw_only=True):
 
 
 class ScopeStatus(Struct, frozen=True, kw_only=True):
-    """A scope, and the use that counts against its quota."""
+    """A scope, and the usage that counts against its quota."""
 
     Name: str
     Scope: AccessScope

@@ -16,9 +16,9 @@ from skep.api.types.tasks import TaskSpec, TaskState, TaskStatus, VolumeAttachme
 
 
 class Confinement(StrEnum):
-    """The reach of the restricted users who wrote a service that is in no scope of a policy.
+    """For a service outside all policy scopes, how far its restricted authors' rights extend.
 
-    STACK is that of a limited socket in a cluster without a policy.
+    STACK applies to services written through a limited socket in a cluster without a policy.
     """
 
     NONE = ""
@@ -73,7 +73,7 @@ class AssignedTask(Struct, frozen=True, kw_only=True, omit_defaults=True):
 class AssignedSecret(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A secret with its data. If Templating is set, the data is a template to expand.
 
-    A leased secret has no data, but its `skep.vault.*` labels, by which the node fetches a value.
+    A leased secret has no data. The node fetches its value using its `skep.vault.*` labels.
     """
 
     ID: str

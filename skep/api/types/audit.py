@@ -18,7 +18,7 @@ class AuditRecord(Struct, frozen=True, kw_only=True):
 
     ID:            identifies the request; the start and the end of an exec share it.
     Time:          in UTC with nine decimals, so that times sort as text.
-    Credential:    the evidence for the user's name, such as `login`, `token` or `unix-user`.
+    Credential:    how the user authenticated, such as `login`, `token` or `unix-user`.
     CredentialID:  the first 12 digits of a login's or token's id.
     From:          the client's IP address, or the host whose socket it used.
     Node:          the node that served the request.

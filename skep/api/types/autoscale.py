@@ -48,7 +48,7 @@ class AutoscalerStatus(Struct, frozen=True, kw_only=True):
     """An autoscaled service. `Decisions` are its last ten, newest first.
 
     Message:  why the count does not follow the metrics at the moment; "" if it does.
-    Problem:  a fault that needs a user, such as an unreadable metric; "" for none.
+    Problem:  a fault that a user must fix, such as an unreadable metric; "" for none.
     """
 
     ID: str

@@ -28,11 +28,11 @@ class VolumeUse(StrEnum):
     """How a volume differs from the default: one home node, and one writer for each slot."""
 
     CACHE = "cache"
-    """Every node may have its own."""
+    """Every node may have its own copy."""
     REMOTE = "remote"
     """Every node reaches the same data."""
     SHARED = "shared"
-    """It has a home, and the old and the new task of an update may write to it at once."""
+    """It has a home node; during an update, the old and the new task may both write to it."""
 
 
 class ClaimState(StrEnum):
@@ -47,7 +47,7 @@ class ClaimStatus(Struct, frozen=True, kw_only=True):
     """A claim. `Reason` says why its tasks do not run, or that they run on a down node.
 
     Name: `<service>.<slot>` for a stateful slot, a volume's name, or `<stack>:<path>` for a folder.
-    Service: for a volume or folder, the first service that mounted it. Slot is 0 if all slots do.
+    Service: for a volume or folder, the first service that mounted it. Slot is 0 if slots share it.
     """
 
     Name: str

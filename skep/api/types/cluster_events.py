@@ -9,13 +9,13 @@ from msgspec import Struct, field
 from skep.api.types.events import EventMessage
 
 KEEPALIVE_S: Final = 5.0
-"""The longest silence of both streams."""
+"""Keepalive interval of both streams."""
 
 GAP: Final = "gap"
 """The type of an event that reports missing events. It passes every filter."""
 
 BOOKMARK: Final = "bookmark"
-"""The type of a line that only carries a cursor. Its action is `progress`, or `end` in the last."""
+"""The type of a cursor-only line. Its action is `progress`, or `end` on the final line."""
 
 
 class ClusterEvent(Struct, frozen=True, kw_only=True):

@@ -57,7 +57,7 @@ def is_foreign(response: OutboundResponse, *, has_own_format: bool | None = None
     """Return whether something other than the server wrote a response.
 
     has_own_format: whether the body is a message of the server's protocol. None if there is no
-    protocol, as for a webhook: then a response is the server's unless there is a sign against it.
+    protocol, as for a webhook: then a response is the server's unless it looks like a proxy's.
     """
     if is_from_proxy(response):
         return True

@@ -1,4 +1,4 @@
-"""Serve a request only if all authorization plugins allow it, and then its response."""
+"""Serve a request, and then send its response, only if all authorization plugins allow each."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ class DeniedByPlugin(PermissionDenied):
 
 
 class PluginFailed(SkepError):
-    """A plugin has not decided, which refuses the request: 500, as in Docker."""
+    """A plugin failed to return a decision, so the request is refused: 500, as in Docker."""
 
     def __init__(self, plugin: str, method: str, reason: str) -> None:
         super().__init__(f"plugin {plugin} failed with error: {method}: {reason}")
@@ -146,7 +146,7 @@ class PluginChain:
             return ""
 
     async def _ask(self, scope: Scope, method: str, request: AuthorizationRequest) -> None:
-        """Return if all plugins agree; otherwise record the refusal, and raise it."""
+        """Check that all plugins allow the request; otherwise record the refusal and raise it."""
         try:
             await self._call(method, request)
         except SkepError as error:

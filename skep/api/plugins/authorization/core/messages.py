@@ -1,6 +1,6 @@
-"""The messages of the protocol, and their users, addresses, headers and bodies.
+"""Build the messages for authorization plugins: the user, URI, headers and body.
 
-Plugins get bodies with the keys as the daemon reads them, and without credentials.
+Bodies are sent with their keys normalized as the daemon reads them, and without credentials.
 
 Source: Docker's documentation, "Access authorization plugin".
 """
@@ -137,7 +137,7 @@ def describe_user(principal: Principal, login_name: str) -> tuple[str, str]:
 
 
 def build_uri(raw_path: bytes | None, version: Version, path: str, query: bytes) -> str:
-    """Return the address by which the request is routed, so that no spelling evades a rule.
+    """Return the normalized URI that the request is routed by, so no other form evades a rule.
 
     raw_path: as the client wrote it; None if another process has passed the request on.
     """
@@ -148,7 +148,7 @@ def build_uri(raw_path: bytes | None, version: Version, path: str, query: bytes)
 
 
 def select_headers(headers: Iterable[tuple[bytes, bytes]]) -> dict[str, str]:
-    """Return the headers without credentials. Of a repeated one, routes too read the first."""
+    """Return the headers without credentials. If one is repeated, keep the first, as routes do."""
     selected: dict[str, str] = {}
     for name, value in headers:
         if name not in _WITHHELD_HEADERS and not name.startswith(_OWN_HEADER_PREFIX):
