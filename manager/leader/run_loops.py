@@ -72,7 +72,7 @@ async def _run_term(term: TermLoops, deposed: Awaitable[None], clock: Clock) -> 
 
 
 async def _supervise(name: str, loop: Loop, clock: Clock, start_turn: int) -> None:
-    for _ in range(start_turn):  # many loops begin by reading all nodes, which would add up
+    for _ in range(start_turn):  # stagger the starts: many loops begin by reading all nodes
         await asyncio.sleep(0)
     failures = 0
     while True:

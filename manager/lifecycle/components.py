@@ -147,7 +147,7 @@ class ManagerComponents:
         raise RemovedFromCluster
 
     async def _join_or_init_cluster(self) -> None:
-        """Join or initialise the cluster, and wait until the state is fit to be served."""
+        """Join or initialise the cluster, and wait until the state is current enough to serve."""
         raft_log, options = self.bootstrap.log, self.options
         if raft_log.is_joining:
             await join_cluster(
@@ -165,7 +165,7 @@ class ManagerComponents:
         is_new = raft_log.is_joining or not options.peers
         if options.init or (options.join and is_new):
             await self._wait_for_cluster_object()
-        # An earlier state may lack the access policy, and would make every user an administrator.
+        # Stale state may lack the access policy, and would make every user an administrator.
         await (self._catch_up() if raft_log.is_joining else self.consensus.wait_replayed())
 
     async def _catch_up(self) -> None:

@@ -55,7 +55,7 @@ def tuned_gc(store: ReplicatedStore) -> Iterator[None]:
 async def collect_after_terms(terms: LeadershipTerms, clock: Clock) -> None:
     """Collect frozen garbage some time after each loss of leadership, until cancelled.
 
-    A term's loops and sessions have cycles, and caches as large as the cluster. The collection
+    A term's loops and sessions form reference cycles, and hold large caches. The collection
     scans the whole state, so only a follower runs it, once the election is over.
     """
     while True:

@@ -150,7 +150,7 @@ async def _prepare_standalone(
 async def _stays_locked(
     state: StateDirectory, unlocker: Unlocker, auto_unlock: AutoUnlock | None
 ) -> bool:
-    """Try to open the keys without the operator; return whether they are still locked."""
+    """Try to unlock the keys automatically; return whether they are still locked."""
     if not await state.is_locked():
         return False
     if auto_unlock is not None:

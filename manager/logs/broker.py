@@ -50,7 +50,7 @@ class PublishedLogs:
     """Log frames that a node publishes, with the position in the task's log.
 
     problem: the reason why a task's log cannot be read.
-    watermark_ns: later messages have no older line; 0 if the node does not say.
+    watermark_ns: a lower bound on the timestamps in later messages; 0 if the node sends none.
     """
 
     reading_id: str

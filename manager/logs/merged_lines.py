@@ -30,7 +30,7 @@ _ENCODER = msgspec.json.Encoder()
 def read_stack_logs(
     env: LogsEnv, stack: str, names: Sequence[str], options: LogOptions, search: str = ""
 ) -> AsyncIterator[bytes]:
-    """Return the log of the named services of a stack, or of all. Errors: NotFound."""
+    """Return the log of a stack's named services, by default all of them. Errors: NotFound."""
     ids = {service.spec.Name: service.id for service in list_services(env.store.view(), stack)}
     if not ids:
         raise NoSuchStack(stack)
@@ -46,7 +46,7 @@ def read_stack_logs(
 def read_service_lines(
     env: LogsEnv, ref: str, task_id: str, options: LogOptions, search: str = ""
 ) -> AsyncIterator[bytes]:
-    """Return the log of one task of a service, or of all. Errors: NotFound, AmbiguousRef."""
+    """Return a service's log, or only one task's log. Errors: NotFound, AmbiguousRef."""
     view = env.store.view()
     service = resolve_service(view.services, ref)
     if not task_id:

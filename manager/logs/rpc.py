@@ -1,4 +1,4 @@
-"""The Logs gRPC service: nodes listen for orders and publish logs; followers read them."""
+"""The Logs gRPC service: nodes receive subscriptions and publish logs; followers read logs."""
 
 from __future__ import annotations
 

@@ -15,10 +15,10 @@ from skep.api.types.logs import LogOptions, LogPosition
 from skep.process.notifier import Notifier
 
 STALL_TIMEOUT_S = 60.0
-"""How long a reader may read nothing, and how long a finite log waits for a silent node."""
+"""Timeout for a stalled reader and, outside follow mode, for an unresponsive node."""
 _BACKLOG_TIMEOUT_S = 10.0
-# For sources that would delay live output: those that join later, and old nodes, which never
-# report the end of their backlog.
+# Shorter timeout for sources that would delay live output: sources that join later, and nodes of
+# old releases, which never report the end of their backlog.
 _LIVE_TIMEOUT_S = 1.0
 _STALLED_MESSAGE = "Error grabbing logs: the reader did not keep up, and was dropped\n"
 
@@ -167,7 +167,7 @@ class Subscription:
         self._changed.notify()
 
     def add_problem(self, problem: str) -> None:
-        """Record why a finite log is incomplete. A followed log has no end at which to say so."""
+        """Record why the log is incomplete. Ignored in follow mode, which has no final message."""
         if not self.options.follow:
             self._problems[problem] = None
 

@@ -13,15 +13,15 @@ Invariants:
   pending, and states only move forward.
 - `run_controller` does not debounce. Changes that arrive during a reconciliation are processed
   together.
-- The cost of a change follows its size: a loop enqueues the affected slots, nodes or services, and
-  works in time slices. So does a new leader, which has to read everything once.
+- The cost of a change is proportional to its size: a loop enqueues only the affected slots, nodes
+  or services, and works in time slices. A new leader's initial full read is time-sliced too.
 - Under load, the dispatcher serves nodes at a limited rate, so that a message carries many tasks.
 - After a service is reconciled, it cools down for four times as long as that took
   (`delay_queue.py`), so that no service can monopolise the CPU.
 - A task without anything to allocate becomes pending in the transaction that creates it, which
   saves a log entry.
-- Status reports change only tasks of their node, and only forward. Their timestamps are the node's,
-  clamped between the last report and the leader's current time.
+- A status report changes only its own node's tasks, and only advances their state. Its timestamp
+  is the node's, clamped between the last report and the leader's current time.
 
 To add a loop for services, write a class with `resync`, `on_event`, `reconcile` and `run`, register
 it in leader/service_loops.py, and test it in test_service_loops.py, which runs all loops with

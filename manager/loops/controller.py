@@ -32,7 +32,7 @@ log = structlog.get_logger(__name__)
 
 NEVER = float("inf")
 # Events pile up while a controller waits for its commit. A resync of a large cluster takes minutes,
-# so the limit is far above the changes that can overtake one commit.
+# so the limit is far above the number of events that can arrive during one commit.
 _MAX_PENDING_EVENTS = 250_000
 
 
@@ -40,7 +40,7 @@ class Controller(Protocol):
     """The steps of a control loop. Only `reconcile` may await."""
 
     def resync(self, view: View) -> None:
-        """Rebuild the controller's state from the store. Leave work on all tasks to `reconcile`."""
+        """Rebuild the controller's state from the store. Defer full task scans to `reconcile`."""
         ...
 
     def on_event(self, event: StoreEvent) -> None:
@@ -122,7 +122,7 @@ def isolate(
 
 
 async def _pass_events(controller: Controller, changes: StoreWatch, clock: Clock) -> None:
-    """Pass all unread events. This waits for no turn, since it must keep up with the writes."""
+    """Deliver all unread events. Skip `wait_for_turn`, since this must keep up with the writes."""
     time_slice = TimeSlice(now_s=clock.now_s)
     for events in iter(changes.poll, []):
         for event in events:

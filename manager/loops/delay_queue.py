@@ -15,12 +15,12 @@ _MIN_DURATION_S = 0.001
 
 
 class DelayQueue:
-    """Hands out keys once they are due, in seconds on the monotonic clock; first due, first out."""
+    """Yields keys in the order in which they become due. Times are monotonic, in seconds."""
 
     def __init__(self) -> None:
         self._ready: OrderedDict[str, None] = OrderedDict()
         self._delayed: dict[str, float] = {}
-        # The entries of `_delayed` as (time, key), among outdated entries.
+        # Min-heap of the (time, key) pairs in `_delayed`. Stale entries are removed lazily.
         self._heap: list[tuple[float, str]] = []
         self._cooldowns: dict[str, float] = {}
 

@@ -61,7 +61,7 @@ def _build_store_gauges(view: View, now_ns: int) -> list[Gauge]:
 
 
 def build_certificate_gauges(view: View) -> list[Gauge]:
-    """Return the end and the start of the gateway's certificate for each host name."""
+    """Return the expiry and start times of the gateway's certificate for each host name."""
     ends, starts = [], []
     for host, served in get_served_certificates(view).items():
         ends.append(((host, served.location), served.bundle.not_after_ns / 1e9))
@@ -137,7 +137,7 @@ class _ValidityPeriod(NamedTuple):
 
 
 def build_quorum_gauges(members: Sequence[RaftMember]) -> list[Gauge]:
-    """Return the number of voters; on a leader that knows it, also of the reachable ones."""
+    """Return gauges for the number of voters and, on the leader, of reachable voters."""
     reachable = [member.is_reachable for member in members if not member.is_learner]
     gauges = [Gauge("skep_raft_voters", "Managers that vote.", [((), len(reachable))])]
     if reachable and None not in reachable:

@@ -59,7 +59,7 @@ def has_data_on_node(task: Task) -> bool:
 
 
 def _list_volumes(template: TaskSpec, expander: SourceExpander, slot: int) -> list[VolumeMount]:
-    """Return the mounts, except those whose name changes with the task or the node."""
+    """Return the named volume mounts, omitting any whose name depends on the task or the node."""
     return [
         VolumeMount(name, mount.Target, not mount.ReadOnly, _get_storage(mount), _is_cache(mount))
         for mount in filter(_is_named_volume, list_mounts(template))

@@ -35,7 +35,7 @@ class LineSplitter:
         self._time_ns = 0
 
     def split(self, chunk: bytes) -> list[tuple[int, bytes]]:
-        """Return each run of lines that share a timestamp, with that time.
+        """Group consecutive lines by timestamp; return (time, data) pairs.
 
         Times never decrease, so a task's lines keep their order if its node's clock is set back.
         """

@@ -32,7 +32,7 @@ class Source:
     """A stream of log chunks from a node.
 
     timeout_s:   how long the merge waits for the source's next chunk.
-    heard_s:     when it sent its last chunk, or was asked for the first.
+    heard_s:     when its last chunk arrived, or when the stream was requested.
     is_old:      the node sends no watermarks, so it was asked for one task only.
     is_blocked:  it has a chunk that waits for room in the buffer.
     """
@@ -81,7 +81,7 @@ class LogMerge:
         position: LogPosition | None,
         now_s: float,
     ) -> None:
-        """Buffer a chunk, as `LineSplitter` has split it. `position` is the position after it."""
+        """Buffer a chunk split by `LineSplitter`. `position` is the log position at its end."""
         for number, (time_ns, data) in enumerate(runs, start=1):
             is_inside = position is not None and number < len(runs)
             after = LogPosition(time_ns + 1, 0) if is_inside else position

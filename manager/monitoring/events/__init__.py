@@ -1,4 +1,4 @@
-"""The cluster's event stream: changes of objects and tasks, and the containers of all nodes.
+"""The cluster's event stream: object and task changes, and all nodes' container events.
 
     this manager's store ──log_source───┐
     node ══tunnel══► node_source────────┼──► stream: merge by time, add cursors ──► reader

@@ -38,7 +38,7 @@ def find_position(store: ReplicatedStore, since_ns: int) -> EventPosition:
 
 
 def list_node_removals(store: ReplicatedStore, position: EventPosition) -> list[StoreEvent]:
-    """Return the removals of nodes that the history has at or after a position."""
+    """Return the node removals in the history at or after a position."""
     removals = _read_history(store, WatchFilter(NODES, frozenset({Action.REMOVE})))
     return [removal for removal in removals if removal.version >= position.entry]
 
@@ -72,7 +72,7 @@ def _read_entries(
 ) -> tuple[list[list[StoreEvent]], int]:
     """Return a batch of log entries, each as its changes, and the last log index that it covers.
 
-    changes: those of the first entry, which the caller has already read from `watch`.
+    changes: the first entry's changes, which the caller has already read from `watch`.
     """
     entries, count = [], 0
     while changes:

@@ -23,14 +23,14 @@ from skep.process.backoff import Backoff
 from skep.process.times import to_api_time
 
 _BACKOFF = Backoff(initial_s=0.2, max_s=5.0)
-_SILENCE_TIMEOUT_S = 3 * KEEPALIVE_S
+_IDLE_TIMEOUT_S = 3 * KEEPALIVE_S
 _MAX_BATCH_BYTES = 32 << 20
 
 
 async def read_node(
     env: EventsEnv, node: Node, after_ns: int, query: StreamQuery
 ) -> AsyncGenerator[list[Update], None]:
-    """Yield the node's history after a time at once, and then new events; one gap per outage."""
+    """Replay a node's events after `after_ns`, then follow new ones. Each outage yields one gap."""
     failures = 0
     while True:
         try:
@@ -62,13 +62,13 @@ async def _open(env: EventsEnv, node_id: str, after_ns: int, query: StreamQuery)
 async def _read_batches(stream: TunnelStream) -> AsyncGenerator[ContainerEventBatch, None]:
     """Yield batches until the stream fails. Errors: Unavailable."""
     try:
-        async with asyncio.timeout(_SILENCE_TIMEOUT_S):
+        async with asyncio.timeout(_IDLE_TIMEOUT_S):
             status = (await stream.read_response()).status
         if status != HTTPStatus.OK:
             raise Unavailable(f"it responded with the status {status}")
         unfinished = b""
         while len(unfinished) <= _MAX_BATCH_BYTES:
-            async with asyncio.timeout(_SILENCE_TIMEOUT_S):
+            async with asyncio.timeout(_IDLE_TIMEOUT_S):
                 chunk = await stream.read()
             if not chunk:
                 raise Unavailable("it ended the stream")
@@ -79,7 +79,7 @@ async def _read_batches(stream: TunnelStream) -> AsyncGenerator[ContainerEventBa
     except StreamBroken as error:
         raise Unavailable("the connection to it was lost") from error
     except TimeoutError as error:
-        raise Unavailable(f"it was silent for {_SILENCE_TIMEOUT_S:.0f} s") from error
+        raise Unavailable(f"it was silent for {_IDLE_TIMEOUT_S:.0f} s") from error
     except (msgspec.DecodeError, UnicodeError) as error:
         raise Unavailable(f"it sent malformed events: {error}") from error
 

@@ -29,20 +29,21 @@ from skep.api.types.cluster_events import BOOKMARK, KEEPALIVE_S, ClusterEvent
 from skep.api.types.nodes import has_engine
 from skep.process.tasks import cancel
 
-_LOG = "log"  # the name of a source; the others are node ids
+_LOG = "log"  # the Raft log's source name; node sources are named by node id
 _MAX_QUEUED_BATCHES = 16
 _MAX_MERGED_UPDATES = 20_000
 _EVENTS_PER_CHUNK = 50
-# How long a followed stream waits for the nodes' histories, to deliver them in order of time.
+# How long a followed stream waits for the nodes' histories, to deliver them chronologically.
 _HISTORY_TIMEOUT_S = 2.0
 _TICK_S = 1.0
-# By this age, every responsive node has reported a time, so that cursors need not list the node.
+# How far a cursor's shared time lags behind now. Every responsive node has reported a later time,
+# so cursors need not list it.
 _SHARED_TIME_AGE_NS = int(2 * KEEPALIVE_S * 1e9)
 _ENCODER = msgspec.json.Encoder()
 
 
 def find_start(env: EventsEnv, cursor_text: str, since_ns: int | None) -> Cursor:
-    """Return the start for a cursor or a time; with neither, the present.
+    """Return the start position for a cursor or a `since` time; the default is now.
 
     Errors:  InvalidArgument.
     """
@@ -65,7 +66,7 @@ def find_start(env: EventsEnv, cursor_text: str, since_ns: int | None) -> Cursor
 
 
 class ClusterEventStream:
-    """One reader's stream. A slow reader stops its sources, which later report any loss."""
+    """One reader's stream. A slow reader blocks its sources, which report any loss as a gap."""
 
     def __init__(self, env: EventsEnv, query: StreamQuery) -> None:
         self._env = env

@@ -85,7 +85,7 @@ async def inspect_cluster(
 
 @contextmanager
 def _record_failure(subject: str, failures: dict[str, str]) -> Iterator[None]:
-    """Turn an error into a finding, so that it hides no others."""
+    """Record an exception as a failed check, so that the other checks still run."""
     try:
         yield
     except Exception as error:

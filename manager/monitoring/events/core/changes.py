@@ -1,4 +1,4 @@
-"""Convert the changes of one Raft log entry into events, numbered alike on every manager."""
+"""Convert the changes of one Raft log entry into events, numbered identically on all managers."""
 
 from __future__ import annotations
 

@@ -3,7 +3,7 @@
 A position on a node is a time on that node's clock. The stream resumes at the same event for any
 time between the node's last delivered event and the end of its last batch. So most nodes can share
 one recent time, and a cursor lists only the others: nodes with newer events, with a skewed clock,
-or out of reach.
+or that are unreachable.
 """
 
 from __future__ import annotations
@@ -84,7 +84,7 @@ class CursorTracker:
         return self._ranges.setdefault(to_key(node_id), (self._shared_time_ns,) * 2)[1]
 
     def advance_node(self, node_id: str, time_ns: int, *, has_event: bool) -> None:
-        """Record that a node's events were read up to a time. `has_event`: one has that time."""
+        """Record that a node was read up to `time_ns`; with `has_event`, an event has that time."""
         key = to_key(node_id)
         if key in self._ranges:
             earliest_ns = time_ns if has_event else min(self._ranges[key][0], time_ns)

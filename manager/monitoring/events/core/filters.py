@@ -1,4 +1,4 @@
-"""Select a reader's events. As in Docker, they match one value of each key, and all labels."""
+"""Filter a reader's events. As in Docker, a key's values are ORed; keys and labels are ANDed."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ class EventFilter:
             return event
         if event.Type != "container":
             return render_owned(event, self._rights, "service", [event.Stack])
-        # Its node has done the same, unless it runs an older release. Only it knows the owner.
+        # Only the node knows the owner. It redacts the event too, unless it runs an older release.
         watched = self._rights.list_granted_stacks("watch", "container")
         return render_owned(
             event, self._rights, "container", [event.Stack] if event.Stack else watched

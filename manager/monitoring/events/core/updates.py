@@ -51,7 +51,7 @@ def apply_updates(
 
 
 def build_gap(action: GapAction, message: str, time_ns: int, node: Node | None) -> ClusterEvent:
-    """Return a gap in a node's container events; without a node, in the replicated events."""
+    """Return a gap event for a node's container events, or for the Raft log if `node` is None."""
     return ClusterEvent(
         Type=GAP,
         Action=action,
@@ -84,7 +84,7 @@ def convert_batch(
 
 
 def _find_gap(batch: ContainerEventBatch, node: Node, after_ns: int) -> ClusterEvent | None:
-    # Events from before the node joined are not the cluster's, so their loss is no gap.
+    # Report no gap for events from before the node joined: they are not the cluster's.
     start_ns = max(after_ns, node.meta.created_ns)
     if batch.LostUntil > start_ns:
         message = (

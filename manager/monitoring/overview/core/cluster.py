@@ -107,7 +107,7 @@ def check_versions(view: View) -> Iterator[Finding]:
 
 
 def check_root_key(view: View) -> Iterator[Finding]:
-    """Report a root CA whose key is too short; during a rotation, the new root counts."""
+    """Report a root CA whose key is too short; during a rotation, check the new root."""
     for cluster in view.clusters:
         root = cluster.root.rotation or cluster.root
         with suppress(BadCertificate):
@@ -129,7 +129,7 @@ def check_root_rotation(view: View) -> Iterator[Finding]:
 
 
 class ManagerLink(Struct, frozen=True):
-    """A manager's link to the leader, and the seconds since each time that it was deposed."""
+    """A manager's link to the leader, and the age in seconds of each loss of leadership."""
 
     name: str
     round_trip_s: float = 0.0
@@ -161,7 +161,7 @@ def _check_round_trips(links: Sequence[ManagerLink], election_tick: int) -> Iter
             f"the leader's round trip to {join_names([link.name for link in slow])} takes up to "
             f"{1000 * longest_s:.0f} ms: move the managers closer, or raise the election time-out"
         )
-        # Twice the present need, since a round trip varies.
+        # Suggest twice the required timeout, since round-trip times vary.
         command = _suggest_election_tick(2 * ROUND_TRIPS_PER_TIMEOUT * longest_s / ELECTION_TICK_S)
         yield _CLUSTER.report(Level.WARNING, "manager-link-slow", message, command)
 

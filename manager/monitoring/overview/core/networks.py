@@ -1,4 +1,4 @@
-"""Findings about networks that run out of addresses, or that hide the nodes' own networks."""
+"""Findings about networks that run out of addresses, or that overlap host networks."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def check_addresses(view: View) -> Iterator[Finding]:
     counts = _count_nodes_and_services(view)
     for network in view.networks.scan():
         capacities = list_ipv4_capacities(network)
-        # This includes ended tasks, but needs no visit of each task.
+        # A cheap upper bound: it includes ended tasks, but avoids visiting each task.
         upper_bound = counts[network.id] + view.tasks.count(network=network.id)
         if not capacities or upper_bound < _WARNING_SHARE * capacities[0]:
             continue
@@ -80,7 +80,7 @@ def _count_nodes_and_services(view: View) -> Counter[str]:
 
 
 def _check_old_nodes(view: View, ingress: Network) -> Iterator[Finding]:
-    """Report nodes of releases that have no routes between the subnets of one network."""
+    """Report nodes whose release cannot route between the subnets of one network."""
     names = [
         node.display_name
         for node in view.nodes.scan()

@@ -43,7 +43,7 @@ from skep.api.types.overview import Finding, Overview
 from skep.api.types.overview import FindingLevel as Level
 
 MAX_FINDINGS: Final = 100
-"""The limit of each list: the problems, and the changes."""
+"""The maximum length of each list in the overview."""
 _LEVELS: Final = tuple(Level)
 _KINDS: Final = ("cluster", "node", "network", "stack", "service", "secret", "config", "gateway")
 _CLUSTER: Final = FindingSubject("cluster")
@@ -53,8 +53,8 @@ class Observations(Struct, frozen=True, kw_only=True):
     """The facts that are not in the store. `gateway_reports` is None except on the leader.
 
     sees_whole_cluster:  the user is not limited to scopes, so free text may name any object.
-    secret_checks:       yields the checks of secrets, whose table of sources does I/O.
-    failed_checks:       why facts could not be gathered, by their subject.
+    secret_checks:       yields the secret checks; injected because secret sources do I/O.
+    failed_checks:       maps the subject of each failed check to the reason.
     """
 
     has_leader: bool
@@ -95,7 +95,7 @@ def build_overview(view: View, observed: Observations, now_ns: int) -> Overview:
 
 
 def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[Finding]:
-    """Run all checks. A check that fails is a finding, and hides no others."""
+    """Run all checks. A check that raises becomes a finding, and the others still run."""
     failures = dict(observed.failed_checks)
     for subject, check in _iter_checks(view, observed, now_ns):
         try:

@@ -51,7 +51,7 @@ SLOW_START_NS: Final = 5 * MINUTE_NS
 """A task that has not started after this time is a problem, even without an error."""
 _SLOW_START: Final = "not started after five minutes"
 _DELAYED_START_NS: Final = 12 * SECOND_NS
-"""A task that no node works on after this time gets a warning. A pull may take longer."""
+"""Warn about a task that no node has accepted after this time. An image pull may take longer."""
 _LEVELS: Final = tuple(Level)
 # Tasks report errors only as text.
 _IMAGE_ERROR: Final = re.compile(r"image|pull|manifest|registry|/v2/", re.IGNORECASE)
@@ -108,7 +108,8 @@ def _check_slots(
     if service.job is None:
         wanted = get_replicas(service.spec) if node_ids is None else len(node_ids)
     if running >= wanted:
-        # A global service also depends on the nodes' labels, and one that ends on its dependents.
+        # Do not cache this for a global service, which also depends on the nodes' labels, or for
+        # a service that may exit, which also depends on its dependents.
         if node_ids is None and not MAY_EXIT.is_set(service.spec.Labels):
             summaries.put("is_complete", service, value=True)
         return
@@ -179,7 +180,7 @@ def check_credentials(view: View, service: Service) -> list[Finding]:
 
 
 def _is_stable_or_complete(view: View, task: Task, now_ns: int) -> bool:
-    """Return whether a task runs, other than between two crashes, or has completed its job."""
+    """Return whether a task is running and not crash-looping, or has completed its job."""
     if task.status.State is not TaskState.RUNNING:
         return task.job_iteration is not None and task.status.State is TaskState.COMPLETE
     is_crashing = task.consecutive_early_exits >= CRASH_LOOP_EXITS
@@ -257,7 +258,7 @@ def _describe_failure(task: Task, prefix: str, reason: str) -> _Cause:
 
 
 def list_looping_tasks(view: View, service: Service) -> list[Task]:
-    """Return the tasks that `check_crash_loop` may report, whatever the time."""
+    """Return the tasks that `check_crash_loop` may report, regardless of the current time."""
     return [*filter(is_in_slow_loop, view.tasks.by(service=service.id))]
 
 
