@@ -51,7 +51,7 @@ def check_request(request: OneOffRequest) -> None:
 
 
 def check_node(task: Task, node: Node) -> None:
-    """Reject a node on which a command would wait for the end of its input. Errors: Conflict."""
+    """Reject piped input on an older node, which never closes stdin. Errors: Conflict."""
     container, version = task.spec.ContainerSpec, node.description.Engine.EngineVersion
     is_piped = container is not None and container.OpenStdin and not container.TTY
     if is_piped and version.startswith(_RELEASES_WITHOUT_END_OF_INPUT):

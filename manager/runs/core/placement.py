@@ -66,7 +66,7 @@ def choose_position(tx: Transaction, service: Service, suffix: str) -> Position:
 
 
 def _find_claimed(tx: Transaction, service: Service, slot: int) -> Position | None:
-    """Return the home of a slot's data. Errors: Conflict if that data is on several nodes."""
+    """Locate a slot's claimed data. Errors: Conflict if that data is on several nodes."""
     user = get_service_user(tx, service)
     home = Home() if user is None else find_home(tx, user.in_slot(slot))
     if not home.claims:

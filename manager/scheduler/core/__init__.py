@@ -14,7 +14,7 @@ Invariants:
 - A task prefers the nodes that have its volumes, among those that spreading allows. It waits only
   for its slot's old task to stop there, or for the node to reach a new leader.
 - A task avoids the nodes that are cut off from its networks, unless it is bound to them.
-- After an outage of its registry, a task without data prefers a node with the image to spreading.
+- After a registry outage, a task without data prefers nodes that have its image over spreading.
 - A task holds its resources and ports until it has ended; for spreading, only tasks that should run
   count.
 
