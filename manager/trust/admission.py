@@ -79,8 +79,8 @@ class ImageAdmission(Struct, frozen=True):
     policy:     the policy at the time of the decision.
     requested:  the image in the spec.
     check:      the result; its image is pinned if a signature was accepted.
-    kept:       the image that was not checked, because the service has it already.
-    reminder:   the warning about a kept image that has failed a check, or whose signature expired.
+    kept:       the image that was not checked, because the service already uses it.
+    reminder:   a warning if the kept image has failed a check, or its signature has expired.
     """
 
     policy: TrustPolicy | None
@@ -122,7 +122,7 @@ class ImageAdmission(Struct, frozen=True):
 
 
 async def check_changes(env: TrustEnv, changes: Sequence[ImageChange]) -> list[ImageAdmission]:
-    """Return the decision for each change. An image that its service has already is not checked."""
+    """Return the decision for each change. Unchanged images are not verified again."""
     policy = get_policy(env.store.view())
     if policy is None:
         return [ImageAdmission(None)] * len(changes)

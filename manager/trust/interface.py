@@ -1,4 +1,4 @@
-"""Verification of the signatures of images in registries."""
+"""The interface for verifying image signatures in registries."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from skep.api.types.trust import Signer
 
 
 class SignedImage(Struct, frozen=True):
-    """An image's digest, the name of its signer, and the end of the signature's validity."""
+    """An image's digest, its signer's name, and the signature's expiry time."""
 
     digest: str
     signer: str

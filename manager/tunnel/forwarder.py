@@ -38,7 +38,8 @@ class TunnelForwarder:
     """ASGI middleware that serves the tunnelled operations, and passes on all others.
 
     It reads this manager's state without a read barrier, so that a missing container is a prompt
-    404 even without a leader. It authorizes a request, and the node does so again, and records it.
+    404 even without a leader. It authorizes each request; the node authorizes it again, and writes
+    the audit record.
     """
 
     def __init__(
@@ -123,7 +124,7 @@ class TunnelForwarder:
             return EncodedJsonResponse(body, status)
         if status != HTTPStatus.OK:
             raise NoSuchContainer(task.id)
-        # Go ignores the case of keys, and takes the last: the Docker CLI sees the task's `ID`.
+        # Go matches JSON keys case-insensitively and the last wins, so the CLI sees the task `ID`.
         fields = msgspec.json.decode(body, type=dict[str, msgspec.Raw])
         rendered = redact(request.scope, to_api(task, self._get_view()))
         for name, value in msgspec.to_builtins(rendered).items():

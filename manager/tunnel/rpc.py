@@ -70,7 +70,7 @@ class TunnelService:
 async def _receive(
     tunnel: Multiplexer, packets: AsyncIterator[Packet]
 ) -> TunnelProtocolError | None:
-    """Deliver the node's packets; return the violation of the protocol that ended them, if any."""
+    """Deliver the node's packets; return the protocol error that ended the stream, if any."""
     try:
         await tunnel.receive(packets)
     except DecodeError:

@@ -1,4 +1,4 @@
-"""A manager's tunnels, by node. The first stream to a node orders its tunnel."""
+"""A manager's tunnels, by node. A tunnel is set up on demand by the first stream to its node."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from skep.process.backoff import Backoff
 from skep.process.notifier import Notifier
 
 OpenStream = Callable[[str, RequestHead], Awaitable[TunnelStream]]
-"""`Tunnels.open`."""
+"""The signature of `Tunnels.open`."""
 
 MAX_STREAMS_PER_NODE = 1000
 # Long enough for an election, and for the node to register with the new leader.

@@ -27,8 +27,8 @@ log = structlog.get_logger(__name__)
 _TIMEOUT_S = 30.0
 _FIRST_ATTEMPT_TIMEOUT_S = 5.0
 _BACKOFF = Backoff(initial_s=1.0, max_s=30.0)
-# Encrypting again follows a rotation of the service's key, and finds an expired token before a
-# reboot does.
+# Re-encrypt periodically, to pick up a rotation of the service's key and to detect an expired
+# token before the next reboot.
 _REFRESH_INTERVAL_S = 3600.0
 _WRONG_PLAINTEXT = "decrypting the encrypted unlock key gives another value"
 
@@ -46,7 +46,7 @@ class UnlockKeyCipher(Protocol):
 
 
 class AutoUnlock:
-    """Keeps unlock.json. `error` says why the next restart might need the operator's key."""
+    """Maintains unlock.json. `error` says why the next restart might need the operator's key."""
 
     def __init__(self, state_dir: Path, keys: Keys, cipher: UnlockKeyCipher, clock: Clock) -> None:
         self._path = state_dir / UNLOCK_FILE

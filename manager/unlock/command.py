@@ -80,7 +80,7 @@ async def _read_output(process: Process, stream: asyncio.StreamReader | None) ->
 
 
 def _kill(process: Process) -> None:
-    with suppress(ProcessLookupError, PermissionError):  # the latter if it runs through sudo
+    with suppress(ProcessLookupError, PermissionError):  # PermissionError: it runs under sudo
         os.killpg(process.pid, signal.SIGKILL)
 
 

@@ -17,5 +17,5 @@ class Autolock(Protocol):
         ...
 
     async def adopt_locally(self, digest: str) -> None:
-        """Do the same on this manager alone, for the key with this digest, which is "" for b""."""
+        """Lock only this manager with the key that has this digest; "" turns autolock off."""
         ...

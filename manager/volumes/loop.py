@@ -40,7 +40,7 @@ class ControllerPlugin(Protocol):
     async def call(
         self, call: CsiCall, volume: Volume, secrets: dict[str, str], timeout_s: float
     ) -> calls.CsiResult:
-        """Make a call; a failure is a result too."""
+        """Call the plugin. Failures are returned in the result, not raised."""
         ...
 
 
@@ -140,7 +140,7 @@ class _VolumeWorker:
         return 0.0
 
     def _observe(self, volume: Volume) -> None:
-        """Start the expiry of an open call that this leader has not seen yet."""
+        """Start the expiry timer when this leader first sees an open call."""
         if volume.open_call is None:
             self._open_id, self._expiry_s = "", NEVER
         elif volume.open_call.id != self._open_id:
@@ -173,7 +173,7 @@ class _VolumeWorker:
         self._retry_s[call] = self._clock.now_s() + _BACKOFF.delay_s(self._failures[call], 0)
 
     async def _commit(self, transition: Callable[[Volume], Volume]) -> Volume | None:
-        """Commit a transition, and those that need no call; return the volume."""
+        """Commit a transition and any follow-ups that need no CSI call; return the volume."""
 
         def change(tx: Transaction) -> Volume | None:
             if (stored := tx.volumes.get(self._volume_id)) is None:

@@ -81,7 +81,8 @@ async def update_volume(store: Store, ref: str, version: int, spec: ClusterVolum
 async def remove_volume(store: Store, ref: str, *, force: bool) -> None:
     """Have the plugin delete a volume. With `force`, forget the volume and keep its storage.
 
-    Even `force` needs a volume without tasks: a new volume of the name would get the same storage.
+    Even `force` needs a volume without tasks: a volume recreated with its name would get the same
+    storage.
     Errors:  NoSuchVolume, Conflict.
     """
 
@@ -105,7 +106,7 @@ async def remove_volume(store: Store, ref: str, *, force: bool) -> None:
 
 
 def _find_service(tx: Transaction, volume: Volume) -> str:
-    """Return a service that may mount a volume, which has no task while it moves between nodes."""
+    """Return a service that may mount the volume, even if no task currently holds it."""
     for service in tx.services:
         for mount in () if service.is_removed else list_cluster_mounts(service.spec.TaskTemplate):
             prefix, placeholder, _ = (mount.Source or "").lower().partition("{{")

@@ -51,7 +51,7 @@ class CsiController:
     async def call(
         self, call: CsiCall, volume: Volume, secrets: dict[str, str], timeout_s: float
     ) -> CsiResult:
-        """Make a call; a failure is a result too."""
+        """Call the plugin. Failures are returned in the result, not raised."""
         if call.node_id and _PUBLISH_UNPUBLISH_VOLUME not in self.capabilities:
             return CsiResult()  # as for a file share, which nodes only mount
         try:

@@ -1,4 +1,4 @@
-"""The Volumes gRPC service: nodes follow their cluster volumes, and report their named ones."""
+"""The Volumes gRPC service: nodes watch their cluster volumes, and report their local volumes."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Results of checks, their events and their findings, without I/O."""
+"""Image verification results, and the events and findings derived from them. No I/O."""

@@ -78,7 +78,7 @@ def describe_expiry(check: ImageCheck, now_ns: int) -> str:
 
 
 def record_check(tx: Transaction, service_id: str, check: ImageCheck) -> None:
-    """Store a result with a service, unless the service has another image by now."""
+    """Store a result with a service, unless the service's image has changed meanwhile."""
     service = tx.services.get(service_id)
     if service is None or get_image(service.spec) != check.image:
         return

@@ -1,1 +1,1 @@
-"""Pure decisions of tunnels: the task behind a reference, and the orders for nodes."""
+"""Pure tunnel logic: resolving a reference to a task, and the orders that nodes receive."""

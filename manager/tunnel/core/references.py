@@ -19,7 +19,7 @@ _HEX = re.compile(r"[0-9a-f]{1,64}")
 
 
 def find_task(view: View, ref: str) -> Task | None:
-    """Return the task with this name, id or container id, or with such a prefix of an id.
+    """Return the task with this name, task id or container id; either id may be a prefix.
 
     Errors:  AmbiguousPrefix.
     """

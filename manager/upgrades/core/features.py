@@ -3,7 +3,7 @@
 An older leader ignores labels that it does not know, so the manager that receives a request must
 reject it. The schema version of the cluster's state is raised once all managers support it.
 
-A label is gated by the release in its row, and a write route by `since` in the table of operations.
+Labels and write routes are gated by their `since` field in the label and operation tables.
 To gate anything else, add an entry to `FEATURES`. Increment `CLUSTER_SCHEMA` once per release.
 """
 
@@ -177,7 +177,7 @@ def _list_label_features() -> Iterator[Feature]:
 
 
 def get_schema(label: Label[Any]) -> int:
-    """Return the schema from which all managers read a label."""
+    """Return the first schema version in which all managers support a label."""
     return _SCHEMA_BY_RELEASE[label.since]
 
 

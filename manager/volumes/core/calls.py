@@ -66,7 +66,7 @@ def expire(volume: Volume, call_id: str) -> Volume:
 
 
 def finish(volume: Volume, call_id: str, result: CsiResult) -> Volume:
-    """Return the volume with the result of its open call; ignore that of any other call."""
+    """Return the volume with the result of its open call; ignore results of other calls."""
     open_call = volume.open_call
     if open_call is None or open_call.id != call_id:
         return volume
@@ -90,7 +90,7 @@ def is_deleted(volume: Volume) -> bool:
 
 def _list_needed_calls(volume: Volume) -> list[CsiCall]:
     if volume.info is None:
-        # Also after a removal: only the answer to an open CreateVolume has the id to delete.
+        # Finish a pending CreateVolume even after removal: only its response has the id to delete.
         return [] if is_deleted(volume) else [CsiCall(CsiMethod.CREATE)]
     if volume.is_removed and not volume.publications:
         return [CsiCall(CsiMethod.DELETE)]

@@ -51,7 +51,7 @@ def reserve_volumes(tx: Transaction, task: Task) -> Task:
 
 
 def find_contested_volume(state: View | Transaction, old: Task, new: Task) -> str:
-    """Return the name of a volume that a task's replacement gets only after the task has ended."""
+    """Return the name of a volume that `new` cannot use until `old` has released it, or ""."""
     node = state.nodes.get(old.node_id)
     for mount in _expand_mounts(replace(new, slot=old.slot), node) if node else ():
         volumes = _list_candidates(state, mount.Source or "")
@@ -64,7 +64,7 @@ def find_contested_volume(state: View | Transaction, old: Task, new: Task) -> st
 
 
 def describe_use(state: View | Transaction, volume: Volume, publication: Publication) -> str:
-    """Return a predicate that says why a publication occupies its volume."""
+    """Return a phrase such as "is in use on NODE" that says why a volume is occupied."""
     node = state.nodes.get(publication.node_id)
     name = publication.node_id if node is None else node.display_name
     if publication.state is not PublishState.PENDING_CONTROLLER_UNPUBLISH:

@@ -121,7 +121,7 @@ def list_assigned_volumes(view: View, node_id: str) -> list[AssignedVolume]:
 def to_assigned(
     volume: Volume, node_id: str, active_task_ids: Container[str], secrets: dict[str, str]
 ) -> AssignedVolume:
-    """Return one publication. It has the secrets only while the node may mount the volume."""
+    """Return one publication. Secrets are included only while the node may mount the volume."""
     publication = volume.publications[node_id]
     return AssignedVolume(
         ID=publication.id,

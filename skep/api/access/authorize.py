@@ -1,4 +1,4 @@
-"""Decide whether a request may run, by its operation's row and the rights of its principal."""
+"""Authorize a request, based on its entry in the operation table and its principal's rights."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ class RoleCheck:
         request.user, request.expires_s = identity.user, identity.expires_s
         if principal.kind is PrincipalKind.SERVICE:
             return index.get_service_rights(identity.user, principal.role, principal.scope)
-        if principal.credential_id:  # a token carries no name for histories
+        if principal.credential_id:  # tokens carry no name, which revision histories need
             request.principal = replace(principal, name=identity.user)
         return index.get_rights(identity.user, identity.groups)
 

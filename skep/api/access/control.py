@@ -1,4 +1,4 @@
-"""The step that every request passes in the process that serves it: authorize, run, record."""
+"""Authorize, run and audit each request, in the process that serves it."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ class Authorizer(Protocol):
         ...
 
     def track(self, request: AccessRequest) -> Callable[[], None]:
-        """Cancel the current task if the request loses its rights, until the result is called."""
+        """Cancel the current task if its rights are revoked; return a function to stop tracking."""
         ...
 
 
@@ -61,7 +61,7 @@ class AccessRecorder(Protocol):
         ...
 
     def begin(self, request: AccessRequest) -> None:
-        """Give an allowed request annotations, if it is to be recorded. Errors: Unavailable."""
+        """Set up an allowed request's audit annotations, if it is audited. Errors: Unavailable."""
         ...
 
     async def record_opening(self, request: AccessRequest) -> None:
@@ -159,7 +159,7 @@ class _RequestCheck:
             request.granted = UNRESTRICTED
         if self._recorder is not None:
             self._recorder.begin(request)
-        # A stream that began without a policy must also end when one forbids it.
+        # Track streams even without a policy, so that a later policy can terminate them.
         if authorizer is not None and request.operation.transfer is not Transfer.BUFFERED:
             self._untrack = authorizer.track(request)
         return request

@@ -14,7 +14,7 @@ _TOKEN: Final = re.compile(rf"({ONE_TIME_TOKEN_PREFIX}|{TOKEN_PREFIX})[0-9a-f]{{
 
 
 def hide_tokens(text: str) -> str:
-    """Replace the tokens in a text, in which a user may have pasted one by mistake."""
+    """Redact any tokens in a text, in case a user pasted one by mistake."""
     return _TOKEN.sub(r"\1hidden", text)
 
 

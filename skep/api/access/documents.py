@@ -1,4 +1,4 @@
-"""The documents in which the leader sends the state of access control, and nodes store it."""
+"""The access control documents that the leader sends to the nodes, which store them."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ POLICY_WITHOUT_GRANTS: Final = b"{}"
 
 
 class AccessUpdate(Struct, frozen=True):
-    """Documents by key, where b"" removes one. A complete update removes all others too."""
+    """Documents by key; b"" deletes a key. A complete update also deletes all unlisted keys."""
 
     sequence: int
     is_complete: bool

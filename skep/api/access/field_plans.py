@@ -19,7 +19,7 @@ log = structlog.get_logger(__name__)
 Clearance = frozenset[Visibility]
 """The classes of fields that a reader sees unredacted."""
 Plan = tuple[tuple[str, Callable[[Any, Any], Any] | None], ...]
-"""Fields with their masks; None for a field that is shown, but may contain others that are not."""
+"""Fields with their masks; None for a visible field that may contain redacted fields."""
 
 _WITHOUT_TEXT: Final = (Struct, Enum, int, float, UnsetType, type(None))
 
@@ -40,7 +40,7 @@ def find_object_kind(struct_type: type) -> ObjectKind | None:
 
 @cache
 def compile_plan(struct_type: type[Struct], clearance: Clearance) -> Plan:
-    """Return the fields to mask or to search. A type with only visible fields has none."""
+    """Return the fields to mask or to recurse into; empty if all fields are visible."""
     plan: list[tuple[str, Callable[[Any, Any], Any] | None]] = []
     for field in fields(struct_type):
         if has_text(field.type):

@@ -59,7 +59,7 @@ def list_endpoint_requirements(options: Mapping[str, str], field: str) -> list[R
 def list_port_requirements(
     first: int, last: int, scope: AccessScope | None, field: str
 ) -> list[Requirement]:
-    """Return the requirements of published ports: none within a range of the scope, or for 0."""
+    """Return the requirements of published ports: none for 0 or for ports the scope allows."""
     ranges = map(parse_port_range, scope.Ports if scope else ())
     is_allowed = first == 0 or any(low <= first and last <= high for low, high in ranges)
     ports = str(first) if first == last else f"{first}-{last}"
@@ -74,7 +74,7 @@ def parse_port_range(text: str) -> tuple[int, int]:
 
 
 def _list_ipam_requirements(ipam: IPAM, field: str) -> list[Requirement]:
-    # A chosen subnet becomes a route of the host, and may hide a real one.
+    # A custom subnet adds a host route, which could shadow an existing route.
     has_subnet = any(pool != IPAMConfig() for pool in ipam.Config)
     is_custom = ipam.Driver not in {"", "default"} or ipam.Options
     return [

@@ -24,7 +24,7 @@ _HARMLESS_LOG_OPTION_NAMES: Final = (
 _HARMLESS_LOG_OPTIONS: Final = frozenset(_HARMLESS_LOG_OPTION_NAMES.split())
 _UNKNOWN_DEFAULT: Final = LogConfig()
 
-# The hard limits that a container has at least, with Linux's defaults and the daemon's unit.
+# The minimum hard limits that a container inherits from Linux and the daemon's systemd unit.
 _USUAL_ULIMITS: Final[Mapping[str, float]] = {
     **dict.fromkeys(("cpu", "data", "fsize", "locks", "rss", "rttime", "stack"), math.inf),
     "memlock": 65_536,
