@@ -73,10 +73,10 @@ from skep.transport.connection import describe_os_error
 from skep.transport.dial import open_tcp_socket
 
 _UPDATE_TIMEOUT_S = 10.0
-# For calls whose failure ends the session. A new session would only add to a busy leader's work.
+# Long, because a timeout ends the session, and a new session would add to a busy leader's load.
 _SESSION_CALL_TIMEOUT_S = 120.0
 _ATTACH_TIMEOUT_S = 15.0
-# A connection that fails later than this has timed out.
+# A connection that takes longer than this to fail has timed out, and was not rejected.
 _MAX_REJECTION_S = CONNECT_TIMEOUT_S * 0.9
 _ROLES = {wire.NODE_ROLE_WORKER: NodeRole.WORKER, wire.NODE_ROLE_MANAGER: NodeRole.MANAGER}
 _AVAILABILITIES = {
@@ -86,7 +86,7 @@ _AVAILABILITIES = {
 
 
 class GrpcDispatchers:
-    """Implements `DispatcherClientFactory`, with one channel for a session and one for each log."""
+    """Implements `DispatcherClientFactory`, with a channel per session and per log upload."""
 
     def __init__(
         self,
@@ -97,7 +97,7 @@ class GrpcDispatchers:
         self._open_log_channel = open_log_channel
 
     async def prepare_remote(self) -> None:
-        """Import grpcio, which the channels to other nodes' managers use."""
+        """Import grpcio, which is needed to connect to managers on other nodes."""
         await import_library("grpc.aio")
 
     def connect(self, address: str, credentials: Credentials) -> DispatcherClient:
@@ -160,7 +160,7 @@ class _GrpcDispatcher:
         except (NoLeader, Overloaded):
             raise
         except Unavailable as error:
-            # A diagnosis costs the manager another handshake, so it is only for a rejected one.
+            # A diagnosis costs the manager another handshake, so only diagnose rejections.
             if is_registered or time.monotonic() - started_s > _MAX_REJECTION_S:
                 raise
             raise await self._diagnose() or error from error
@@ -190,7 +190,7 @@ class _GrpcDispatcher:
         )
 
     async def ping(self, timeout_s: float) -> None:
-        """Wait for a response. A manager before 0.4.0 responds with a refusal."""
+        """Ping the manager. Managers before 0.4.0 reject the call, which counts as a response."""
         with suppress(Unsupported, Forbidden), _translate_unary_errors():
             await self._stub.Ping(wire.PingRequest(), timeout=timeout_s)
 
@@ -244,7 +244,7 @@ class _GrpcDispatcher:
             await self._overlay.Report(request, timeout=_UPDATE_TIMEOUT_S)
 
     async def report_health(self, session_id: str, report: HealthReport) -> Mapping[str, str]:
-        """Send this node's present faults."""
+        """Report this node's current faults."""
         request = wire.ReportHealthRequest(
             session_id=session_id, report=msgspec.msgpack.encode(report)
         )
@@ -301,7 +301,7 @@ class _GrpcDispatcher:
             await self._overlay.Keep(request, timeout=_SESSION_CALL_TIMEOUT_S)
 
     async def watch_access(self, session_id: str) -> AsyncIterator[AccessUpdate]:
-        """Yield the updates of the access policy, each joined from its messages."""
+        """Yield access policy updates, reassembling any that span several messages."""
         call = self._access.Watch(AccessWatchRequest(session_id=session_id))
         documents: dict[str, bytes] = {}
         try:
@@ -315,7 +315,7 @@ class _GrpcDispatcher:
             call.cancel()
 
     async def confirm_access(self, session_id: str, sequence: int) -> None:
-        """Acknowledge the updates of the access policy up to this sequence number."""
+        """Acknowledge the access policy updates up to this sequence number."""
         request = AccessConfirmRequest(session_id=session_id, sequence=sequence)
         with _translate_unary_errors():
             await self._access.Confirm(request, timeout=_SESSION_CALL_TIMEOUT_S)

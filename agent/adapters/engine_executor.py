@@ -57,7 +57,7 @@ log = structlog.get_logger(__name__)
 _DRAIN_POLL_S = 0.02
 _MAX_DRAIN_POLLS, _MAX_POLLS_FOR_ACCEPTED = 50, 10
 _PORT_POLL_S = 0.1
-# No event announces a health check that leaves the status as it is.
+# Health checks are polled, because a check that does not change the status emits no event.
 _CHECK_POLL_S = 0.25
 
 
@@ -188,7 +188,7 @@ class EngineExecutor:
                 await start(self._env, container_id)
 
     async def remount_socket(self, container_id: str) -> None:
-        """Mount the current limited socket in the container, if it runs."""
+        """Mount the current limited socket in the container, if it is running."""
         record = self._get_record(container_id)
         if record.state.has_process:
             await remount_limited_socket(self._env, record)
@@ -258,7 +258,7 @@ class EngineExecutor:
         return False
 
     async def signal(self, container_id: str, signal: str) -> None:
-        """Send a signal to the container's first process, if it runs."""
+        """Send a signal to the container's main process, if it is running."""
         await send_signal(self._env, container_id, parse_signal(signal))
 
     async def wait_exit(self, container_id: str) -> ExitStatus:
@@ -359,7 +359,7 @@ def _read_tcp_tables(pid: int) -> list[str]:
 
 
 async def _with_host_addresses(request: ContainerCreateRequest) -> ContainerCreateRequest:
-    """Return the request with this machine's addresses in place of its port bindings' subnets."""
+    """Replace the subnets in the request's port bindings with this host's matching addresses."""
     config = request.HostConfig
     if not config or not config.PortBindings or not has_subnets(config.PortBindings):
         return request

@@ -46,7 +46,8 @@ class EngineLogs:
         )
         renderer = LogRenderer(query)
         chunks = await open_log(self._env, record, query, follow=options.follow, renderer=renderer)
-        # A task that writes faster than its log is read would never catch up by reaching the end.
+        # The backlog also ends at the first entry newer than `opened_ns`: if a task writes faster
+        # than its log is read, the reader never reaches the end of the log.
         opened_ns, is_behind = self._env.clock.now_ns(), options.follow
         pending = b""
         async with aclosing(chunks):

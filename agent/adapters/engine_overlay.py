@@ -42,7 +42,7 @@ _DRIVER = "overlay"
 
 
 class EngineOverlay:
-    """Implements `OverlayDataPlane`. With `list_interfaces`, it logs networks that do not fit."""
+    """Implements `OverlayDataPlane`. Logs MTU and subnet conflicts if given `list_interfaces`."""
 
     def __init__(
         self,
@@ -85,7 +85,7 @@ class EngineOverlay:
             is_new = self._env.store.find(record.id) is None
             await put_overlay(self._env, record)
             if is_new and self._list_interfaces is not None:
-                _log_misfits(record, await self._list_interfaces())
+                _log_host_conflicts(record, await self._list_interfaces())
         elif is_node_local(network.Spec):
             await swarm_scope.ensure_instance(self._env.networks, network)
 
@@ -176,7 +176,7 @@ class EngineOverlay:
             await self._env.state.gateway.repair()
 
 
-def _log_misfits(network: NetworkRecord, interfaces: Sequence[Interface]) -> None:
+def _log_host_conflicts(network: NetworkRecord, interfaces: Sequence[Interface]) -> None:
     for problem in diagnose_mtu([network], interfaces):
         log.warning("overlay.mtu_too_large", reason=problem)
     addresses = [str(address) for interface in interfaces for address in interface.addresses]
@@ -222,5 +222,5 @@ class ManagerAttachments:
         self._overlays.on_detached(container_id)
 
     async def wait_for_release(self, container_id: str | None) -> None:
-        """Wait for the requested releases of a container, or of all."""
+        """Wait for the pending address releases of a container, or of all containers if None."""
         await self._overlays.wait_for_release(container_id)

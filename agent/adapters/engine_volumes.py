@@ -12,7 +12,7 @@ from skep.api.types.node_volumes import MAX_TEXT_LENGTH, ReportedVolume, classif
 def list_named_volumes(store: VolumeStore) -> list[ReportedVolume]:
     """Return the named volumes: owned or claimed volumes first, then used volumes, each by age.
 
-    A report that is cut short thus keeps the volumes of services, and ignores short-lived ones.
+    A truncated report therefore keeps service volumes and drops short-lived volumes.
     """
 
     def rank(record: VolumeRecord) -> tuple[bool, bool, str]:
@@ -32,5 +32,5 @@ def list_named_volumes(store: VolumeStore) -> list[ReportedVolume]:
 
 
 def _is_named(record: VolumeRecord) -> bool:
-    # Only a plugin can have a longer name.
+    # Skip names that are too long to report. Only plugin volumes can have such names.
     return ANONYMOUS_LABEL not in (record.labels or {}) and len(record.name) <= MAX_TEXT_LENGTH

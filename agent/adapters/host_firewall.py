@@ -1,4 +1,4 @@
-"""Read the host's own firewall, and report its rules that close published ports."""
+"""Read the host's own firewall, and report rules that block published ports."""
 
 from __future__ import annotations
 
@@ -51,12 +51,12 @@ def _list_flows(state: OverlayState) -> set[PortFlow]:
 
 
 def find_closed_ports(flows: set[PortFlow]) -> list[NodeProblem]:
-    """Return the problems of the calling thread's network namespace."""
+    """Return a problem for each chain in this thread's network namespace that drops a flow."""
     problems = []
     with closing(NftContext()) as context:
         for chain in select_foreign_chains(json.loads(context.run("list chains", as_json=True))):
             name = f"{chain['family']} {chain['table']} {chain['name']}"
-            # As JSON, since a name may have any character.
+            # Send the command as JSON, since a name may contain any character.
             reference = {key: chain[key] for key in ("family", "table", "name")}
             command = json.dumps({"nftables": [{"list": {"chain": reference}}]})
             with suppress(FirewallFailed):  # the chain may be gone

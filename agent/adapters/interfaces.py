@@ -38,7 +38,7 @@ async def list_link_names() -> frozenset[str]:
 
 
 async def read_host_networks(bridge_subnets: Sequence[str]) -> HostNetworks:
-    """Return the machine's networks, given the subnets of the engine's. Errors: Internal."""
+    """Return the host's networks, given the engine's bridge subnets. Errors: Internal."""
 
     def read() -> HostNetworks:
         with closing(NetlinkSocket()) as connection:

@@ -71,7 +71,7 @@ def _bind(sock: socket.socket, path: Path) -> None:
     path.unlink(missing_ok=True)
     directory_fd = os.open(path.parent, os.O_PATH | os.O_CLOEXEC)
     try:
-        # A socket's address has at most 107 bytes, and the exec root may be longer.
+        # Bind through /proc: socket paths are limited to 107 bytes; the exec root may be longer.
         sock.bind(f"/proc/self/fd/{directory_fd}/{path.name}")
     finally:
         os.close(directory_fd)
@@ -79,5 +79,5 @@ def _bind(sock: socket.socket, path: Path) -> None:
 
 
 def _delete(path: Path) -> None:
-    with suppress(OSError):  # no server listens on a file that is left
+    with suppress(OSError):  # a leftover socket file is harmless: nothing listens on it
         path.unlink()

@@ -66,7 +66,7 @@ class SubprocessLauncher:
 
     @asynccontextmanager
     async def launch_early(self, arguments: ManagerArguments) -> AsyncIterator[None]:
-        """Let a manager load its code for a call of `launch` within the block, or else stop it."""
+        """Prestart a manager process for `launch`; stop it if the block exits without using it."""
         self._early[arguments] = await self._spawn(arguments)
         try:
             yield
@@ -75,7 +75,7 @@ class SubprocessLauncher:
                 await unclaimed.stop()
 
     async def launch(self, arguments: ManagerArguments) -> ManagerProcess:
-        """Start a manager, in the process of `launch_early` if that had the same arguments."""
+        """Start a manager, reusing the process from `launch_early` if the arguments match."""
         manager = self._early.pop(arguments, None) or await self._spawn(arguments)
         await manager.start(arguments.init)
         return manager
@@ -175,6 +175,6 @@ class _ManagerSubprocess:
                 await self._process.wait()
         except TimeoutError:
             await kill_child(self._process)
-        # Only now: the end of its input would make a manager of `launch_early` start.
+        # Close stdin last, because EOF makes a process from `launch_early` start up.
         assert self._process.stdin is not None
         self._process.stdin.close()

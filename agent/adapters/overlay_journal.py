@@ -1,9 +1,9 @@
 """The journal of a node's overlay updates, from which the next daemon restores its networks.
 
-The file is a series of records, each a length of four bytes and a MessagePack document: a header, a
-complete update, and the updates after it. It is rewritten when the updates outgrow the complete
-one, so a change costs about its own size. It has no keys, and is not synced, since it is of no use
-after a reboot.
+Each record is a MessagePack document with a four-byte length prefix. The file holds a header, a
+complete update, and then incremental updates. It is compacted when the incremental updates outgrow
+the complete update, so the amortized cost of a change is about its own size. Encryption keys are
+omitted. The file is not fsynced, since it is useless after a reboot.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ class OverlayJournal:
             return None
 
     async def save(self, update: OverlayUpdate, node_id: str) -> None:
-        """Add an update. On failure the file is removed: outdated state would do harm."""
+        """Append an update. On failure, remove the file, so that stale state is never restored."""
         update = remove_secrets(update)
         self._applied.add(update)
         try:
@@ -124,7 +124,7 @@ def _pack(document: Struct) -> bytes:
 
 
 def _split_records(content: bytes) -> Iterator[bytes]:
-    """Yield the whole records. A killed daemon may have cut the last, before it confirmed it."""
+    """Yield the records. Skip a truncated last record, which was never acknowledged."""
     end = 0
     while (start := end + _LENGTH_BYTES) <= len(content):
         end = start + int.from_bytes(content[end:start])
