@@ -1,6 +1,7 @@
 """Name the anonymous volumes of a slot, so that they carry over from task to task.
 
-Managers name the spec's volumes, so that older nodes keep them too. Nodes name the image's.
+Managers name the volumes in the spec, so that older nodes keep them too. Nodes name the volumes
+that the image declares.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ def name_unnamed_volume(service_name: str, slot: int, target: str) -> str:
 
 
 def is_unnamed_volume(service_name: str, slot: int, volume: str) -> bool:
-    """Return whether a volume has a name of `name_unnamed_volume` for this slot."""
+    """Return whether a volume's name has the form that `name_unnamed_volume` gives this slot."""
     prefix = f"{service_name}.{slot}."
     return volume.startswith(prefix) and bool(_SUFFIX.fullmatch(volume, len(prefix)))
 

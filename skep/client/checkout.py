@@ -19,14 +19,14 @@ from skep.process.version import find_git_dir, read_head
 _TIMEOUT_S: Final = 10
 _COMMIT: Final = re.compile(r"[0-9a-f]{40}(?:[0-9a-f]{24})?")
 _INDEX_HEADER: Final = struct.Struct(">4sII")
-# Of an entry's ten numbers: the seconds and nanoseconds of the last change, the mode, and the size.
+# Unpacks an entry's mtime (seconds and nanoseconds), mode, size, digest and flags.
 _INDEX_ENTRY: Final = struct.Struct(">8xII8xI8xI20sH")
 _EXTENDED_FLAG: Final = 0x4000
 _SUBMODULE_MODE: Final = 0o160000
 
 
 def describe_checkout(directory: Path) -> str:
-    """Return the commit of the checkout that has a directory; "" outside of one.
+    """Return the commit of the checkout that contains a directory; "" if there is none.
 
     It ends with DIRTY_SUFFIX if tracked files have changed, or if that cannot be ruled out.
     """
@@ -66,7 +66,7 @@ def _run_git(root: Path, *arguments: str) -> str | None:
 
 
 def _matches_index(root: Path, git_dir: Path) -> bool:
-    """Return whether no file is changed or staged, by an index in Git's default format."""
+    """Return whether no file is changed or staged, by parsing Git's index (version 2 or 3)."""
     try:
         index = (git_dir / "index").read_bytes()
         signature, version, count = _INDEX_HEADER.unpack_from(index)

@@ -14,7 +14,7 @@ from skep.api.types.networks import ConfigReference
 from skep.api.types.objects import Annotations, ClusterObject, Driver, Uint
 
 MAX_HOST_NETWORKS: Final = 64
-"""The limit of each list. A node joins neighbouring networks until its lists fit."""
+"""The maximum length of each list in `HostNetworks`. A node merges adjacent networks to fit it."""
 
 
 class PublishMode(StrEnum):
@@ -121,9 +121,9 @@ class NetworkAttachment(Struct, frozen=True, kw_only=True, omit_defaults=True):
 class HostNetworks(Struct, frozen=True, gc=False, kw_only=True, omit_defaults=True):
     """A machine's networks, in CIDR form.
 
-    subnets:  those of its addresses.
+    subnets:  the subnets of its addresses.
     routes:   the destinations of its other routes, without default routes.
-    bridges:  those of the engine's own bridges, when the node last registered.
+    bridges:  the subnets of the engine's own bridges, when the node last registered.
     """
 
     subnets: tuple[str, ...] = ()

@@ -119,7 +119,7 @@ class PublishState(StrEnum):
 class AssignedVolume(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A volume's publication, as the managers send it to its node.
 
-    TaskIDs may use the volume. EndedTaskIDs hold it until the node releases them.
+    The tasks in TaskIDs may use the volume. Ended tasks hold it until the node releases them.
     """
 
     ID: str

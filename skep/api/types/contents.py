@@ -8,7 +8,7 @@ from msgspec import Struct
 
 
 class Cause(StrEnum):
-    """The cause of a version. Versions that release 0.2 made have the cause `unknown`."""
+    """Why a version was created. Versions created by release 0.2 have the cause `unknown`."""
 
     CREATED = "created"
     ROTATED = "rotated"
@@ -100,7 +100,7 @@ class RotationState(StrEnum):
 class ServiceRotation(Struct, frozen=True, kw_only=True):
     """The progress of a version in one service.
 
-    IsPending: tasks have another version, or the update that replaces them has not ended.
+    IsPending: some tasks still use another version, or the update that replaces them has not ended.
     """
 
     Service: str
@@ -120,9 +120,9 @@ class HistoryEntry(Struct, frozen=True, kw_only=True):
     """One version of a secret or config. A rollback gives an earlier ID a new number.
 
     RestoredVersion: the number that the ID had before.
-    UsedBy: the services that have this version now.
+    UsedBy: the services that use this version now.
     KeptFor: the services and stacks whose rollbacks need it.
-    SyncProblem: why the current version does not follow Vault.
+    SyncProblem: why the current version is out of sync with Vault.
     """
 
     Version: int

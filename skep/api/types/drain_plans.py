@@ -30,8 +30,8 @@ class DrainMove(Struct, frozen=True, kw_only=True):
 
     Step:      from 1; tasks with the same number stop together.
     To:        the node of its replacement, if there is one.
-    Action:    a `DrainAction`; text, so that a client can read the actions of later releases.
-    IsForced:  only the deadline stops it.
+    Action:    a `DrainAction`, typed as a string so that clients accept actions of later releases.
+    IsForced:  the task keeps running until the deadline stops it.
     """
 
     Step: int

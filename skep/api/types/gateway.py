@@ -18,7 +18,7 @@ COLD_START_TIMEOUT_S: Final = 60
 """How long a request waits for a task, if its route has `waits_for_task`."""
 
 MAX_PEM_BYTES: Final = 24 * 1024
-"""The limit of a chain with its key: a command and its payload must fit into HAProxy's buffer."""
+"""Maximum size of a chain plus its key: a command and its payload must fit HAProxy's buffer."""
 MAX_HOSTS_PER_LABEL: Final = 100
 MAX_CERTIFICATE_NAMES: Final = 2 * MAX_HOSTS_PER_LABEL
 """A certificate serves a service's host names, and those of its previews."""
@@ -36,7 +36,7 @@ def gateway_id(node_id: str) -> str:
 
 
 def streams_marker(task_id: str) -> str:
-    """Return what a gateway lists beside a draining task that has only streams left."""
+    """Return the marker by which a gateway reports that a draining task has only streams left."""
     return f"{task_id}+streams"
 
 
@@ -112,7 +112,7 @@ class HostCertificate(Struct, frozen=True, kw_only=True):
 class HttpRoute(Struct, frozen=True, kw_only=True):
     """A service's HTTP port, which the gateway load-balances per request.
 
-    Only one of a service's networks has its `hosts`, `certificates` and `acme_thumbprint`.
+    `hosts`, `certificates` and `acme_thumbprint` are set on only one of the service's networks.
     certificates:    plain requests for a name with a certificate are redirected to HTTPS.
     acme_thumbprint: the gateway answers HTTP challenges for the hosts with this account key.
     trusted_proxies: subnets whose `Forwarded` and `X-Forwarded-…` headers are kept.
@@ -191,7 +191,7 @@ class SideRequestCount(Struct, frozen=True, kw_only=True):
 class ServiceRequests(Struct, frozen=True, gc=False):
     """A running total of a service's requests, and the number that are waiting or in progress.
 
-    The total may fall, for example when a rollout ends: only its increases have a meaning.
+    The total may fall, for example when a rollout ends: only its increases are meaningful.
     """
 
     service_id: str

@@ -25,7 +25,7 @@ class HazardKind(StrEnum):
 class Hazard(Struct, frozen=True, kw_only=True):
     """A risk of an operation that is nevertheless allowed.
 
-    Kind: a `HazardKind`; text, so that a client can read the kinds of later releases.
+    Kind: a `HazardKind`, typed as a string so that clients accept the kinds of later releases.
     Object: the kind and name of the object, as in `service shop_db`.
     Remedy: the command to run, or the line to write, that avoids the risk.
     """

@@ -32,7 +32,7 @@ class IdTokenLoginRequest(CertificateRequest, frozen=True, kw_only=True):
 
     IDToken:   if it has a nonce, that must be the SHA-256 of `CSR`, in hex.
     HasNonce:  the flow guarantees a nonce, so a token without one is refused.
-    AccessToken:  of the same login, for the claims that only the provider's `/userinfo` has.
+    AccessToken:  from the same login; used to fetch the claims that only `/userinfo` returns.
     """
 
     Provider: str

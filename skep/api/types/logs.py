@@ -49,7 +49,7 @@ class StackLogLine(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     Task:    `SERVICE.SLOT`; the service's name for a global service.
     Stream:  `stdout` or `stderr`.
-    Text:    the line without its end; bytes that are not UTF-8 are replaced.
+    Text:    the line without its line ending; bytes that are not UTF-8 are replaced.
     """
 
     Time: str

@@ -46,7 +46,7 @@ class BrokenPath(Struct, frozen=True, kw_only=True):
     address:     the peer's address for tunnels.
     port:        the tunnel's UDP port. An encrypted path needs ESP instead.
     network_ids: the networks that the reporting node shares with the peer over this path.
-    mtu_bytes:   the largest packet between the machines that arrives; 0 if it is not known.
+    mtu_bytes:   the path MTU between the machines; 0 if it is not known.
     """
 
     node_id: str
@@ -73,7 +73,7 @@ class NodeProblem(Struct, frozen=True, kw_only=True):
 class HealthReport(Struct, frozen=True, kw_only=True):
     """All of a node's current faults. `has_more_paths`: too many are broken to list them all.
 
-    link_mtu_bytes is not a fault: the node's narrowest link, if that is below 1500 bytes; else 0.
+    link_mtu_bytes is not a fault: it is the node's lowest link MTU if below 1500 bytes, else 0.
     """
 
     broken_paths: tuple[BrokenPath, ...] = ()

@@ -25,7 +25,7 @@ class VolumeStorage(StrEnum):
     SHARED = "shared"
     """On storage that other nodes reach too."""
     MEMORY = "memory"
-    """Nowhere, once the last container has stopped."""
+    """In memory: the data is lost when the last container stops."""
     PLUGIN = "plugin"
     """Unknown: many plugins that serve remote storage declare the scope `local`."""
 
@@ -41,7 +41,7 @@ class ReportedVolume(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class InventoryReport(Struct, frozen=True, kw_only=True):
-    """A node's named volumes; None only asks for an `InventoryReply`.
+    """A node's named volumes. If `Volumes` is None, the node only requests an `InventoryReply`.
 
     IsComplete: false if the node has more volumes than its limit.
     """

@@ -10,11 +10,11 @@ from msgspec import Struct, field
 from skep.api.types.hazards import Hazard
 
 MANAGER_SILENT: Final = "manager-silent"
-"""The reason of a node whose own manager runs, but does not answer."""
+"""The `Reason` of a finding about a node whose own manager is running but unresponsive."""
 
 
 class FindingLevel(StrEnum):
-    """How much attention a finding needs, most first."""
+    """The severity of a finding, highest first."""
 
     ERROR = "error"
     """Something does not work now."""

@@ -117,7 +117,7 @@ class PluginInspect(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class PluginPrivilege(Struct, frozen=True):
-    """An access to the host that the user grants at installation."""
+    """A host privilege that the user grants at installation."""
 
     Name: str = ""
     Description: str = ""

@@ -21,7 +21,7 @@ class Provider(Struct, frozen=True, kw_only=True, omit_defaults=True):
     A provider for people has a `ClientID`. A provider for CI jobs has an `Audience` and `Rules`.
 
     CA:           the CAs of the provider's certificate, in PEM; if empty, the system's CAs.
-    Lifetime:     of the certificate that a login gets, as in `8h`.
+    Lifetime:     how long the certificate issued at login is valid, as in `8h`.
     PublicClientSecret:  for providers that give native applications a secret. Anybody can read it.
     Scopes:       requested besides `openid`; `profile` and `email` if empty.
     RedirectURI:  the loopback address that the browser returns to. Without a port, any is used.

@@ -11,7 +11,7 @@ from skep.api.types.objects import Uint
 from skep.api.types.tasks import TaskState
 
 ONE_OFF_LABEL: Final = "internal.skep.one-off"
-"""A label of one-off tasks: the first size of the terminal as `ROWS,COLUMNS`, or ""."""
+"""A label of one-off tasks: the initial terminal size as `ROWS,COLUMNS`, or ""."""
 
 LEASE_S: Final = 20.0
 """The managers remove a one-off task that no client has renewed for this long."""
@@ -65,7 +65,7 @@ class JobRunState(StrEnum):
 
 
 class JobRunStatus(Struct, frozen=True, kw_only=True):
-    """A run of a job, with its tasks from the oldest."""
+    """A run of a job, with its tasks, oldest first."""
 
     Iteration: int
     State: JobRunState
@@ -75,7 +75,7 @@ class JobRunStatus(Struct, frozen=True, kw_only=True):
 class JobRunResponse(Struct, frozen=True, kw_only=True):
     """The run that a request has started.
 
-    MustWait:  none has started, since the job still runs and its overlap policy is `wait`.
+    MustWait:  no run was started, since the job still runs and its overlap policy is `wait`.
     """
 
     Iteration: int = 0

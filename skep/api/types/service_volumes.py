@@ -15,7 +15,7 @@ class VolumePlacement(StrEnum):
     HOME = "home"
     """The tasks run on the volume's home node."""
     PER_NODE = "per-node"
-    """Each node may have its own, as with a cache or a global service."""
+    """Each node may have its own copy, as with a cache or a global service."""
     REMOTE = "remote"
     """Every node may reach the same data."""
     NONE = "none"
@@ -27,7 +27,7 @@ class ServiceVolume(Struct, frozen=True, kw_only=True):
 
     Placement:  a `VolumePlacement`.
     Home:       the name of its home node; "" if it has none, or none yet.
-    Nodes:      the first few of the `NodeCount` nodes that have a copy, the last used first.
+    Nodes:      the first few of the `NodeCount` nodes that have a copy, most recently used first.
     """
 
     Name: str

@@ -25,10 +25,10 @@ DEFAULT_DEADLINE_NS = 10 * MINUTE_NS
 MAX_MESSAGE_LENGTH = 4000
 MAX_COMMIT_LENGTH = 100
 DIRTY_SUFFIX = "-dirty"
-"""The end of a revision's commit if its checkout had other changes."""
+"""Suffix of a revision's commit if the checkout had uncommitted changes."""
 
 ABORTED_BY = "aborted by "
-"""The start of a revision's reason if a user rolled back its deploy. The user's name follows."""
+"""Prefix of a revision's reason if a user rolled back its deploy. The user's name follows."""
 
 MAX_PROJECT_BYTES = 64 << 10
 
@@ -37,7 +37,7 @@ class StackProject(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The settings chosen when a stack's files were first loaded. Managers only store them.
 
     Dialect: `compose` or `stack`: the program whose rules apply to the files.
-    Directory: the folder on the nodes in which the relative sources of bind mounts start.
+    Directory: the directory on the nodes against which relative bind mount sources are resolved.
     Folders: the sources, relative to it, that the nodes create and that tasks write to.
     """
 
@@ -50,7 +50,7 @@ class StackDefaults(StrEnum):
     """The release whose defaults a stack has. A stack keeps its initial defaults."""
 
     V0_3 = "0.3.0"
-    """Swarm's behaviour. A stack that `docker stack deploy` has created has it too."""
+    """Swarm's behaviour. It also applies to stacks created by `docker stack deploy`."""
     V0_4 = "0.4.0"
     """Compose's behaviour, such as volumes that stay with their services."""
 
@@ -120,7 +120,7 @@ class StackRollbackRequest(Struct, frozen=True, kw_only=True, omit_defaults=True
     """The body of a rollback. Revision 0 means the previous revision that was deployed.
 
     RestoreSecrets: whether secrets are rolled back too. Without it, the stack's defaults decide.
-    Immediate: replace all tasks at once, and wait for no delay or stream of the old ones.
+    Immediate: replace all tasks at once, without waiting for old tasks' stop delays or streams.
     """
 
     Revision: int = 0
@@ -258,7 +258,7 @@ class ServiceState(StrEnum):
     STARTING = "starting"
     STOPPING = "stopping"
     WAITING = "waiting"
-    """Its tasks wait for the services in `skep.depends_on`, or its change for a later phase."""
+    """Its tasks wait for the services in `skep.depends_on`, or its update is in a later phase."""
     CRASHING = "crashing"
     ROLLING_OUT = "rolling_out"
     PAUSED = "paused"
@@ -274,7 +274,7 @@ class StackHistoryEntry(Struct, frozen=True, kw_only=True):
 
     Summary: the changed objects, or the revision that a rollback restored.
     Errors: the errors of the tasks that made the deploy fail.
-    Commit: a rollback has that of the revision that it restored.
+    Commit: for a rollback, the commit of the restored revision.
     Images: by service; none if the deploy has failed.
     Phase: the phase that the deploy is in, or ended in; null if it has only one.
     """
@@ -296,7 +296,7 @@ class StackHistoryEntry(Struct, frozen=True, kw_only=True):
 class FailedTask(Struct, frozen=True, kw_only=True):
     """A task that made a deploy fail, as it was just before the rollback.
 
-    Log: its last lines, cut, and with the values of its secrets masked.
+    Log: its last log lines, truncated, with secret values masked.
     HealthOutput: the same for its last health check, if that has failed.
     Note: why output is missing.
     """
@@ -312,7 +312,7 @@ class FailedTask(Struct, frozen=True, kw_only=True):
 class StackServiceStatus(Struct, frozen=True, kw_only=True):
     """A service of a stack. State is null unless a deploy in progress has changed the service.
 
-    A job has no DesiredTasks beyond those that run, so that it does not look like an outage.
+    For a job, DesiredTasks equals RunningTasks, so that an idle job does not look like an outage.
     """
 
     Name: str

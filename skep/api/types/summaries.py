@@ -140,8 +140,8 @@ class ClusterSummary(Struct, frozen=True, kw_only=True):
     """The totals of the cluster.
 
     ReadyNodes:    nodes that are up, including UnavailableNodes, which are drained or paused.
-    Capacity:      of the nodes that are up. Usage is null without the leader's samples.
-    Certificates:  the five that expire first; of the nodes' certificates, only the first.
+    Capacity:      the total of the nodes that are up. Usage is null without the leader's samples.
+    Certificates:  the five that expire first, including at most one node certificate.
     """
 
     Nodes: int

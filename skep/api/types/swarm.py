@@ -30,7 +30,7 @@ class OrchestrationConfig(Struct, frozen=True, omit_defaults=True):
 
 
 class RaftConfig(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Raft's snapshot, log retention and timing settings. One tick is one second."""
+    """Raft's snapshot, log retention and timing settings. `raft_timing.py` defines the ticks."""
 
     SnapshotInterval: Uint = 0
     KeepOldSnapshots: Uint | None = None

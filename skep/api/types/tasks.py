@@ -170,13 +170,13 @@ UNHEALTHY = "unhealthy container"
 """The error of a running task whose health check fails, and which will be stopped."""
 
 WAITS_FOR_REGISTRY = "waits for its image: the registry"
-"""The start of the error of a task whose pull hangs."""
+"""Prefix of the error of a task whose pull hangs."""
 
 LEASE_ENDING = "a leased secret expires soon"
 """The message of a running task that must be replaced to get new credentials."""
 
 CREDENTIALS_EXPIRED = "the credentials have expired"
-"""A part of the error of a running task whose leased secret no longer works."""
+"""Substring of the error of a running task whose leased secret no longer works."""
 
 PORT_TIMEOUT_LABEL = "internal.skep.port-timeout"
 """A label of canaries and moved tasks: how long the node waits for the task's ports to open."""
@@ -189,7 +189,7 @@ NODE_RESTARTED = "the container ended while its node's daemon was down"
 
 
 class ReloadStatus(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
-    """The last switch of a running task to new secrets or configs; an extension of Skep.
+    """The last in-place reload of a running task's secrets or configs; a Skep extension.
 
     Without Err, the task has been notified. IsHealthy is set once it has stayed healthy afterwards.
     """

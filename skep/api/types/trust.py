@@ -1,4 +1,4 @@
-"""The image trust policy, which maps repositories to signers; those signers; and its verdicts."""
+"""The image trust policy, which maps repositories to signers, and its verdicts."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ class CosignSigner(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class SigstoreInstance(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The source of a Sigstore instance's trusted root; the public instance if all is empty.
+    """The source of a Sigstore instance's trusted root; by default, the public instance.
 
     TUFMirror, TUFRoot: the URL of a TUF repository, and the text of its first `root.json`. A
     mirror of the public instance needs no TUFRoot.

@@ -15,7 +15,7 @@ class Usage(Struct, frozen=True, gc=False):
 
 
 class UsageSample(Struct, frozen=True, gc=False):
-    """Usage whose rates are the means of `window_s` seconds."""
+    """Usage whose rates are averaged over `window_s` seconds."""
 
     usage: Usage
     window_s: float
