@@ -50,7 +50,7 @@ class LogsService:
                 yield LogsPiece(data=part, positions=positions if is_last else [])
 
     def Listen(self, request: LogsListenRequest, context: ServerCall) -> FeedResponse[Order]:
-        """Send orders to the caller's node. Errors: NoSession, NotLeader."""
+        """Stream log and dial requests to the caller's node. Errors: NoSession, NotLeader."""
         nodes = self._get_nodes()
         if nodes is None:
             raise NotLeader

@@ -45,7 +45,7 @@ async def ready(env: Manager) -> JsonResponse:
 @router.get("/metrics", openapi_extra=describe(str, media_type="text/plain"))
 async def metrics(request: Request, env: Manager, cluster: Env) -> Response:
     """Return the metrics in Prometheus' format. The leader adds the cluster's resource usage."""
-    # The health port has no login, so it shows everything. Other listeners filter.
+    # The health port is unauthenticated and shows everything. Other listeners apply user rights.
     if HEALTH_PORT_KEY not in request.scope["state"]:
         cluster = restrict(cluster, request)
     rights = cluster.rights

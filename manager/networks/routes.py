@@ -60,7 +60,8 @@ async def delete_network(ref: str, env: Cluster, request: Request) -> EmptyRespo
 def _authorize(request: Request, ref: str) -> str:
     """Check the user's right on a network, and return its id. Errors: NotFound, MissingRight.
 
-    The table cannot ask for this check: these rows also pass daemons, which know no owners.
+    The operations table cannot declare this check, because daemons apply the same entries, and
+    they do not know who owns a swarm network.
     """
     checked = get_access_request(request.scope)
     if checked is None or checked.rights is UNRESTRICTED:

@@ -1,6 +1,6 @@
 """Statistics: the last hour of CPU, memory and network usage, in the leader's memory.
 
-    heartbeat ─► reporting/stats_store.py ◄─ loop.py sums each service's tasks, and forgets old ones
+    heartbeat ─► reporting/stats_store.py ◄─ loop.py sums each service's tasks, and prunes old data
                      │
                      ├─► listing.py ─► routes.py
                      └─► the autoscaler
@@ -9,7 +9,7 @@ Invariants:
 - Samples never enter Raft. The store belongs to one term, so a new leader starts without history.
 - All times are on the leader's monotonic clock. Nodes report durations only.
 - A node can report only on itself and on its own tasks.
-- Queries start from the cluster's objects, so a removed object disappears before it is forgotten.
+- Queries start from the cluster's objects, so a removed object is hidden even before it is pruned.
 - The leader asks for at most `MAX_SAMPLES_PER_S`: in a large cluster, most heartbeats carry none.
 - Work on all tasks is done in batches, between which the event loop runs.
 """

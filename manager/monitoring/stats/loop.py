@@ -31,7 +31,7 @@ class StatsLoop:
         return max(_SUM_INTERVAL_S, self._stats.sample_period_s)
 
     async def run(self) -> None:
-        """Record and prune until cancelled; a large cluster does so as rarely as it samples."""
+        """Record and prune until cancelled. In a large cluster, this slows to the sample period."""
         self._stats.update_period(len(self._store.view().tasks), self._clock.now_s())
         while True:
             for _ in range(_SUMS_PER_PRUNE):

@@ -1,1 +1,1 @@
-"""Short rows for tables, which a manager searches, sorts and pages, and the cluster's totals."""
+"""Summary rows for list views, with server-side search, sorting and paging; cluster totals."""

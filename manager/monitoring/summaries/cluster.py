@@ -29,7 +29,7 @@ class _ReadyNodes(Struct, frozen=True):
 async def summarize_cluster(
     env: MonitoringEnv, cache: TaskIndexCache, secrets: Iterable[Secret], now_s: float
 ) -> ClusterSummary:
-    """Return the totals. `secrets` are those that the user may list; `now_s` is monotonic."""
+    """Return the totals. `secrets` are the secrets visible to the user; `now_s` is monotonic."""
     async with cache.open(env.store) as (view, index):
         services = [service for service in view.services.scan() if not service.is_removed]
         running, desired = index.sum_tasks(services)

@@ -111,7 +111,7 @@ async def list_service_summaries(
 async def list_task_summaries(
     request: Request, env: Env, cache: Indexes, query: Query
 ) -> JsonResponse:
-    """List a page of tasks by name, or of their problems, newest first."""
+    """List a page of tasks, sorted by name, or newest first with `state=problems`."""
     criteria = TaskCriteria(
         service=query.text("service"),
         stack=query.text("stack"),
@@ -172,7 +172,7 @@ def _parse_state(query: Arguments, kind: type[_SelectionT]) -> _SelectionT:
 
 
 def _authorize_as(env: ClusterEnv, request: AccessRequest, operation_name: str, ref: str) -> None:
-    """Check a reference as the target of another operation.
+    """Authorize `ref` as if it were the target of the named operation.
 
     Errors:  MissingRight, a NotFound subclass, AmbiguousRef.
     """

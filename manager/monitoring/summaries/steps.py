@@ -17,7 +17,7 @@ _ITEMS_PER_STEP: Final = 500
 
 
 async def iter_steps(items: Iterable[T]) -> AsyncIterator[list[T]]:
-    """Yield the items in batches. Unlike `iter_batches`, this waits only after a full slice."""
+    """Yield the items in batches. Unlike `iter_batches`, pause only when a time slice is over."""
     iterator, time_slice = iter(items), TimeSlice()
     while step := list(islice(iterator, _ITEMS_PER_STEP)):
         yield step

@@ -30,7 +30,7 @@ from manager.tasks.render import get_displayed_status
 from skep.api.types.summaries import SummaryPage, TaskSelection, TaskSummary
 from skep.process.times import ZERO_TIME, to_api_time
 
-# Sorting up to this many tasks again is faster than finding them among all.
+# For up to this many tasks, regrouping them is faster than filtering the full index.
 _MAX_REGROUPED_TASKS = 1000
 
 

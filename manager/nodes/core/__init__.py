@@ -1,1 +1,1 @@
-"""Validation of nodes' specs, and changes of roles, free of I/O."""
+"""Node spec validation and role change planning, without I/O."""

@@ -1,4 +1,4 @@
-"""Homes of data: a claim binds a volume, a folder, or a stateful slot with its volumes, to a node.
+"""Data locality: a claim binds a volume, a host directory or a stateful slot to its *home* node.
 
     core/mounts.py       lists the mounts that hold data; core/labels.py reads `skep.stateful`
     core/homes.py        finds a slot's claims, and its sharers; `has_home` says if data is safe
@@ -7,7 +7,7 @@
     core/placement.py    pins a pending task to its home, and explains a wait
     core/admission.py    checks the labels, refuses a database's second replica, and warns
     core/hazards.py      predicts data left behind, for plans
-    core/adoption.py     finds data that exists, for adopt.py and for manager/stacks/homes.py
+    core/adoption.py     finds existing data, for adopt.py and for manager/stacks/homes.py
     scheduler_hooks.py   gives the scheduler the steps of placement.py and binding.py
     operations.py        lists, moves and releases claims
 

@@ -42,7 +42,7 @@ from skep.api.types.tasks import TaskState
 async def adopt(env: ClusterEnv, name: str, node_ref: str = "") -> list[ClaimStatus]:
     """Create claims for a service's data, or for one volume, and return them.
 
-    Without a node, each volume must exist on only one. Tasks that run on another copy are replaced.
+    Without a node, each volume must have only one copy. Tasks that use another copy are replaced.
     Errors:  NotFound, InvalidArgument, Conflict, ClaimInUse, NoSuchNode, AmbiguousRef.
     """
 
@@ -63,7 +63,7 @@ async def adopt(env: ClusterEnv, name: str, node_ref: str = "") -> list[ClaimSta
 def _list_data(
     tx: Transaction, name: str, rights: Rights | Unrestricted
 ) -> list[tuple[VolumeUser, DataMount]]:
-    """Return the data that a service writes, slot by slot; or else the volume with this name."""
+    """Return the writable mounts of the service `name`, by slot, or else the volume `name`."""
     service = tx.services.find(name=name)
 
     def may_claim(stack: str) -> bool:

@@ -92,7 +92,7 @@ class CursorTracker:
             self._update_listing(key)
 
     def compact(self, node_ids: Collection[str], shared_time_ns: int) -> None:
-        """Forget all other nodes, and advance the shared time. Add new nodes first."""
+        """Keep only `node_ids`, and advance the shared time. Call `add_node` first for new ids."""
         self._shared_time_ns = max(self._shared_time_ns, shared_time_ns)
         self._ranges = {key: self._ranges[key] for key in map(to_key, node_ids)}
         self._listed = {}

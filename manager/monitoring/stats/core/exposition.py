@@ -10,7 +10,7 @@ from manager.reporting.stats_series import Totals
 from skep.api.types.cluster_stats import NodeStats, ResourceAmount, ServiceStats, TaskStats
 
 _ESCAPES = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"})
-# The help texts by the end of a metric's name. Names that end in `_total` are counters.
+# Help texts, keyed by metric name suffix. Names that end in `_total` are counters.
 _HELP = {
     "cpu_seconds_total": "CPU time that the {} has used.",
     "cpu_cores": "CPU cores that the {} is using.",

@@ -26,7 +26,7 @@ _SORT_VALUES: dict[str, Callable[[ResourceUsage], int]] = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StatsQuery:
-    """A request for statistics. A `limit` of 0 means the largest page; `history_s`, no history.
+    """A statistics query. `limit=0` selects the largest page, and `history_s=0` omits history.
 
     Errors:  InvalidArgument for a value out of range.
     """
@@ -56,7 +56,7 @@ class StatsQuery:
             )
 
     def get_sort_key(self, item: ObjectStats) -> tuple[int, str, int, str]:
-        """Return an item's position: the highest usage first, no data last, then by name."""
+        """Return an item's sort key: the highest usage first, no data last, then by name."""
         get_value = _SORT_VALUES.get(self.sort)
         rank = 0 if get_value is None else 1 if item.Usage is None else -get_value(item.Usage)
         if isinstance(item, TaskStats):

@@ -34,7 +34,7 @@ def sample_running_tasks(
 
 
 class UsageSum:
-    """The usage of a `TaskSum` alone, which takes a third of the time."""
+    """Like `TaskSum`, but sums only usage, which makes it three times as fast."""
 
     def __init__(self, stats: StatsStore, now_s: float) -> None:
         self._series = stats.tasks
@@ -43,7 +43,7 @@ class UsageSum:
         self._has_tasks = False
 
     def add(self, tasks: Iterable[Task]) -> None:
-        """Add the running tasks among these."""
+        """Add tasks, ignoring any that are not running."""
         running = [task for task in tasks if task.status.State in _RUNNING_STATES]
         part = self._series.sum_latest([task.id for task in running], self._not_before_s)
         if part is not None:
@@ -65,7 +65,7 @@ class TaskSum:
         self.task_count = 0
         self.sample_count = 0
         self._cpu = self._memory = self._receive = self._transmit = 0.0
-        # The number of tasks with each reservation and limit; a service has few different ones.
+        # Task counts by (reservation, limit); a service has few distinct pairs.
         self._resources: dict[tuple[ResourceAmount, ResourceAmount], int] = {}
 
     def add(self, task: Task, sample: TimedSample | None) -> None:

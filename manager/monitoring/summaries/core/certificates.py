@@ -20,13 +20,13 @@ from skep.process.times import to_api_time
 _COUNT: Final = 5
 
 _Expiry: TypeAlias = tuple[int, str, str]
-"""A certificate's end in nanoseconds, its kind and its name."""
+"""A certificate's expiry time in nanoseconds, its kind and its name."""
 
 _find_validity: Final = lru_cache(maxsize=16_384)(find_earliest_validity)
 
 
 def list_first_expiries(view: View, secrets: Iterable[Secret]) -> list[CertificateExpiry]:
-    """Return the certificates that expire first; `secrets` are those that the user may list."""
+    """Return the certificates that expire first; `secrets` are the user's visible secrets."""
     return [
         CertificateExpiry(Kind=kind, Name=name, ExpiresAt=to_api_time(end_ns))
         for end_ns, kind, name in heapq.nsmallest(_COUNT, _iter_expiries(view, secrets))

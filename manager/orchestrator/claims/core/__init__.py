@@ -1,1 +1,1 @@
-"""Decisions about claims, without I/O."""
+"""Claim logic, without I/O."""

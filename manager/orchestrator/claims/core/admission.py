@@ -76,7 +76,7 @@ def _may_have_several_slots(spec: ServiceSpec) -> bool:
 
 
 def check_writers(state: State, old: Service, new: Service) -> list[Hazard]:
-    """Return a hazard if an update lets several replicas write to the data of one.
+    """Return a hazard if an update lets several replicas write to data that had one writer.
 
     Errors:  InvalidSpec for a database: other services depend on it, and it depends on none.
     """
@@ -101,7 +101,7 @@ def check_writers(state: State, old: Service, new: Service) -> list[Hazard]:
         else "keep one replica, unless the program expects other writers"
     )
     is_database = not parse_dependencies(new.spec) and list_dependencies_on(state, new)
-    # A folder has no label that could allow it.
+    # Only warn for a bind mount, which has no label to override the check.
     if revisions and is_database and is_volume:
         raise InvalidSpec(f"{message}: {remedy}")
     kind = HazardKind.DATA.value
@@ -128,7 +128,7 @@ def list_update_warnings(state: State, old: Service, new: Service) -> list[str]:
 
 
 def list_create_warnings(state: State, service: Service) -> list[str]:
-    """Return a warning if a new service looks like another one under a new name."""
+    """Return a warning if a new service appears to be a renamed copy of an existing service."""
     user = get_service_user(state, service) if service.job is None else None
     return [
         f"it writes to {describe_data(mount.source)} beside {other.name}, on the same node: if it "

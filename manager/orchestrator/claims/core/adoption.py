@@ -1,4 +1,4 @@
-"""Find the nodes that already have a volume or folder, so that a claim can bind it to one."""
+"""Find the nodes that already have a volume or folder, so that a claim can adopt the data."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def list_nodes_with_copy(
 
 
 def is_given_up(state: State, stack: str, source: str, node_id: str) -> bool:
-    """Return whether a node's copy of a volume is older than a release of its claim."""
+    """Return whether a node's copy of a volume was created before its claim was released."""
     records = [
         claim
         for claim in state.claims.by(source_name=source)

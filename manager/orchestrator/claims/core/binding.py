@@ -1,4 +1,4 @@
-"""The life cycle of a claim, which binds data to a node. Each step is part of a task's change.
+"""The life cycle of a claim, which binds data to a node. Each step commits with a task update.
 
                task assigned               container created
     no claim ────────────────► reserved ─────────────────────► bound
@@ -164,7 +164,7 @@ def build_claim(
 
 
 def store_claim(tx: Transaction, claim: Claim) -> Claim:
-    """Store a new claim, in the place of the record of its last release if there is one."""
+    """Store a new claim, overwriting the tombstone of a released claim with the same id."""
     if (released := tx.claims.get(claim.id)) is None:
         return tx.claims.create(claim)
     return tx.claims.update(replace(claim, meta=released.meta))
@@ -278,7 +278,7 @@ def list_dependency_homes(state: State, group: Sequence[VolumeUser]) -> list[str
 def _has_peers(state: State, group: Sequence[VolumeUser]) -> bool:
     """Return whether the group's program has another replica, to survive the loss of a node.
 
-    That is so for the replicas of a database, whether they are slots or services.
+    This applies to database replicas, whether they run as slots or as separate services.
     """
     if any(has_several_replicas(u.spec) and any(m.is_per_slot for m in u.mounts) for u in group):
         return True
@@ -293,7 +293,7 @@ def _has_peers(state: State, group: Sequence[VolumeUser]) -> bool:
 
 
 def _list_dependencies(state: State, specs: Sequence[ServiceSpec]) -> list[Service]:
-    """Return the services that these specs depend on, also through others, the nearest first."""
+    """Return the transitive dependencies of these specs, in breadth-first order."""
     queue, services = [*specs], dict[str, Service]()
     for spec in queue:
         for dependency in parse_dependencies(spec):

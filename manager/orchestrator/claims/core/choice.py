@@ -29,7 +29,7 @@ _MAX_TRIED_TASKS: Final = 1000
 
 
 class _Demand(Struct, frozen=True):
-    """The tasks of one sharer. A job has the count 0: it needs room, but does not keep it."""
+    """The tasks of one sharer. A job has count 0, since it needs capacity only temporarily."""
 
     requirements: Requirements
     pipeline: FilterPipeline
@@ -52,7 +52,7 @@ def list_suitable_nodes(state: State, group: Sequence[VolumeUser]) -> list[Node]
 def iter_nodes_with_room(
     state: State, group: Sequence[VolumeUser], nodes: Sequence[Node]
 ) -> Iterator[Node]:
-    """Yield those of the suitable nodes that have the resources and ports for all sharers."""
+    """Yield each node in `nodes` that has enough free resources and ports for all sharers."""
     demands, names = _list_demands(state, group), {user.name for user in group}
     is_limited = any(demand.pipeline.has_dynamic_filters for demand in demands)
     for node in nodes:
@@ -68,7 +68,7 @@ def iter_nodes_with_room(
 def choose_home(state: State, group: Sequence[VolumeUser], wanted_ids: Sequence[str]) -> str:
     """Return the first wanted node that suits all sharers, else a better node if there is one.
 
-    wanted_ids:  the last is the scheduler's choice.
+    wanted_ids:  node ids in order of preference; the last id is the scheduler's choice.
     """
     ranks = {node_id: wanted_ids.index(node_id) for node_id in wanted_ids}
     nodes = sorted(
@@ -88,7 +88,7 @@ def _place(info: NodeInfo, demand: _Demand) -> bool:
 
 
 def _list_demands(state: State, group: Sequence[VolumeUser]) -> list[_Demand]:
-    """Return the demands of the jobs, which usually run first, and then those of the services."""
+    """Return the demands of the jobs, which usually run first, then the services' demands."""
     demands = []
     for user in sorted(group, key=_count_replicas):
         service = Service(id=user.name, spec=user.spec, owner=user.stack)

@@ -150,7 +150,7 @@ def _describe_change(
 
 
 def _iter_missing(state: State, old: VolumeUser | None, new: VolumeUser) -> Iterator[Hazard]:
-    """Yield the hazards for volumes that were deleted, and unnamed ones that cannot be adopted."""
+    """Yield the hazards for deleted volumes, and for anonymous volumes that cannot be adopted."""
     for _, claim in _list_claims(state, new):
         inventory = find_inventory(state.unfiltered, claim.node_id)
         is_reported = inventory is not None and inventory.meta.updated_ns > claim.meta.updated_ns

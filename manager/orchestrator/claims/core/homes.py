@@ -32,7 +32,7 @@ from skep.api.unnamed_volumes import name_unnamed_volume
 State: TypeAlias = View | Transaction
 
 _MAX_SLOTS: Final = 1000
-"""The number of a service's slots whose own volumes are looked at together."""
+"""The maximum number of a service's slots that are checked for per-slot volumes."""
 
 
 class VolumeUser(Struct, frozen=True, kw_only=True):
@@ -133,8 +133,8 @@ def has_claims(state: State, service: Service) -> bool:
 def has_home(state: State, service: Service, volume: str, slot: int = 1) -> bool:
     """Return whether a service is protected from silently moving away from a volume.
 
-    That is so if the volume has a home or will get one, and if the service or the volume says that
-    each node may have its own.
+    It is protected if the volume has a home or will get one, or if a label on the service or the
+    volume declares that each node may have its own copy.
     """
     whole = get_service_user(state, service)
     user = whole and whole.in_slot(slot)
@@ -181,7 +181,7 @@ def list_claim_services(state: State, claim: Claim) -> list[Service]:
 
 
 def find_mount_claims(state: State, user: VolumeUser, mount: DataMount) -> list[Claim]:
-    """Return the claims for one mount: of its volume or folder, and of stateful slots with it."""
+    """Return the claims on a mount's volume or folder, including the claims of stateful slots."""
     if mount.kind is DataKind.FOLDER:
         return [c for c in state.claims.by(folders=user.realm) if mount.overlaps(c.source)]
     claims = [
@@ -195,7 +195,7 @@ def find_mount_claims(state: State, user: VolumeUser, mount: DataMount) -> list[
 
 
 def list_unnamed_claims(state: State, user: VolumeUser) -> list[Claim]:
-    """Return the claims of a slot's unnamed volumes, except those that another mount replaces.
+    """Return the claims of a slot's unnamed volumes, unless another mount replaces the volume.
 
     Managers do not know images, so a volume that the spec lacks may still be the image's.
     """
@@ -213,8 +213,8 @@ def list_sharers(
 ) -> list[VolumeUser]:
     """Return a service, and all services that share data with it, directly or indirectly.
 
-    planned:  by name, the services that a deploy is about to write. By default, those of the
-              deploy in progress, which starts its jobs before it writes the other services.
+    planned:  by name, the services that a deploy is about to write. By default, the services of the
+              running deploy, which starts its jobs before it writes the other services.
     """
     if not any(not mount.is_per_slot for mount in user.mounts):
         return [user.in_slot(0)]
@@ -269,7 +269,7 @@ def _may_share(state: State, first: VolumeUser, second: VolumeUser, mount: DataM
 
 
 def _follows_slot_claim(state: State, user: VolumeUser, claim: Claim) -> bool:
-    """Return whether a slot runs with another stateful slot that has its volume's name.
+    """Return whether a slot must be co-located with a stateful slot that uses the same volume.
 
     In release 0.3.0, replicas and services with different constraints could each have such a
     volume for themselves. They still can, outside of the stacks with homes.

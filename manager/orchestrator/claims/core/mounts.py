@@ -20,7 +20,7 @@ from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskSpec
 from skep.api.unnamed_volumes import name_unnamed_volume
 
-# System paths: a service that mounts one wants that of whichever node it runs on.
+# System paths are never claimed: a service that mounts one wants the local node's version.
 _SYSTEM_TREES: Final = (
     "/boot", "/dev", "/lib/modules", "/proc", "/run", "/sys", "/var/lock", "/var/run",
     "/var/lib/docker", "/var/lib/skep", "/var/log/journal", "/usr/share/zoneinfo", "/etc/ssl/certs",
@@ -83,7 +83,7 @@ def to_data_mount(spec: ServiceSpec, slot: int, mount: Mount) -> DataMount | Non
         source, is_per_slot = expander.expand(template, slot), expander.is_per_slot(template)
     if kind is DataKind.FOLDER:
         source = clean_target(source) if posixpath.isabs(source) else ""
-    # Labels of tasks separate sources by commas.
+    # Skip a source that contains a comma, since task labels list sources separated by commas.
     if not source or "," in source or (kind is DataKind.FOLDER and _is_system_path(source)):
         return None
     return DataMount(
@@ -102,9 +102,9 @@ def describe_data(source: str) -> str:
 
 
 def with_kept_mounts(task: Task) -> TaskSpec:
-    """Return a task's spec as its node gets it. Nodes of release 0.3.0 follow it too.
+    """Return a task's spec with its mounts rewritten for the node, in a form that 0.3.0 supports.
 
-    Unnamed volumes have the names of their slot, and a folder that had data is not created again.
+    Anonymous volumes get per-slot names, and a claimed bind source is not recreated if missing.
     """
     container, labels = task.spec.ContainerSpec, task.service_labels
     if container is None or not container.Mounts or CLAIMED_VOLUMES_LABEL not in labels:

@@ -30,12 +30,12 @@ from skep.api.types.nodes import NodeAvailability, NodeState
 from skep.api.types.tasks import TaskState
 
 WAITS_FOR_DATA: Final = ("waits for the volume ", "waits for the folder ", "waits for its volume")
-"""The starts of the reasons for which a task waits for its data."""
+"""Prefixes of the status messages of tasks that wait for their data."""
 _MAX_NAMED_CLAIMS: Final = 20
 
 
 class Home(Struct, frozen=True):
-    """The node for a task, "" if any will do, and the claims that decide it."""
+    """The node on which a task must run ("" for any node), and the claims that require it."""
 
     node_id: str = ""
     claims: list[Claim] = field(default_factory=list)
@@ -160,7 +160,7 @@ def get_hostname(state: State, claim: Claim) -> str:
 
 
 def find_serving_task(state: State, tasks: Iterable[Task]) -> Task | None:
-    """Return the first of these tasks that keeps its traffic on a down node."""
+    """Return the first of these tasks that still receives traffic although its node is down."""
     serving = (
         task
         for task in tasks
@@ -204,7 +204,7 @@ def _find_serving_user(state: State, node: Node | None, home: Home) -> Task | No
 
 
 def _find_former_writer(state: State, task: Task) -> Task | None:
-    """Return a task that still has this task's data, though its service is gone or has no slots.
+    """Return a task of a removed or scaled-to-zero service that still uses this task's data.
 
     A service that was renamed, or removed and created again, has such a task for a moment.
     """
