@@ -116,7 +116,7 @@ class _ManagerSubprocess:
         self._exit_reason = ""
 
     async def start(self, init: bytes) -> None:
-        """Send the manager its input; it touches neither files nor sockets before that ends."""
+        """Write and close the manager's stdin. It opens no file or socket before EOF."""
         assert self._process.stdin is not None
         with suppress(ConnectionError):
             await send(self._process.stdin, init)

@@ -1,7 +1,8 @@
 """gRPC client of a follower's relay.
 
-grpcio connects only to sockets, so a route is an abstract unix socket, which leaves no file behind.
-Each connection to it has its own channel to the follower: a large log delays no heartbeat.
+grpcio can only dial sockets, so the relay is exposed on an abstract unix socket, which leaves no
+file behind. Each connection to that socket gets its own channel to the follower, so that a large
+log upload does not delay heartbeats.
 """
 
 from __future__ import annotations
@@ -30,7 +31,8 @@ from skep.transport.any_stub import AnyStub
 log = structlog.get_logger(__name__)
 
 _CHUNK_BYTES: Final = 16 << 10
-# The relay sends a message every second. A stall of this process counts as one check at most.
+# The relay sends a message every second. The timeout counts checks instead of elapsed time, so a
+# stall of this process counts as one missed check at most.
 _CHECK_INTERVAL_S: Final = 1.0
 _MAX_SILENT_CHECKS: Final = 5
 _PEER_CREDENTIALS: Final = struct.Struct("i8x")  # the pid of `struct ucred`
@@ -46,7 +48,7 @@ class GrpcRelays:
     async def open(
         self, relay_address: str, leader_address: str, credentials: Credentials
     ) -> AsyncIterator[RelayRoute]:
-        """Open the first stream at once, so that a refusal has its reason; then listen."""
+        """Open the first stream eagerly, so that the caller sees any rejection; then listen."""
         open_stream = partial(_RelayStream.open, relay_address, leader_address, credentials)
         unused = [await open_stream()]
         names = unused[0].first_response
@@ -79,7 +81,8 @@ class GrpcRelays:
         reader: asyncio.StreamReader,
         writer: asyncio.StreamWriter,
     ) -> None:
-        # An abstract socket has no permissions, and containers may share the host's network.
+        # Accept only this process: abstract sockets have no permissions, and containers may share
+        # the host's network namespace.
         if _get_peer_pid(writer.get_extra_info("socket")) != os.getpid():
             writer.transport.abort()
             return
@@ -132,7 +135,7 @@ class _RelayStream:
         return stream
 
     async def copy(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Copy both directions until one ends. Errors: SkepError."""
+        """Copy data in both directions until either side closes. Errors: SkepError."""
         with suppress(OSError), translate_rpc_errors():
             await wait_first(self._download(writer), self._upload(reader), self._watch_silence())
 
@@ -163,7 +166,7 @@ class _RelayStream:
                 await self._call.write(RelayRequest(data=data))
 
     async def _watch_silence(self) -> None:
-        """Fail if the follower hangs, while its kernel still acknowledges packets."""
+        """Fail if the follower hangs, even if its kernel still acknowledges packets."""
         while self._silent_checks < _MAX_SILENT_CHECKS:
             await asyncio.sleep(_CHECK_INTERVAL_S)
             self._silent_checks += 1

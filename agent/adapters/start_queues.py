@@ -1,4 +1,4 @@
-"""Limit the containers that a node creates or starts at once.
+"""Limit how many containers a node creates or starts concurrently.
 
 Each combination of plugins has its own queue, so a hanging plugin delays only its own tasks.
 """
@@ -50,5 +50,5 @@ class StartQueues:
         options = mount.VolumeOptions
         if options and options.DriverConfig and options.DriverConfig.Name:
             return options.DriverConfig.Name
-        # The engine asks all plugins for a name that it does not know.
+        # The engine queries every plugin for an unknown volume name.
         return _ANY_VOLUME_PLUGIN if mount.Source else DRIVER

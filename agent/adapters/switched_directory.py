@@ -11,7 +11,7 @@
 All state is in these files, so it survives a crash of the daemon. The functions block, and raise
 OSError. They never create the root, which is gone once the task's tmpfs is unmounted.
 
-Source:  the layout of `..data` is that of Kubernetes' secret volumes, which programs watch.
+Source:  the `..data` layout matches Kubernetes' secret volumes, which programs watch for changes.
 """
 
 from __future__ import annotations
@@ -74,7 +74,7 @@ class SwitchedDirectory:
             (current / path).read_bytes() == file.content for path, file in files_by_path.items()
         ):
             return
-        # A crash may have left a part of the next generation.
+        # Remove the previous generation, and any partial next generation left by a crash.
         for unused in (generation - 1, generation + 1):
             if (directory := self._mounted / _format_generation(unused)).exists():
                 shutil.rmtree(directory)

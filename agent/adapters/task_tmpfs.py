@@ -81,7 +81,8 @@ class TmpfsTaskFiles:
         directory = self._root / task_id
         directory.mkdir(mode=0o700, parents=True)
         pages = sum(len(file.content) // _PAGE_BYTES + 1 for file in files) + _SPARE_PAGES
-        # The size of later versions is unknown. The container cannot write to the tmpfs.
+        # A switchable tmpfs has no size limit, because the size of later versions is unknown.
+        # This is safe, since the container cannot write to it.
         mount_private_tmpfs(directory, 0 if is_switchable else pages * _PAGE_BYTES)
         try:
             if is_switchable:
@@ -97,7 +98,7 @@ class TmpfsTaskFiles:
 
     def _remove(self, task_id: str) -> None:
         directory = self._root / task_id
-        if directory.exists():  # otherwise skip reading the host's mounts, which are many
+        if directory.exists():  # avoids reading the host's large mount table needlessly
             unmount_all(directory)
             directory.rmdir()
 

@@ -1,4 +1,4 @@
-"""The names that the Helm chart's backup job imports, whose image may be of another release."""
+"""Stable imports for the Helm chart's backup job, whose image may be from another release."""
 
 from skep.client.core.backup_folder import format_backup_name, select_backups_to_prune
 

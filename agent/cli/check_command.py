@@ -31,7 +31,7 @@ def run(parsed: argparse.Namespace) -> int:
     if missing_in_python := find_missing_python_features():  # the other checks need them
         sys.stdout.writelines(f"{_format_missing(missing)}\n" for missing in missing_in_python)
         return 1
-    # This module needs the parts of Python that were just checked.
+    # Import late: this module needs the Python features that were just checked.
     from agent.startup import programs  # noqa: PLC0415
 
     missing_programs = find_missing(PROGRAMS, programs.detect_programs())

@@ -1,4 +1,4 @@
-"""The entry point of the `skep` command under the name that every release has, for the chart."""
+"""Alias of the `skep` entry point, so that the Helm chart can use one path in all releases."""
 
 from skep.client.main import main
 

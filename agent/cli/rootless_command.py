@@ -40,7 +40,7 @@ def _install(_: argparse.Namespace) -> int:
     is_new = not unit.exists()
     if is_new:
         with lock_instance(source):
-            pass  # a daemon in a terminal would keep the unit from starting
+            pass  # fail if a manually started daemon would keep the unit from starting
     try:
         unit.parent.mkdir(parents=True, exist_ok=True)
         unit.write_text(text)
@@ -84,7 +84,7 @@ def _locate_unit(source: ConfigSource) -> Path:
 
 
 def _run_systemctl(*arguments: str) -> None:
-    # The unit's own timeouts end the wait, and the user may have raised them.
+    # No timeout here: the unit has its own timeouts, which the user may have raised.
     if error := try_command("systemctl", "--user", *arguments, timeout_s=None):
         raise Internal(f"systemctl --user {arguments[0]} failed: {error}")
 

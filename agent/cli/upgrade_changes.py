@@ -1,4 +1,4 @@
-"""The part of `skep upgrade --check` that names the changes of behaviour between releases."""
+"""The part of `skep upgrade --check` that lists behaviour changes between releases."""
 
 from __future__ import annotations
 
@@ -30,11 +30,11 @@ _SCHEMA_OF_0_2 = 2
 
 
 class LevelInfo(Struct, frozen=True, kw_only=True):
-    """The compatibility level of a node, and the objects that changes may concern.
+    """The compatibility level of a node, and the objects that behaviour changes may affect.
 
-    has_levels:  the release that will start can keep old behaviour.
+    has_levels:  the target release supports compatibility levels, so it can keep old behaviour.
     services:    None if this node cannot list them.
-    adds_corrections:  the upgrade leads from 0.3.0 or earlier to a later release.
+    adds_corrections:  the upgrade goes from 0.3.0 or earlier to a later release.
     """
 
     level: CompatibilityLevel
@@ -104,7 +104,7 @@ _IS_AFFECTED: Mapping[BehaviorChange, Callable[[ServiceSpec], bool]] = {
 
 
 def check_behavior_changes(info: LevelInfo) -> Iterator[UpgradeFinding]:
-    """Name each change since the level's release, and the services that it affects today.
+    """List each behaviour change newer than the level, and the services it currently affects.
 
     A script may create other services at any time, so a change is listed even if it affects none
     now.

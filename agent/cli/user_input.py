@@ -12,7 +12,7 @@ from skep.api.errors import InvalidArgument
 
 
 def add_host_flag(parser: argparse.ArgumentParser) -> None:
-    """Add the flag."""
+    """Add the `--host` flag."""
     parser.add_argument(
         "-H",
         "--host",

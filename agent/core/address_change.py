@@ -31,7 +31,7 @@ class Machine(Struct, frozen=True, kw_only=True):
     """The machine's network state, from which a lost address is replaced.
 
     addresses, link_names:  these include the interfaces that are down.
-    source:                 the address from which another manager is reached now; "" if none is.
+    source:                 the local address that reaches another manager; "" if there is none.
     """
 
     host: HostInterfaces
@@ -119,7 +119,7 @@ def list_other_managers(state: SavedNodeState) -> list[str]:
 
 
 def describe_lost_address(state: SavedNodeState, address: str, node_file: str) -> NodeProblem:
-    """Return the problem of a lost address that has no replacement."""
+    """Return the problem to report when a lost address has no replacement."""
     sources = state.sources
     interface = {
         _get_host(state.listen): sources.listen,
@@ -140,7 +140,7 @@ def describe_lost_address(state: SavedNodeState, address: str, node_file: str) -
 
 
 def describe_pending_restart(address: str) -> NodeProblem:
-    """Return the problem of a manager that keeps a lost address, because a restart locks it."""
+    """Return the problem to report when a manager keeps a lost address to avoid being locked."""
     return NodeProblem(
         reason="address-lost",
         message=f"the machine no longer has the node's address {address}, and the change would "

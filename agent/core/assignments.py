@@ -74,7 +74,7 @@ class Assignments:
 
 
 class RunningTask(Struct, frozen=True):
-    """A task that runs and should go on; `networks` has at least its networks, by id."""
+    """A running task that should keep running; `networks` includes its networks, keyed by id."""
 
     task: AssignedTask
     container_id: str

@@ -49,14 +49,14 @@ class DiskSpace(Struct, frozen=True):
     free_inodes: int = 0
 
 
-# A level applies below the fraction or the absolute amount, whichever is less. So a large disk is
-# not low while it has many gigabytes, and a small one is not low from the start.
+# Each threshold is the smaller of a fraction and an absolute amount. So a large disk with many
+# gigabytes free does not count as low, and neither does a small disk that is still empty.
 _LIMITS: Final = (
     # level, share, bytes, inodes
     (SpaceLevel.FULL, 0.01, 32 << 20, 100),
     (SpaceLevel.LOW, 0.1, 2 << 30, 20_000),
 )
-# A level ends only this far above its limit, so that a finding does not flap.
+# Hysteresis: a level clears only at this multiple of its threshold, so that findings do not flap.
 _RECOVERY_FACTOR: Final = 1.5
 
 
@@ -93,7 +93,7 @@ def describe_space(
     *,
     lacks_inodes: bool,
 ) -> NodeProblem:
-    """Return the problem of a file system that is low or full."""
+    """Return the problem to report for a file system that is low on space or full."""
     effects = "; ".join(use.value for use in DiskUse if use in uses)
     resource = "inodes" if lacks_inodes else "space"
     if level is SpaceLevel.FULL:

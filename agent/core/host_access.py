@@ -61,7 +61,7 @@ def with_host_access(
 
 
 def _list_devices(access: HostAccess, resources: Sequence[GenericResource]) -> Iterator[str]:
-    """Yield the label's devices, with those that the task has reserved in place of `reserved`."""
+    """Yield the label's devices, expanding `reserved` to the devices that the task reserved."""
     yield from (device for device in access.devices if device != RESERVED_DEVICES)
     if RESERVED_DEVICES not in access.devices:
         return
@@ -96,7 +96,7 @@ def _list_requests(cdi_names: list[str], gpus: str) -> Iterator[DeviceRequest]:
 
 
 def build_principal(task: AssignedTask, socket: LimitedSocket) -> Principal:
-    """Return the sender of all requests on a task's socket. Errors: InvalidSpec."""
+    """Return the principal for all requests on a task's socket. Errors: InvalidSpec."""
     if not (socket.scope or task.Owner):
         raise SOCKET_SCOPE.error(limited_socket.NO_OWN_SCOPE)
     return Principal(
@@ -108,7 +108,7 @@ def build_principal(task: AssignedTask, socket: LimitedSocket) -> Principal:
 
 
 def build_socket_labels(task: AssignedTask) -> dict[str, str]:
-    """Return the labels with the socket's grant, which an exec requires. Errors: InvalidSpec."""
+    """Return labels with the socket's role and scope, which an exec needs. Errors: InvalidSpec."""
     socket = limited_socket.parse_socket(task.ServiceLabels)
     if socket is None:
         return {}

@@ -29,7 +29,7 @@ def build_host_networks(
 
 
 def has_moved(old: HostNetworks | None, new: HostNetworks | None) -> bool:
-    """Return whether the change needs a new session. Bridges change too often to count."""
+    """Return whether the change needs a new session. Bridges change often, and are ignored."""
     return (old and (old.subnets, old.routes)) != (new and (new.subnets, new.routes))
 
 

@@ -22,7 +22,7 @@ DOCKER_CONTAINERS_PATH = "var/lib/docker/containers"
 DOCKER_UNITS = ("docker.socket", "docker.service")
 # The content of packaging/deb/daemon.json. A file that still has it was not edited by the user.
 _PACKAGED_CONFIGURATION = {"log-opts": {"max-size": "100m", "max-file": "3"}}
-# A variable leaves the user's daemon.json alone, and an older release ignores it.
+# Use an environment variable: the user's daemon.json stays untouched, and older releases ignore it.
 _DROP_IN = f"""\
 [Unit]
 # A log shipper that starts before the logs are mounted may forget its positions.
@@ -89,7 +89,7 @@ class InstallState:
 
     `is_docker_socket_linked` means that Docker's socket is a symlink to Skep's. `configuration` and
     `docker_configuration` are the parsed daemon.json files, None if missing. `has_mounted_logs`
-    means that Skep's JSON logs cover Docker's directory of containers.
+    means that Skep's JSON logs are mounted over Docker's `containers` directory.
     """
 
     has_packaged_unit: bool = False

@@ -1,10 +1,10 @@
-"""Choose how a node reaches the leader: directly, or through the follower that named it.
+"""Choose how a node reaches the leader: directly, or through the follower that sent the redirect.
 
     DIRECT ── the leader is silent ─────────────────────────► RELAYED
        └───── it fails in another way ──► SUSPECT ── retry ──────┘
 
-Every attempt after a relayed one starts DIRECT again. A leader that refuses the connection has
-probably just ended, so only the next attempt asks for a relay.
+After a relayed attempt, the next attempt is DIRECT again. A leader that refuses the connection has
+probably just exited, so the relay is not requested until the next attempt.
 """
 
 from __future__ import annotations

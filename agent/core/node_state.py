@@ -29,7 +29,7 @@ class AddressSources(Struct, frozen=True, kw_only=True, rename="camel"):
 
     Releases up to 0.3.0 did not record this, so all their addresses count as fixed.
     is_automatic:     the user named neither the advertised address nor its interface.
-    local_data_path:  the data path address if the machine had it; "" if it is a NAT router's.
+    local_data_path:  the data path address if it was a local address; "" if it is a NAT router's.
     """
 
     listen: str = ""

@@ -23,7 +23,7 @@ class _Network:
     network: ClusterNetwork
     members: dict[str, Member] = field(default_factory=dict)
     services: dict[str, OverlayService] = field(default_factory=dict)
-    # Kept apart from the services, so that a change costs the same in a service of any size.
+    # Stored separately, so that the cost of a target change is independent of the service's size.
     targets: dict[str, dict[str, int]] = field(default_factory=dict)
 
     def apply(self, update: NetworkUpdate) -> None:
@@ -94,9 +94,9 @@ def remove_secrets(update: OverlayUpdate) -> OverlayUpdate:
 def add_certificates(
     update: OverlayUpdate, list_certificates: Callable[[str], Sequence[HostCertificate]]
 ) -> OverlayUpdate:
-    """Put the certificates back that `remove_secrets` took out, given each service's.
+    """Restore the certificates that `remove_secrets` stripped, using `list_certificates`.
 
-    A service with a missing certificate loses its host names, which must not become plain HTTP.
+    If a certificate is missing, the service loses its host names rather than serve plain HTTP.
     """
 
     def fill(service: OverlayService) -> OverlayService:

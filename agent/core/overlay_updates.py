@@ -1,4 +1,4 @@
-"""Merge waiting updates of overlay networks, and decide which failed updates to report."""
+"""Merge pending overlay network updates, and decide which failed updates to report."""
 
 from __future__ import annotations
 
@@ -94,9 +94,9 @@ class _Delta(Struct, Generic[T], frozen=True):
 
 
 class UpdateFailures:
-    """The parts of overlay updates that have failed, since the last complete update and before it.
+    """Tracks which parts of overlay updates failed, before and since the last complete update.
 
-    A failure makes the node ask for a complete update. It is a problem only if that fails too.
+    After a failure, the node requests a complete update. The failure is reported only if it recurs.
     """
 
     def __init__(self) -> None:

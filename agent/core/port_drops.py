@@ -29,7 +29,7 @@ _DSTNAT_PRIORITY: Final = -100
 
 
 class PortFlow(NamedTuple):
-    """The connections to a published port that the host translates to one port; 0 if to none."""
+    """Traffic to a published port, and its destination port after NAT (0 if not translated)."""
 
     protocol: str
     published: int
@@ -54,7 +54,7 @@ def find_dropped_flows(chain: _Json, listing: _Json, flows: Set[PortFlow]) -> se
     is_forward, priority = chain["hook"] == "forward", chain["prio"]
     is_tracked = is_forward or priority > _CONNTRACK_PRIORITY
     dropped = set(flows)
-    # At the priority of NAT itself, the order is unknown, so both must hold.
+    # A chain at NAT's own priority may run before or after NAT, so it must drop in both cases.
     if not is_forward and priority <= _DSTNAT_PRIORITY:
         ports = {flow: flow.published for flow in flows}
         dropped &= _run_rules(listing, ports, is_tracked=is_tracked)
@@ -67,7 +67,7 @@ def find_dropped_flows(chain: _Json, listing: _Json, flows: Set[PortFlow]) -> se
 def _run_rules(
     listing: _Json, packet_ports: Mapping[PortFlow, int], *, is_tracked: bool
 ) -> set[PortFlow]:
-    """Return the dropped flows, given the destination port that their packets have here."""
+    """Return the dropped flows, given each flow's destination port in this chain."""
     undecided, dropped = set(packet_ports), set()
     for rule in (item["rule"]["expr"] for item in listing["nftables"] if "rule" in item):
         matches = [statement["match"] for statement in rule if "match" in statement]

@@ -12,11 +12,11 @@ from enum import Enum, auto
 from skep.process.backoff import Backoff
 
 _PING_INTERVAL_S = 1.5
-# With this factor, the leader gets about as many pings as it would send itself.
+# With this factor, the leader receives about as many pings as it would send if it did the pinging.
 _WINDOWS_PER_PING = 2
-_FIRST_DELAY_S, _HURRIED_DELAY_S, _PATIENT_DELAY_S = 0.1, 1.0, 8.0
-_HURRY_S = 120.0
-_HURRY_HEARTBEATS = 4
+_FIRST_DELAY_S, _FAST_MAX_DELAY_S, _SLOW_MAX_DELAY_S = 0.1, 1.0, 8.0
+_FAST_RETRY_PERIOD_S = 120.0
+_FAST_RETRY_HEARTBEATS = 4
 
 
 class Failure(Enum):
@@ -37,11 +37,11 @@ def choose_backoff(
 ) -> Backoff:
     """Return the back-off after a failure.
 
-    outage_s:  the time since the last session; infinite without one, when the cluster's size is
-               unknown.
+    outage_s:  the time since the last session; infinite if there has been no session yet, because
+               the cluster's size is then unknown.
     """
-    is_recent = outage_s < max(_HURRY_S, _HURRY_HEARTBEATS * heartbeat_s)
+    is_recent = outage_s < max(_FAST_RETRY_PERIOD_S, _FAST_RETRY_HEARTBEATS * heartbeat_s)
     if failure is Failure.UNREACHABLE or (failure is Failure.NOT_REGISTERED and is_recent):
-        max_s = min(max(_HURRIED_DELAY_S, reconnect_window_s), _PATIENT_DELAY_S)
+        max_s = min(max(_FAST_MAX_DELAY_S, reconnect_window_s), _SLOW_MAX_DELAY_S)
         return Backoff(_FIRST_DELAY_S, max_s)
-    return Backoff(_FIRST_DELAY_S, _PATIENT_DELAY_S)
+    return Backoff(_FIRST_DELAY_S, _SLOW_MAX_DELAY_S)

@@ -22,7 +22,7 @@ _CHANGE_ADDED, _CHANGE_DELETED = 1, 2
 
 
 def keeps_subnets(network: Json) -> bool:
-    """Return whether a network keeps its subnets.
+    """Return whether a network keeps its subnets when it is migrated.
 
     A bridge network cannot, because the host still routes those subnets to Docker's bridge.
     """

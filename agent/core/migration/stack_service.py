@@ -204,7 +204,7 @@ def _to_extra_hosts(line: str) -> list[str]:
 
 
 def strip_stack_labels(labels: Mapping[str, str] | None) -> dict[str, str]:
-    """Return labels without those that `docker stack deploy` adds."""
+    """Remove the labels that `docker stack deploy` adds."""
     return {
         key: value
         for key, value in (labels or {}).items()
