@@ -11,7 +11,7 @@ from skep.client.command import Command, UsageError
 from skep.client.command_table import ROOT, Entry, list_children
 from skep.client.connection.flags import SWITCHES, VALUE_FLAGS, add_connection_flags
 
-# Docker passes all its global flags on to a plugin. These two kinds concern only its own log.
+# Docker passes all its global flags on to a plugin. Its logging flags are accepted and ignored.
 _DOCKER_SWITCHES = ("-D", "--debug")
 _DOCKER_VALUE_FLAGS = ("-l", "--log-level")
 # After the command, -c is left to the command, as in `docker stack deploy -c FILE`.
@@ -39,11 +39,12 @@ class CommandParser(argparse.ArgumentParser):
         return [action for action in self._actions if action.help != argparse.SUPPRESS]
 
     def parse_words(self, words: Sequence[str]) -> argparse.Namespace:
-        """Parse the command's words. As for docker, flags may stand between the arguments."""
+        """Parse the command's words. As for docker, flags and arguments may be interleaved."""
         args, unknown = self.parse_known_args(words)
         if unknown and any(action.nargs == argparse.REMAINDER for action in self._actions):
             self.error(f"unrecognized arguments: {' '.join(unknown)}")  # it cannot be intermixed
-        # Only a second attempt: it formats the usage, and some Pythons let it ignore `--`.
+        # Intermixed parsing is only a fallback: it formats the usage text, and in some Python
+        # versions it ignores `--`.
         return self.parse_intermixed_args(words) if unknown else args
 
     def format_help(self) -> str:
@@ -58,7 +59,7 @@ class CommandParser(argparse.ArgumentParser):
 
 
 def find_command(words: Sequence[str]) -> tuple[Entry, list[str], list[str]]:
-    """Follow the words through the table, until a command or an unknown word.
+    """Walk the command table word by word, until a command or an unknown word is reached.
 
     Returns the last entry, the connection flags that came before it, and the remaining words.
     """

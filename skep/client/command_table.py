@@ -1,6 +1,6 @@
-"""The table of all commands, from which help and completion are made.
+"""The table of all commands, from which help and completion are generated.
 
-A command's module is imported only when the command is used, which keeps the start fast, and lets
+A command's module is imported only when the command is used, which keeps startup fast, and lets
 `skep` run on systems that cannot import the node's code.
 """
 
@@ -185,7 +185,7 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
 ENTRIES: Mapping[str, Entry] = {
     entry.name: entry for entries in SECTIONS.values() for entry in entries
 }
-# The commands that used the API in 0.2.0, where they knew no contexts.
+# The API commands that existed in 0.2.0, which did not support Docker contexts.
 COMMANDS_OF_0_2: Set[str] = {
     *(name for name in ENTRIES if name.startswith(("rollout ", "service "))),
     *("secret rotate", "config rotate", "doctor", "network doctor", "backup"),

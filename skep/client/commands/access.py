@@ -159,7 +159,7 @@ def _format_scope(status: ScopeStatus) -> tuple[str, ...]:
 
 
 def _format_memory(size_bytes: int) -> str:
-    """Format a size as a policy writes its quota, as in `512m` or `1.5g`."""
+    """Format a size in the notation of a policy's quota, as in `512m` or `1.5g`."""
     for unit, unit_bytes in (("g", 1 << 30), ("m", 1 << 20), ("k", 1 << 10)):
         if size_bytes >= unit_bytes:
             return f"{round(size_bytes / unit_bytes, 2):g}{unit}"

@@ -79,7 +79,7 @@ def _write_backup(args: argparse.Namespace, target: Path) -> str:
         if key_file is not None and not existing_key:
             save_key(key_file, key)
         temporary_path.replace(target)
-        if sys.platform != "win32":  # it cannot open a directory
+        if sys.platform != "win32":  # Windows cannot open a directory to fsync it
             fsync_paths(target.parent)
     except OSError as error:
         raise Unavailable(

@@ -98,7 +98,7 @@ def _update_ticks(args: argparse.Namespace) -> int:
     api = connect(args)
     swarm = api.get("/swarm", dict[str, Any])
     raft = {**swarm["Spec"]["Raft"], **ticks}
-    # The API would take 0 as "unchanged".
+    # Reject 0 too, which the API would treat as "unchanged".
     for name, _, rule in list_tick_violations(*(raft[name] or -1 for name in given)):
         raise InvalidArgument(f"{name} cannot be {raft[name]}: {rule}")
     if api.get("/cluster/status", dict[str, Any]).get("Schema", 0) < TIMING_SCHEMA:

@@ -1,4 +1,4 @@
-"""`skep completion SHELL`: print a script that asks `skep __complete` at each Tab."""
+"""`skep completion SHELL`: print a script that calls `skep __complete` on each Tab."""
 
 from __future__ import annotations
 

@@ -12,14 +12,14 @@ from skep.client.connection.resolve import choose_context, resolve_endpoint
 from skep.client.docker_config import DEFAULT_CONTEXT
 from skep.client.exit_codes import ExitCode
 
-DEFAULT_PORT = 7537  # SKEP on a phone's keys
+DEFAULT_PORT = 7537  # SKEP on a phone keypad
 _MAX_PORT = 65535
 _SECTIONS = ("stacks", "services", "nodes", "secrets", "tasks", "events", "audit")
 _BEFORE_PAGE = re.compile(r"^(https?://[^/]*)?/?(dashboard(/|$))?")
 
 
 def parse_page(text: str) -> str:
-    """Return the encoded path and query of a page, which may be given as a whole address."""
+    """Return the encoded path and query of a page, which may be given as a full URL."""
     page = _BEFORE_PAGE.sub("", text.partition("#")[0])
     if re.split(r"[/?]", page)[0] not in ("", *_SECTIONS):
         raise argparse.ArgumentTypeError(

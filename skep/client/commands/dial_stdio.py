@@ -1,4 +1,4 @@
-"""`skep dial-stdio`: the far end of an ssh connection, on a node without the docker command."""
+"""`skep dial-stdio`: the remote end of an ssh connection, on a node without the docker command."""
 
 from __future__ import annotations
 

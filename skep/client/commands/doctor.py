@@ -117,7 +117,7 @@ def _diagnose_cluster(api: ApiClient) -> list[str]:
 
 
 def _diagnose_data_root(api: ApiClient, data_root: str) -> list[str]:
-    # A unix socket may be forwarded from another machine, which has the directory.
+    # A Unix socket may be forwarded from another machine, so check that the directory is local.
     if api.endpoint.scheme != "unix" or sys.platform != "linux" or not os.path.isdir(data_root):
         print_warning("the disk and the certificate are checked only by `skep doctor` on the node")
         return []

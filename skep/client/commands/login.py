@@ -1,4 +1,4 @@
-"""`skep login` and `skep logout`: get a certificate into a Docker context, and revoke it."""
+"""`skep login` and `skep logout`: store a client certificate in a Docker context, or revoke it."""
 
 from __future__ import annotations
 
@@ -100,7 +100,7 @@ def _log_in(args: argparse.Namespace) -> int:
     _check_connection(api)
     response, provider = _request_certificate(api, args, request, previous)
     login = LoginRecord(str(endpoint), response.User, response.Expires, provider)
-    if not previous.Host:  # they belong to the login that this one replaces
+    if not previous.Host:  # any worker contexts belong to the login that is being replaced
         _remove_workers(args, context)
     context.write(login, key, response.Certificate, ca)
     if args.use:
@@ -192,7 +192,7 @@ def _request_certificate(
 def _find_providers(
     api: ApiClient, args: argparse.Namespace, previous: LoginRecord
 ) -> list[LoginProvider] | None:
-    """Return the cluster's providers, or None if this login uses a token of the cluster."""
+    """Return the cluster's providers, or None if this login uses a cluster token."""
     is_requested = bool(args.provider or args.flow or args.id_token_file)
     if args.provider and args.token_stdin:
         raise UsageError("--token-stdin reads a token of the cluster, which needs no --provider")
@@ -233,7 +233,7 @@ def _prompt_for_token() -> str:
 
 
 def _choose_target(args: argparse.Namespace) -> tuple[LoginContext, Endpoint, LoginRecord]:
-    """Return the context to write, the manager, and the login that this one renews (or a blank)."""
+    """Return the context to write, the manager, and the login being renewed (empty if none)."""
     if args.address and args.host:
         raise UsageError("name the manager once: either as ADDRESS or with --host")
     address = args.address or args.host

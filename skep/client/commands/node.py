@@ -56,7 +56,7 @@ def _add_drain_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _find_nodes(api: ApiClient, refs: list[str]) -> dict[str, Node]:
-    """Look up all nodes by the user's names first, so that a mistyped name changes nothing."""
+    """Resolve all node references up front, so that a mistyped name changes nothing."""
     return {ref: api.get(api_path("nodes", ref), Node) for ref in refs}
 
 
@@ -116,7 +116,7 @@ def _format_move(move: DrainMove) -> tuple[str, ...]:
 
 
 def _warn_of_hazards(api: ApiClient, nodes: Mapping[str, Node], request: DrainRequest) -> None:
-    """Print the plan's hazards. A drain may be urgent, so it does not depend on its plan."""
+    """Print the plan's hazards. A drain may be urgent, so it proceeds even if planning fails."""
     try:
         plan = _fetch_plan(api, nodes, request)
     except ErrorResponse as error:

@@ -49,7 +49,7 @@ def watch_rollout(api: ApiClient, args: argparse.Namespace) -> ExitCode:
 
 
 def print_status_lines(api: ApiClient, service: str, *, should_watch: bool) -> ExitCode:
-    """Print a rollout's state as 0.2.0 did: one line, and with a watch one for each change."""
+    """Print a rollout's state as 0.2.0 did: one line, or a line per change when watching."""
     last_line = ""
     while True:
         status = api.get(api_path("services", service, "rollout"), RolloutStatus)
@@ -71,7 +71,7 @@ def watch_rollback(api: ApiClient, args: argparse.Namespace) -> ExitCode:
 
 
 class _RolloutWatch:
-    """Follows the revision that it sees first, and ends if an update replaces it."""
+    """Watches the first revision that it sees, and stops if an update replaces that revision."""
 
     def __init__(self, api: ApiClient, args: argparse.Namespace) -> None:
         self._api = api
@@ -97,7 +97,7 @@ class _RolloutWatch:
             progress.warn(f"an update to revision {status.NewRevision} replaced the rollout")
             return ExitCode.OK if status.StableRevision == self._revision else ExitCode.FAILED
         exit_code = self._get_exit_code(status)
-        # The metrics change all the time, so only the last state has them.
+        # The metrics change constantly, so print them only with the final state.
         has_metrics = exit_code is not None and not self._is_formatted
         metrics = format_metrics(status.Sides, status.Checks) if has_metrics else ()
         progress.report(status, format_summary(status), *metrics)

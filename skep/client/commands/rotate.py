@@ -98,7 +98,7 @@ def _rotate(kind: str, args: argparse.Namespace) -> int:
     outcome = "already has this content" if result.Unchanged else "has a new version"
     if not args.wait and args.timeout is None and is_withheld(api, ROTATION_WAITS):
         args.detach = True
-        if not args.format:  # scripts read the one line of the standard output
+        if not args.format:  # keep stdout to one line, which scripts parse
             result = replace(result, Jobs=[], Warnings=[*result.Warnings, *_describe_jobs(result)])
     return _finish(api, args, kind, result, outcome)
 

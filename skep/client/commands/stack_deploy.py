@@ -102,7 +102,7 @@ def _add_progress_arguments(parser: argparse.ArgumentParser) -> None:
         help="roll back after this long without progress (default: 10m)",
     )
     parser.add_argument("-d", "--detach", action="store_true", help="do not wait for the result")
-    # Scripts for docker spell the flag in these ways.
+    # Accept the spellings that scripts written for docker use.
     for flag, action in (("--detach=true", "store_true"), ("--detach=false", "store_false")):
         parser.add_argument(
             flag, dest="detach", action=action, default=False, help=argparse.SUPPRESS
@@ -137,7 +137,7 @@ def _build_request(
 
 
 def _advise_on_auth(args: argparse.Namespace, image: str) -> str:
-    """Name the flag that would send the credentials which `docker login` has stored."""
+    """Suggest --with-registry-auth if `docker login` has stored credentials for the image."""
     with suppress(InvalidArgument):  # a broken credential helper must not stop this deploy
         if not args.with_registry_auth and find_registry_auth(args, image):
             return (
@@ -179,7 +179,7 @@ def _plan(args: argparse.Namespace) -> int:
 
 
 def _print_phases(args: argparse.Namespace, phases: Sequence[PlannedPhase]) -> None:
-    """Use the standard error: scripts of release 0.3.0 read the changes from the output."""
+    """Print the phases to stderr, since scripts written for 0.3.0 parse stdout for the changes."""
     if not args.quiet and not args.format:
         print_lines(format_phases(phases), sys.stderr)
 
@@ -300,7 +300,7 @@ def _list_newer_flags(args: argparse.Namespace) -> list[str]:
 
 
 def _check_reachable(api: ApiClient, stack: str) -> None:
-    """Fail now if there is no manager or no leader. Later, that would leave the outcome unknown."""
+    """Fail early without a manager or leader; a later failure would leave the outcome unknown."""
     try:
         api.call("GET", api_path("stacks", stack, "revisions"))
     except ErrorResponse as error:

@@ -48,7 +48,7 @@ def add_file_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def fetch_settings(api: ApiClient, wanted: StackDefaults | None, stack: str) -> StackSettings:
-    """Return a stack's settings, with the defaults of `--defaults`. Errors: SkepError."""
+    """Return a stack's settings, with `--defaults` applied. Errors: SkepError."""
     try:
         settings = api.get(api_path("stacks", stack, "settings"), StackSettings)
     except ErrorResponse as error:
