@@ -255,7 +255,7 @@ async def _reload(
 
 
 async def _share_registry_settings(settings: Settings) -> None:
-    """Write the settings of registries for the manager, which verifies the images of services."""
+    """Write the registry settings for the manager, which verifies service images."""
     path = settings.exec_root / config_file.FILE_NAME
     try:
         await asyncio.to_thread(config_file.write_registry_config, path, settings)

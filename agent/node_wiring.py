@@ -104,7 +104,7 @@ def new_node(
         engine.overlay,
         clock,
         list_interfaces,
-        lambda: (nodes[0].data_path_address, nodes[0].state.local),  # the first may be NAT's
+        lambda: (nodes[0].data_path_address, nodes[0].state.local),  # the first may be NATed
     )
     health.set_path_source(mtu.list_broken_paths, partial(probe_paths, engine.overlay))
     health.add_problem_source("the MTU", mtu.list_problems)
@@ -183,7 +183,7 @@ def _create_dispatchers(get_node: Callable[[], SwarmNode]) -> GrpcDispatchers:
         address: str,
         credentials: Credentials,
     ) -> AnyChannel:
-        # The node of a swarm's only manager then never loads grpcio, which takes 17 MB.
+        # Use a local channel, so that a swarm's only manager node never loads grpcio (17 MB).
         if get_node().is_own_manager(address):
             return open_local_session_channel(address, credentials)
         return open_remote(address, credentials)

@@ -1,6 +1,6 @@
 """Print the OpenAPI document of the daemon's and the manager's routes.
 
-The daemon runs this as a child process, and so imports neither FastAPI nor the manager.
+The daemon runs this as a child process, to avoid importing FastAPI and the manager itself.
 """
 
 from __future__ import annotations

@@ -167,9 +167,9 @@ def _parse_env(env: list[str]) -> dict[bytes, bytes]:
 
 
 def _make_lookup(kind: str, values: Mapping[str, bytes], public_text: bytes) -> Lookup:
-    """Return a lookup by target. Its error names a missing target only if `public_text` has it.
+    """Return a lookup by target. Errors name a missing target only if it is in `public_text`.
 
-    A template can compute the target from a secret's value.
+    Otherwise the error could leak a secret: a template can compute the target from its value.
     """
     by_name = {name.encode(): value for name, value in values.items()}
 
@@ -183,7 +183,7 @@ def _make_lookup(kind: str, values: Mapping[str, bytes], public_text: bytes) -> 
 
 
 def find_env_file_targets(task: AssignedTask, files: Sequence[TaskFile]) -> dict[str, str]:
-    """Return the target of the file that supplies each variable. Errors: InvalidArgument.
+    """Map each env-file variable to the target path of its file. Errors: InvalidArgument.
 
     As with Compose's `env_file`, a later file overrides an earlier one, and the service's own
     variables override both.

@@ -49,7 +49,7 @@ class TemplateNodeInfo(Struct, frozen=True):
 class TaskContainer(Struct, frozen=True):
     """The name, request and owning stack of a container.
 
-    prefers_init: it gets an init process if that is possible, and the spec leaves the choice.
+    prefers_init: the spec does not set `Init`, so add an init process if one is available.
     """
 
     name: str
@@ -102,11 +102,11 @@ def build_task_container(
 
 
 def _as_one_off(container: TaskContainer, host_config: HostConfig, size: str) -> TaskContainer:
-    """Return a container whose input ends with its client's, and whose command gets Ctrl-C."""
+    """Configure a one-off container: stdin closes with the client's, and Ctrl-C is delivered."""
     if match := re.fullmatch("([0-9]{1,5}),([0-9]{1,5})", size):
         host_config = replace(host_config, ConsoleSize=[int(match[1]), int(match[2])])
     request = replace(container.request, StdinOnce=True, HostConfig=host_config)
-    # The kernel does not deliver a signal to process 1 unless it has a handler.
+    # Prefer an init process: the kernel drops signals to PID 1 unless it has installed a handler.
     return replace(container, request=request, prefers_init=host_config.Init is UNSET)
 
 
@@ -202,7 +202,7 @@ def _check_mount(mount: Mount, task: AssignedTask) -> Mount:
 
 
 def _list_own_hosts(task: AssignedTask, spec: ContainerSpec) -> list[str]:
-    """Return the lines that resolve a service's aliases to the task itself, for `skep.dns.early`.
+    """Return /etc/hosts lines that map the service's aliases to this task (`skep.dns.early`).
 
     A program can then listen on its name, and its health check never tests another task.
     """

@@ -47,7 +47,7 @@ class DiagnosisEnv:
 
 
 async def diagnose(env: DiagnosisEnv, *, probes_paths: bool) -> list[NodeProblem]:
-    """Return the node's problems, after a connection to each manager."""
+    """Return the node's problems, including any manager that it cannot connect to."""
     async with asyncio.TaskGroup() as group:
         checks = [group.create_task(_check_manager(env, a)) for a in env.manager_addresses]
         report = await env.health.probe() if probes_paths else env.health.build_report()
@@ -61,7 +61,7 @@ async def diagnose(env: DiagnosisEnv, *, probes_paths: bool) -> list[NodeProblem
 def describe_paths(
     report: HealthReport, own_address: str, hostnames: Mapping[str, str]
 ) -> list[NodeProblem]:
-    """Return one problem for all paths that have the same remedy."""
+    """Group the broken paths by remedy, and return one problem per group."""
     groups: dict[tuple[str, str], list[BrokenPath]] = {}
     for path in report.broken_paths:
         groups.setdefault((PATH_REASONS[path.fault], describe_remedy(path)), []).append(path)
@@ -100,7 +100,7 @@ async def _check_manager(env: DiagnosisEnv, address: str) -> list[NodeProblem]:
 
 
 async def expire(clock: Clock, timeout_s: float = _TIMEOUT_S) -> None:
-    """Raise NoAnswer after a time-out. It sleeps in steps, so a stall costs only one step."""
+    """Raise NoAnswer after a timeout. Sleep in steps, so a local stall uses up only one step."""
     for _ in range(round(timeout_s / _STEP_S)):
         await clock.sleep(_STEP_S)
     raise NoAnswer

@@ -114,10 +114,10 @@ class DiskWatch:
 def _read_disks(directories: Mapping[DiskUse, Path]) -> dict[int, _Disk]:
     disks: dict[int, _Disk] = {}
     for use, path in directories.items():
-        with suppress(OSError):  # a disk that fails has its own finding
+        with suppress(OSError):  # disk errors are reported by another check
             device, usage = path.stat().st_dev, os.statvfs(path)
             space = DiskSpace(
-                # Without root's reserve, which few containers may use.
+                # Exclude the blocks reserved for root, which most containers cannot use.
                 (usage.f_blocks - usage.f_bfree + usage.f_bavail) * usage.f_frsize,
                 usage.f_bavail * usage.f_frsize,
                 usage.f_files,
@@ -145,7 +145,7 @@ def _find_consumer(data_root: Path, disk: _Disk) -> Consumer | None:
 
 
 def _measure_tree(root: Path, device: int) -> tuple[int, int]:
-    """Return the bytes and the number of a tree's files on one device, up to the limit of files."""
+    """Return a tree's size in bytes and its file count on one device; stop at the file limit."""
     size_bytes = file_count = 0
     pending = [str(root)]
     while pending:

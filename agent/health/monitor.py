@@ -21,7 +21,7 @@ T = TypeVar("T")
 
 _POLL_INTERVAL_S: Final = 1.0
 _CHECK_INTERVAL_S: Final = 7.0
-_RECHECK_INTERVAL_S: Final = 2.0  # so that a finding ends soon after its fault
+_RECHECK_INTERVAL_S: Final = 2.0  # so that a finding clears soon after the fault is fixed
 _CHECK_TIMEOUT_S: Final = 10.0
 _BACKOFF: Final = Backoff(initial_s=1.0, max_s=60.0)
 
@@ -46,7 +46,7 @@ class ClockOffset:
         if not leader_ns:
             self._offset_s = 0.0
         elif abs(offset_s - self._offset_s) > _MIN_OFFSET_CHANGE * abs(self._offset_s):
-            self._offset_s = offset_s  # small changes would each cause a new report
+            self._offset_s = offset_s  # small changes are ignored, to avoid a report for each
 
     def list_problems(self) -> list[NodeProblem]:
         """Return a warning if the clocks are far apart."""
@@ -65,7 +65,7 @@ class ClockOffset:
 class HealthMonitor:
     """Polls the sources of faults. A source returns cached state, and does no I/O.
 
-    spread_s:   each report waits for a random part of this time, so that the nodes of a large
+    spread_s:   the maximum random delay (jitter) of each report, so that the nodes of a large
                 cluster do not all report the same dead peer at once.
     hostnames:  the names of the unreachable peers by their ids, as last reported by a leader.
     """
@@ -131,7 +131,7 @@ class HealthMonitor:
         return replace(report, problems=(*report.problems, *failures))
 
     async def repeat_checks(self) -> Never:
-        """Run the checks until cancelled, also without a session."""
+        """Run the checks until cancelled, even without a session."""
         while True:
             has_problems = any(self._check_results.values())
             await self._clock.sleep(_RECHECK_INTERVAL_S if has_problems else _CHECK_INTERVAL_S)
@@ -148,7 +148,7 @@ class HealthMonitor:
     async def run(self, dispatcher: DispatcherClient, session_id: str) -> Never:
         """Report each change during a session. Failures are ignored: older leaders reject reports.
 
-        The leader forgets a report with its session, so a healthy node has nothing to send.
+        The leader discards a report when its session ends, so a healthy node sends nothing.
         """
         sent: HealthReport | None = HealthReport()
         failures = 0

@@ -23,7 +23,7 @@ class PullWatch:
         self._silent_hosts: dict[object, str] = {}
 
     async def watch(self, activity: RegistryActivity, set_notice: Callable[[str], None]) -> Never:
-        """Keep a task's notice current until cancelled, and then clear it."""
+        """Set a task's notice while the registry is unresponsive; clear it when cancelled."""
         key, answer_count, silent_checks = object(), activity.answer_count, 0
         try:
             while True:

@@ -1,4 +1,4 @@
-"""Keep the node's own bridges apart from the swarm's subnets and from other nodes' addresses."""
+"""Keep the node's bridge subnets from overlapping swarm subnets and other nodes' addresses."""
 
 from __future__ import annotations
 
@@ -33,13 +33,13 @@ class BridgeSubnets:
 def diagnose_bridges(
     networks: Sequence[NetworkRecord], node_blocks: Sequence[str], own_address: str
 ) -> Iterator[NodeProblem]:
-    """Yield the problems of bridges that contain a block of nodes' addresses."""
+    """Yield a problem for each bridge whose subnet contains a block of node addresses."""
     for network in networks:
         for record in network.subnets if network.driver == "bridge" else ():
             if not overlaps(record.subnet, node_blocks):
                 continue
             block = next((block for block in node_blocks if contains(record.subnet, block)), "")
-            # A node that advertises its bridge's address has the other nodes in its containers.
+            # Skip a bridge whose address this node advertises: the other nodes are its containers.
             if block and record.gateway != own_address:
                 yield NodeProblem(
                     reason="bridge-hides-nodes",

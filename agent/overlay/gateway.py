@@ -116,7 +116,7 @@ class GatewayMonitor:
             await self._clock.sleep(_REPAIR_INTERVAL_S)
             self._may_have_gateway.clear()
             try:
-                # The gateway notices problems while it makes a report, also one that is not sent.
+                # Building a report makes the gateway detect problems, even if it is never sent.
                 if await self._data_plane.gateway_report() is not None:
                     self._may_have_gateway.set()
                     await self._data_plane.repair_gateway()

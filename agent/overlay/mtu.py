@@ -2,10 +2,10 @@
 
     the node's interface ─┐                  ┌─► the routes of its containers
     its probes of paths ──┼─► the smallest ──┘
-    the leader ───────────┘◄── the smallest that any node has reported of the first two
+    the leader ───────────┘◄── the smallest value that any node has measured
 
 Nodes share their measurements, because a node probes only the peers to which it opens connections,
-but also sends large answers to the others.
+but also sends large replies to other peers.
 """
 
 from __future__ import annotations
@@ -34,8 +34,8 @@ log = structlog.get_logger(__name__)
 
 _ETHERNET_MTU: Final = 1500
 _POLL_INTERVAL_S: Final = 5.0
-# A limit outlasts its cause, as in the kernel: a path is only measured while it is in use, and a
-# new leader has no reports yet.
+# How long a lowered MTU is kept after it was last seen, as in the kernel's path MTU cache. A path
+# is only measured while it is in use, and a new leader has no reports yet.
 _HOLD_S: Final = 600.0
 
 
@@ -43,7 +43,7 @@ class MtuFollower:
     """Lowers the MTU of overlay networks at once, and raises it after a hold time.
 
     get_addresses:  returns the addresses that may carry the tunnels, the most likely first.
-    measured_bytes: this node's own result, for the leader; 0 if Ethernet's MTU fits.
+    measured_bytes: the MTU that this node measured and reports to the leader; 0 if at least 1500.
     """
 
     def __init__(
@@ -67,7 +67,7 @@ class MtuFollower:
         self.measured_bytes = 0
 
     def set_cluster_mtu(self, link_mtu: int) -> None:
-        """Take the smallest link MTU that any node has reported; 0 if there is none."""
+        """Set the smallest link MTU that any node has reported; 0 if there is none."""
         if link_mtu != self._cluster_bytes:
             self._cluster_bytes = link_mtu
             self._changed.notify()
@@ -102,7 +102,7 @@ class MtuFollower:
             self._applied = None if self._has_failed else (link_mtu, may_raise)
 
     def list_broken_paths(self) -> list[BrokenPath]:
-        """Return the broken paths, without the losses of large packets that this class prevents."""
+        """Return the broken paths, omitting large-packet loss that the lowered MTU has fixed."""
         paths = []
         for path in list_broken_paths(self._env):
             if path.fault is not PathFault.LOSES_LARGE_PACKETS or self._has_failed:
@@ -135,7 +135,7 @@ class MtuFollower:
             return True
         limit = compute_inner_mtu(path.address, path.mtu_bytes, is_encrypted=path.is_encrypted)
         mtu = get_route_mtu(network, max(path.mtu_bytes, MIN_LINK_MTU)) or network.mtu
-        # Ingress always has IPv6, and its user could do nothing about that.
+        # Treat ingress as IPv4-only: it always has IPv6, which the user cannot turn off.
         return fit_to_family(mtu, 6 if network.ipv6 and not network.is_ingress else 4) <= limit
 
 

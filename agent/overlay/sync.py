@@ -54,8 +54,8 @@ _FLOW_POLL_S = 1.0
 _POLLS_PER_FLOW_AGING = 14
 _KEY_POLL_S = 60.0
 # How long a task's shutdown waits for all nodes to confirm the update that retires it ("settle").
-# The wait is repeated for as long as a disconnected node has to return before it is marked as down,
-# but a long heartbeat period must not stall every update.
+# The wait is retried until a disconnected node would have been marked as down. The total is capped,
+# so that a long heartbeat period does not stall every update.
 _SETTLE_TIMEOUT_S = 5.0
 _SETTLE_HEARTBEATS = 3
 _MAX_SETTLE_S = 60.0
@@ -118,7 +118,7 @@ class OverlaySync:
         return self._session is not None
 
     def list_startup_problems(self) -> list[NodeProblem]:
-        """Return a warning from a reboot until the managers' first update is applied."""
+        """After a reboot, return a warning until the managers' first update is applied."""
         message = "it has started again, and has yet to open its published ports and its gateway"
         problem = NodeProblem(reason="network-starting", message=message, is_error=False)
         return [problem] if self._is_rebuilding else []
@@ -128,7 +128,7 @@ class OverlaySync:
         await self._changed.wait_for(lambda: self.is_connected)
 
     def list_problems(self) -> list[NodeProblem]:
-        """Return the updates that have failed, and then again when they were repeated."""
+        """Return a problem for each update that failed, and failed again when retried."""
         return self._failures.list_problems()
 
     def has_route(self, service_id: str) -> bool:
@@ -157,7 +157,8 @@ class OverlaySync:
 
     async def _query_settled(self, task_id: str) -> PropagationStatus | None:
         if self._is_stream_opening:
-            # A node that returns may be told to stop a task before it knows the task's replacement.
+            # Wait for the first update: a reconnecting node may be told to stop a task before it
+            # learns of the task's replacement.
             await wait_first(
                 self._changed.wait_for(lambda: not self._is_stream_opening),
                 self._clock.sleep(_SETTLE_TIMEOUT_S),
@@ -218,9 +219,9 @@ class OverlaySync:
         self._release_needed.set()
 
     async def wait_for_release(self, container_id: str | None) -> None:
-        """Release the addresses of a detached container, or of all, now.
+        """Release a detached container's addresses now, or those of all containers if None.
 
-        Without a session or a response, return all the same: the release follows later.
+        If there is no session or no response, return anyway; the release is retried later.
         """
 
         def is_done() -> bool:
@@ -232,7 +233,7 @@ class OverlaySync:
             await wait_first(self._changed.wait_for(is_done), self._clock.sleep(_RELEASE_TIMEOUT_S))
 
     async def drop_removed_network(self, network_id: str) -> None:
-        """Remove this node's copy of a network now, which the managers have just removed."""
+        """Immediately remove this node's copy of a network that the managers have removed."""
         if network_id in self._data_plane.network_ids():
             self._pending_removal.add(network_id)
             await self._drop(network_id)
@@ -276,8 +277,8 @@ class OverlaySync:
     async def restore(self) -> None:
         """Apply the state that the previous daemon saved. Call it before the first session.
 
-        The state is as old as the kernel's, which has served meanwhile. After a reboot, its
-        addresses may belong to other tasks, so the node waits for the managers.
+        The saved state is no staler than the kernel state, which kept serving traffic. After a
+        reboot, its addresses may belong to other tasks, so the node waits for the managers instead.
         """
         if self._saved is None:
             return
@@ -343,7 +344,7 @@ class OverlaySync:
         return not failures
 
     async def _set_keys(self, keys: Sequence[OverlayKey]) -> str:
-        """Return the reason of a failure, or ""."""
+        """Set the encryption keys; return the error message, or "" on success."""
         try:
             await self._data_plane.set_keys(keys)
         except SkepError as error:

@@ -63,7 +63,7 @@ class PluginController:
         """Return None: the task has no container."""
 
     def list_unnamed_volumes(self) -> list[str]:
-        """Return none: the task has no container."""
+        """Return an empty list: the task has no container."""
         return []
 
     async def prepare(self) -> None:
@@ -129,7 +129,7 @@ class PluginController:
             if not record.service_id or record.service_id in self._tasks.service_ids.values():
                 owner = f"the service {record.service_id}" if record.service_id else "a user"
                 raise Conflict(f"plugin already exists: {record.name}, which {owner} has installed")
-            # A removed service has left the plugin, because it was in use.
+            # Adopt the plugin: a removed service left it behind because it was in use.
             adopted = replace(record, service_id=service_id)
             await run_to_completion(env.store.put(adopted))
             return adopted

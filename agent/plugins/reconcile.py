@@ -1,4 +1,4 @@
-"""Bring a node's plugin to the state that its service describes. Each step may be repeated."""
+"""Reconcile a node's plugin with its service's spec. Each step is idempotent."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ async def reconcile(
 async def _is_outdated(
     env: PluginsEnv, record: PluginRecord, spec: PluginSpec, auth: AuthConfig | None
 ) -> bool:
-    """Return whether the registry has other content; first reject content that may not run."""
+    """Return whether the registry has a different version; check privileges and trust first."""
     privileges = list_granted_privileges(spec)
     try:
         plugin = await resolve_plugin(env, spec.remote, auth)

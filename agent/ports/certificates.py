@@ -88,9 +88,9 @@ class Certificates(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class SourceAddress:
-    """The address from which a manager sees a connection come.
+    """The source address of a connection, as seen by a manager.
 
-    direct_addresses:  the manager's own, as host:port, at which nodes and their tunnels reach it.
+    direct_addresses:  the manager's addresses (host:port) at which nodes and tunnels reach it.
     """
 
     source: str

@@ -57,12 +57,12 @@ class SessionMessage:
     renew_certificate: bool = False
     trust_policy: bytes = b""  # in JSON
     has_access_policy: bool = False
-    reconnect_window_s: float = 0.0  # agents spread their return over this time
-    successor_address: str = ""  # of the manager that is likely to lead next
+    reconnect_window_s: float = 0.0  # agents spread their reconnects over this period
+    successor_address: str = ""  # the address of the likely next leader
     compatibility_level: str = ""  # "" from a manager before 0.4.0
     address_pools: tuple[str, ...] = ()
     node_blocks: tuple[str, ...] = ()  # networks that contain the addresses of nodes
-    link_mtu: int = 0  # the narrowest link between nodes; 0 if none is below 1500 bytes
+    link_mtu: int = 0  # the smallest MTU between nodes; 0 if none is below 1500 bytes
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,7 +116,7 @@ class HeartbeatReply(Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class IdentityToken:
-    """A task's JWT. For a login, `vault_settings` has `VaultSettings` in MessagePack."""
+    """A task's JWT. For a Vault login, `vault_settings` is `VaultSettings` in MessagePack."""
 
     value: str = field(repr=False)
     lifetime_s: int
@@ -150,11 +150,11 @@ class DispatcherClient(Protocol):
         connections: ConnectionCounts | None = None,
         usage: UsageReport | None = None,
     ) -> HeartbeatReply:
-        """Send a heartbeat with the node's connection counts and usage, where it collects them."""
+        """Send a heartbeat with the node's connection counts and usage, if collected."""
         ...
 
     async def ping(self, timeout_s: float) -> None:
-        """Wait for any answer of the manager, which proves the connection."""
+        """Check the connection; any response from the manager counts as success."""
         ...
 
     async def pause(self, session_id: str, timeout_s: float) -> None:
@@ -188,9 +188,9 @@ class DispatcherClient(Protocol):
         ...
 
     async def report_health(self, session_id: str, report: HealthReport) -> Mapping[str, str]:
-        """Send this node's present faults; return the hostnames of their nodes, by id.
+        """Report this node's current faults; return the hostnames of the peers involved, by id.
 
-        Errors:  SkepError, also from an older manager.
+        Errors:  SkepError, including when an older manager lacks this call.
         """
         ...
 
@@ -278,7 +278,7 @@ class DispatcherClientFactory(Protocol):
     """Factory of dispatcher clients."""
 
     async def prepare_remote(self) -> None:
-        """Do the slow work that `connect` needs for a manager on another node."""
+        """Perform the slow setup that `connect` needs for a manager on another node."""
 
     def connect(self, address: str, credentials: Credentials) -> DispatcherClient:
         """Return a client of the dispatcher at host:port; it connects on first use."""

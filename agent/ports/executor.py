@@ -46,12 +46,12 @@ class Executor(Protocol):
     ) -> None:
         """Pull the image if the stack `owner` lacks it; `auth` has the form of X-Registry-Auth.
 
-        set_notice:  receives the reason while the pull hangs, and then "".
+        set_notice:  called with the reason while the pull hangs, and with "" afterwards.
         """
         ...
 
     def list_image_volumes(self, reference: str, owner: str, confinement: Confinement) -> list[str]:
-        """Return the paths of the volumes that an image of `ensure_image` declares."""
+        """Return the volume paths that an image declares. Call `ensure_image` first."""
         ...
 
     async def has_path(self, path: str) -> bool:
@@ -79,8 +79,8 @@ class Executor(Protocol):
     ) -> str:
         """Create the container with these files; return its id.
 
-        secret_env: the host file with the value of each secret variable, by the variable's name.
-        secret_env_files: the same for variables that are lines of a file of variables.
+        secret_env: maps each secret variable to the host file that holds its value.
+        secret_env_files: maps each variable from an env-file secret to that file on the host.
         """
         ...
 
@@ -89,7 +89,7 @@ class Executor(Protocol):
         ...
 
     async def remount_socket(self, container_id: str) -> None:
-        """Give a running container the limited socket that has replaced the one it mounts."""
+        """Remount a running container's limited socket after the socket was recreated."""
         ...
 
     def inspect(self, container_id: str) -> RunningContainer:
@@ -125,7 +125,7 @@ class Executor(Protocol):
         ...
 
     async def signal(self, container_id: str, signal: str) -> None:
-        """Send a signal, by name or number, to the container's first process, if it runs."""
+        """Send a signal, by name or number, to the container's main process, if it is running."""
         ...
 
     async def wait_exit(self, container_id: str) -> ExitStatus:
@@ -157,7 +157,7 @@ class ContainerLogChunk(Struct, frozen=True):
 
 
 END_OF_BACKLOG: Final = ContainerLogChunk(b"")
-"""Follows the part of a followed log that was written before the request."""
+"""Marks the end of the entries written before the request, when following a log."""
 
 
 class TaskLogReader(Protocol):

@@ -23,7 +23,7 @@ class SavedOverlays(Protocol):
         ...
 
     async def save(self, update: OverlayUpdate, node_id: str) -> None:
-        """Add an update. The first one of a daemon must be complete."""
+        """Add an update. The first update after the daemon starts must be complete."""
 
     async def remove(self) -> None:
         """Discard the saved state."""

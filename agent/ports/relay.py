@@ -11,7 +11,7 @@ from skep.pki.channels import Credentials
 
 
 class RelayRoute(Struct, frozen=True, kw_only=True):
-    """A way to the leader. Connections to `dial_address` arrive at `leader_address`."""
+    """A relayed route to the leader. Connections to `dial_address` arrive at `leader_address`."""
 
     dial_address: str
     leader_address: str
@@ -26,9 +26,9 @@ class Relays(Protocol):
     def open(
         self, relay_address: str, leader_address: str, credentials: Credentials
     ) -> AbstractAsyncContextManager[RelayRoute]:
-        """Offer a route while the block runs. Its connections outlast the block.
+        """Open a route for the duration of the block. Established connections stay open after.
 
-        Errors:  SkepError if the manager does not relay; Unsupported from one before 0.4.0.
+        Errors:  SkepError if the manager does not relay; Unsupported if it predates 0.4.0.
         """
         ...
 

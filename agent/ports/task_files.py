@@ -25,7 +25,7 @@ class TaskFiles(Protocol):
         ...
 
     async def switch(self, task_id: str, files: Sequence[TaskFile]) -> None:
-        """Give a task's switchable files new content, all at one moment. Errors: Internal.
+        """Atomically replace the content of a task's switchable files. Errors: Internal.
 
         This starts a new *generation* of the files, unless their content is unchanged.
         """
@@ -55,7 +55,7 @@ class TaskFiles(Protocol):
 class CredentialFiles(Protocol):
     """Files in memory that survive a restart of the daemon. Errors of all calls: Internal.
 
-    A path is `ENTRY` or `ENTRY/NAME`. Only root reads an entry, unless a container mounts it.
+    A path is `ENTRY` or `ENTRY/NAME`. Only root can read an entry, unless a container mounts it.
     """
 
     async def write(self, path: str, content: bytes) -> None:
@@ -83,11 +83,11 @@ class TaskSockets(Protocol):
     """Serves the daemon's API on one Unix socket for each task that asks for it."""
 
     async def open(self, task_id: str, principal: Principal) -> str:
-        """Serve a task's socket, unless that is being done; return its path. Errors: Internal."""
+        """Serve a task's socket, if not already served; return its path. Errors: Internal."""
         ...
 
     async def close(self, task_id: str) -> None:
-        """End the connections of a task's socket and delete it, if there is one."""
+        """Close a task's socket and its connections, and delete the file, if it exists."""
         ...
 
     async def close_all(self) -> None:

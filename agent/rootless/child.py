@@ -52,7 +52,7 @@ def main() -> int:
 
 
 def _open_channel() -> int:
-    """Move the channel from stdin, which children inherit, and send the supervisor a pidfd."""
+    """Move the channel off stdin, so children do not inherit it; send the supervisor a pidfd."""
     channel = socket.socket(fileno=os.dup(0))
     with open(os.devnull, "rb") as devnull:
         os.dup2(devnull.fileno(), 0)
@@ -63,12 +63,12 @@ def _open_channel() -> int:
 
 
 def _prepare_paths(source: ConfigSource) -> None:
-    """Hide the files of the system's daemons, and put the user's in their place."""
+    """Hide the system daemons' files, and link the user's configuration in their place."""
     for path in _SYSTEM_PATHS:
         Path(path).unlink(missing_ok=True)
     Path("/etc/skep").symlink_to(source.config_dir)
     Path("/etc/docker").symlink_to(Path(source.config_dir).with_name("docker"))
-    # Otherwise `-v /etc/app:/data` would create its source in the tmpfs, and lose the data.
+    # Read-only, or `-v /etc/app:/data` would create its source in the tmpfs and lose the data.
     linux.mount(None, "/etc", None, linux.MS_REMOUNT | linux.MS_BIND | linux.MS_RDONLY, None)
     _resolve_stably(Path(source.runtime_dir))
 

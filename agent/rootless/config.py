@@ -36,7 +36,7 @@ class ConfigSource(Struct, frozen=True, kw_only=True):
 
     @property
     def default_data_root(self) -> Path:
-        """A subdirectory, because the user's group may traverse a data root, unlike `data_dir`."""
+        """The default data root. It is group-traversable, so it is below private `data_dir`."""
         return Path(self.data_dir, "data")
 
 

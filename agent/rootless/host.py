@@ -38,7 +38,7 @@ def reject_root() -> None:
 
 
 def check_host() -> None:
-    """Complete PATH, and check the prerequisites. Errors: Unsupported, which lists all problems."""
+    """Extend PATH, and check the prerequisites. Errors: Unsupported, which lists all problems."""
     # Debian installs runc in /usr/sbin, which only root has in its PATH.
     directories = [*os.get_exec_path(), "/usr/local/sbin", "/usr/sbin", "/sbin"]
     os.environ["PATH"] = os.pathsep.join(dict.fromkeys(directories))

@@ -84,7 +84,7 @@ def run(file: Path | None, flags: dict[str, Any], *, only_validate: bool) -> int
 
 @contextmanager
 def lock_instance(source: ConfigSource) -> Iterator[None]:
-    """Lock and write the pid file. Errors: Conflict; Internal, also for the block's OSError."""
+    """Lock and write the pid file. Errors: Conflict; Internal for an OSError, even the block's."""
     try:
         for directory in (Path(source.runtime_dir), source.state_dir):
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -156,7 +156,7 @@ def _send_signal(pidfd: int, number: int) -> None:
 
 
 def _open_slirp4netns(parent_pid: int) -> list[int]:
-    """Return a pidfd for the slirp4netns of a RootlessKit, which does not notice its exit."""
+    """Return a pidfd for RootlessKit's slirp4netns child; RootlessKit does not monitor it."""
     pidfds = []
     for file in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):  # the process has exited

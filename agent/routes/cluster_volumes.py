@@ -41,7 +41,7 @@ class ManagerVolumes:
     request: Request
 
     async def extend_list(self, local: VolumeListResponse, filters: Filters) -> VolumeListResponse:
-        """Add the matching cluster volumes to a list, or else a warning."""
+        """Append the matching cluster volumes, or a warning if the manager does not respond."""
         response = await self._read("/volumes", VolumeListResponse)
         if response is None:
             return replace(local, Warnings=[*(local.Warnings or ()), _NO_ANSWER])
@@ -55,7 +55,7 @@ class ManagerVolumes:
         return await self._read(f"/volumes/{quote(ref, safe='')}", Volume)
 
     async def forward(self, ref: str, body: bytes = b"") -> Response:
-        """Let the managers serve and record the request. Errors: Unavailable."""
+        """Forward the request to the managers, which also audit it. Errors: Unavailable."""
         scope = self.request.scope
         headers = [
             *build_principal_headers(get_principal(scope)),
@@ -79,7 +79,8 @@ class ManagerVolumes:
 
 
 def _matches(volume: Volume, filters: Filters) -> bool:
-    # Scripts remove all dangling volumes, but a cluster volume has no task whenever it moves.
+    # Never list a cluster volume as dangling: it has no task while it moves between nodes, and
+    # scripts remove all dangling volumes.
     return (
         not filters.flag("dangling")
         and volume.Driver in (filters.get("driver") or (volume.Driver,))

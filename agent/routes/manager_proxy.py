@@ -182,7 +182,7 @@ def _filter_response_headers(response: ResponseStream) -> list[Header]:
 
 
 def _list_buffered_headers(response: ResponseStream) -> list[Header]:
-    """Return the headers of a complete response, whose body may have changed its length."""
+    """Return a buffered response's headers without Content-Length, as the body may change."""
     return [
         header for header in _filter_response_headers(response) if header[0] != b"content-length"
     ]
@@ -207,7 +207,7 @@ class _ResponseBody:
 
 
 class _RelayedUpgrade(UpgradeResponse):
-    """Splices the client to the manager's hijacked connection, and releases that in any case."""
+    """Splices the client to the manager's hijacked connection, and always releases it."""
 
     def __init__(self, response: ResponseStream, upstream: Duplex, stack: AsyncExitStack) -> None:
         media_type = dict(response.headers).get(b"content-type", b"").decode("latin-1")

@@ -52,7 +52,7 @@ class NodeMetricsApp(Struct, frozen=True):
         await send({"type": "http.response.body", "body": body})
 
     async def _respond(self, scope: Scope) -> tuple[int, bytes, bytes]:
-        """Return the response's status, media type and body. Errors: those of the policy."""
+        """Return the response's status, media type and body. Errors: access policy errors."""
         path = scope["path"]
         if scope["method"] not in ("GET", "HEAD") or path not in _PATHS:
             return 404, _TEXT_PLAIN, b"the metrics are at /metrics\n"

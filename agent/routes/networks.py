@@ -129,7 +129,7 @@ async def remove_network(ref: str, env: Networks, request: Request) -> EmptyResp
 
 
 def _share_audit(env: NodeNetworksEnv, request: Request) -> NodeNetworksEnv:
-    """Let the manager record a change of a swarm's network, since only it knows the owner."""
+    """Delegate auditing of swarm network changes to the manager, which alone knows the owner."""
     if get_annotations(request.scope) is None:
         return env
     return dataclasses.replace(

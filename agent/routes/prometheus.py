@@ -1,6 +1,6 @@
 """The daemon's own metrics in Prometheus' text format.
 
-The functions import prometheus_client, in the thread of the first scrape.
+prometheus_client is imported lazily, in the worker thread of the first scrape.
 """
 
 # ruff: noqa: PLC0415

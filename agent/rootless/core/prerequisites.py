@@ -1,4 +1,4 @@
-"""The prerequisites of rootless mode, each with the step that provides it."""
+"""The prerequisites of rootless mode, and how to fix each missing one."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ PROGRAMS = (
     _program("newgidmap", "maps the subordinate group ids", _UIDMAP_PACKAGES),
     _program("ip", "configures the network", {"apt-get": "iproute2", "dnf": "iproute"}),
 )
-# Each of these forbids user namespaces if it is 0; the values allow them.
+# Each of these sysctls disables user namespaces if it is 0. The values are the suggested settings.
 USERNS_SYSCTLS = {"kernel.unprivileged_userns_clone": 1, "user.max_user_namespaces": 16_384}
 APPARMOR_SYSCTL = "kernel.apparmor_restrict_unprivileged_userns"
 
 
 @dataclass(frozen=True, slots=True)
 class SubordinateIdFile:
-    """A user's share of /etc/subuid (`kind` is "uid") or /etc/subgid ("gid")."""
+    """A user's ids in /etc/subuid (`kind` is "uid") or /etc/subgid ("gid")."""
 
     kind: str
     count: int
