@@ -125,7 +125,7 @@ def get_index_annotations(attributes: Mapping[str, str]) -> dict[str, str]:
 def check_exporter(kind: str, attributes: Mapping[str, str]) -> list[str]:
     """Return a warning for each attribute that has no effect.
 
-    Errors:  Unsupported (the exporter, `push-by-digest`), InvalidArgument (a value).
+    Errors:  Unsupported (unknown exporter, `push-by-digest`), InvalidArgument (malformed value).
     """
     if kind not in _SUPPORTED_BY_EXPORTER:
         raise Unsupported(
@@ -149,7 +149,7 @@ def check_exporter(kind: str, attributes: Mapping[str, str]) -> list[str]:
 def check_cache_attributes(kind: str, attributes: Mapping[str, str]) -> list[str]:
     """Return a warning for each attribute of a cache that has no effect.
 
-    Errors:  InvalidArgument (a value).
+    Errors:  InvalidArgument (malformed value).
     """
     if kind not in _SUPPORTED_BY_CACHE:
         return []  # the import or export itself reports an unknown type
@@ -181,7 +181,7 @@ def _is_same_platform(text: str, platform: OciPlatform) -> bool:
 
 
 def _format_warning(subject: str, name: str, attributes: Mapping[str, str]) -> str:
-    # Values of unknown attributes may be credentials.
+    # Omit the values of unknown attributes, which may be credentials.
     value = (
         f"={attributes[name][:64]}" if name in _BOOLEAN_ATTRIBUTES or name == "compression" else ""
     )

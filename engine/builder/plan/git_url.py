@@ -106,7 +106,7 @@ def is_commit_prefix(ref: str) -> bool:
 
 
 def compute_url_cache_key(url: str) -> str:
-    """Return a cache key that distinguishes credentials without containing them."""
+    """Return a cache key for a URL. Credentials affect the key, but only as a hash."""
     redacted_url = redact_credentials(url)
     if redacted_url == url:
         return url

@@ -24,7 +24,7 @@ class ContextKind(Enum):
     """A tar for BuildKit: `.dockerignore` does not apply, and files keep their owners."""
     CLASSIC = auto()
     """A tar for the classic builder: root owns all files, and `.dockerignore` applies only to
-    itself and the Dockerfile. The client has already excluded all other files."""
+    itself and the Dockerfile, because the client has already removed the other ignored files."""
 
 
 def detect_context_kind(url: str) -> ContextKind:
@@ -76,7 +76,7 @@ class BuildOptions:
         name. A value is `local:NAME`, `docker-image://REF`, `input:KEY` or a URL.
     add_hosts: extra /etc/hosts entries, as (name, address).
     network: "" for the default, "none", "host", or the name of a network.
-    owner: the stack of a restricted user's steps, which the daemon chooses.
+    owner: for a restricted user, the stack that owns the build steps. Set by the daemon.
     sbom_generator: the SBOM scanner image, or "" for no SBOM.
     export_stages: also create an image for each stage before the target.
     """

@@ -69,7 +69,7 @@ def _format_history_args(state: StageState) -> list[str]:
 
 
 def _resolve_mount(state: StageState, flag: MountFlag) -> tuple[StageState, Mount]:
-    """Resolve a mount's source. A bind mount always has one; a cache may be seeded from one."""
+    """Resolve a mount's source: by default the context for a bind mount, none for a cache."""
     namespace = state.scope.options.build_args.get(CACHE_MOUNT_NS)
     if namespace and flag.mount.kind == "cache":
         flag = replace(flag, mount=replace(flag.mount, id=f"{namespace}/{flag.mount.id}"))

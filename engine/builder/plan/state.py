@@ -40,7 +40,7 @@ class StageState:
 
     planned: the final states of earlier stages, by index.
     resolved: this stage's FROM, with its base and platform resolved.
-    variables: the environment of a RUN, which has both the ENV and the ARG values.
+    variables: the environment of a RUN, which includes both ENV and ARG values.
     arguments: the names of the stage's ARGs.
     environment: the ENV values only.
     rootfs_step: the step that produces the current root file system.
