@@ -60,7 +60,7 @@ class GatewayDnat:
             before = [self._rules.pop(key) for key in keys if key in self._rules]
             after = {key: rules for key in keys if (rules := changes[key]) is not None}
             self._rules |= after
-            # A port opens before connections are redirected to it, and closes afterwards.
+            # Open a port before adding its redirects, and close it after removing them.
             steps = [self._update_gateway, self._update_host, self._update_clients]
             for step in steps if after else reversed(steps):
                 await step(before, after.values())
@@ -79,7 +79,7 @@ class GatewayDnat:
         self._clients.discard(container_id)
 
     def map_host_ports(self) -> dict[int, int]:
-        """Return the gateway's port for each TCP port that the host redirects to it for IPv4."""
+        """Map each redirected IPv4 TCP port on the host to its target port on the gateway."""
         return {
             int(key): parse_target(target)[1]
             for (map_name, key), target in self._host_elements().items()
@@ -87,7 +87,7 @@ class GatewayDnat:
         }
 
     async def diagnose(self) -> list[str]:
-        """Return one message for each difference in the kernel's tables. Errors: Internal."""
+        """Describe how the kernel's tables differ from the desired rules. Errors: Internal."""
         env = self._env
         async with self._lock:
             all_rules = self._rules.values()

@@ -1,4 +1,4 @@
-"""Keep a name's images for other platforms when a pull or a load adds one."""
+"""Keep a tag's existing platform images when a pull or load adds another platform."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def merge_index(
     names: Sequence[str],
     holds: ExitStack,
 ) -> IndexRecord:
-    """Return the record of a stored index, with new entries and those that `names` already have.
+    """Return a stored index's record, merging `new_entries` with the existing entries of `names`.
 
     An entry is kept only if the index lists its digest, so an index never gains a foreign image.
     """
@@ -61,10 +61,10 @@ def list_entries(env: ImagesEnv, name: str) -> list[IndexEntry]:
 async def combine_platforms(
     env: ImagesEnv, tag: str, image: ImageRecord, pulled: IndexRecord | None, holds: ExitStack
 ) -> IndexRecord | None:
-    """Store a new index of a pulled image and a tag's images for other platforms.
+    """Store a new index that combines a pulled image with the tag's images for other platforms.
 
-    Returns None if the pulled index has all of those. No registry has the new index, so a digest
-    reference must not point to it.
+    Returns None if the pulled index already includes all of those images. The new index exists in
+    no registry, so a digest reference must not point to it.
     Errors:  NoSpaceLeft, Internal.
     """
     index = env.store.indexes.get(tag)

@@ -27,12 +27,12 @@ _ESTABLISHED: Final = 1 << 1
 _REQUEST: Final = struct.Struct("=BBBxI48s")  # family, protocol, extensions, states, socket id
 _RESPONSE: Final = struct.Struct("=3xB48s20x")  # unanswered retransmissions or probes, socket id
 _SOCKET_ID: Final = struct.Struct("!HH16x16s12x")  # local port, remote port, remote address
-# Retransmits, probes; ms since data was sent, since data and an ACK arrived; round trip in µs.
+# Retransmits, probes; ms since the last data sent, data received and ACK received; RTT in µs.
 _TCP_INFO: Final = struct.Struct("=2xBB40xI4xII8xI")
 
 
 def list_unanswered_connections(namespace: Path) -> dict[bytes, TcpConnection]:
-    """Return the connections that retransmit or probe in vain, by a handle. Errors: OSError."""
+    """Return connections with unacknowledged retransmits or probes, by handle. Errors: OSError."""
     enter_network(namespace)
     connections = {}
     with closing(NetlinkSocket(_NETLINK_SOCK_DIAG)) as netlink:
@@ -47,7 +47,7 @@ def list_unanswered_connections(namespace: Path) -> dict[bytes, TcpConnection]:
 
 
 def abort_connections(namespace: Path, handles: Iterable[bytes]) -> None:
-    """Abort these connections, unless they have ended. Errors: OSError."""
+    """Abort the given connections, ignoring any that are already closed. Errors: OSError."""
     enter_network(namespace)
     with closing(NetlinkSocket(_NETLINK_SOCK_DIAG)) as netlink:
         for handle in handles:

@@ -55,9 +55,10 @@ class HaProxyWorker:
         await self._delete_disabled_servers(now_s)
 
     async def list_draining_tasks(self, desired: DesiredState) -> frozenset[str]:
-        """Return the tasks that were removed from their routes but have requests in any worker.
+        """Return the tasks that were removed from their routes but still have in-flight requests.
 
-        A task whose requests are all streams is also listed with its `streams_marker`.
+        Old workers are included. If a task's only remaining requests are streams, the result also
+        contains its `streams_marker`.
         """
         removed_servers = (
             server for server in self.loaded.disabled if not desired.has_task(*server)
@@ -75,7 +76,7 @@ class HaProxyWorker:
         for (backend, name), count in connections:
             if count and not desired.has_task(backend, name):
                 counts[name] += count
-        # A connection with HTTP/2 may carry other requests beside a stream.
+        # HTTP/2 tasks count as busy: a connection may multiplex other requests with a stream.
         busy_ids = {
             parse_task_id(name)
             for name, count in counts.items()

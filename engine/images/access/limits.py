@@ -19,9 +19,9 @@ from skep.registry.access import check_registry
 
 @dataclass(frozen=True, kw_only=True)
 class ImageAccess:
-    """The limits of one request or task.
+    """The image access restrictions of one request or task.
 
-    rights:       None for a task, which has no user's rights and entitlements.
+    rights:       the user's rights and entitlements; None for a task, which has no user.
     scope_names:  the scopes in which the operation is allowed.
     home:         the namespace for new images and names that belong to no particular scope.
     """
@@ -33,13 +33,13 @@ class ImageAccess:
 
     @property
     def stack(self) -> str:
-        """The owner of the operation's events: a stack of its scope, or "" if it has several."""
+        """The stack that owns the operation's events; "" unless there is exactly one scope."""
         scopes = [] if self.scope_names is UNRESTRICTED else self._list_scopes()
         return scopes[0].stacks[0] if len(scopes) == 1 else ""
 
     @property
     def own_namespaces(self) -> frozenset[str]:
-        """The home and the operation's scopes. A right in the whole cluster owns no scope."""
+        """The home namespace and, unless access is cluster-wide, each scope's namespace."""
         is_of_cluster = self.scope_names is UNRESTRICTED
         return frozenset({self.home, *(() if is_of_cluster else self._scope_namespaces)})
 
@@ -59,7 +59,7 @@ class ImageAccess:
         )
 
     def choose_namespace(self, reference: Reference) -> str:
-        """Return the namespace of a new name: its repository's scope, if there is one."""
+        """Return the namespace for a new name: its repository's scope, or else `home`."""
         scope = self._find_scope(reference)
         return self.home if scope is None else get_namespace([scope.Name])
 
@@ -82,12 +82,12 @@ class ImageAccess:
             )
 
     async def check_registry(self, domain: str, insecure_registries: Collection[str]) -> None:
-        """Refuse a local registry, unless it is configured. Errors: PermissionDenied."""
+        """Refuse a local registry unless it is listed as insecure. Errors: PermissionDenied."""
         if domain not in insecure_registries:
             await check_registry(domain, self.rights, self._list_scopes())
 
     def check_download(self) -> None:
-        """Refuse to send the daemon to a URL of the user's choice. Errors: PermissionDenied."""
+        """Require the entitlement to import from a user-supplied URL. Errors: PermissionDenied."""
         assert self.rights is not None
         if not self._is_entitled(self.rights, Entitlement.DAEMON_REQUESTS):
             raise MissingEntitlement(

@@ -1,4 +1,4 @@
-"""A view of the image store, in which the images and names of other scopes do not exist."""
+"""A view of the image store that hides the images and names of other scopes."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ class _Projection:
 
 
 class ScopedImageStore(ImageStore):
-    """Shows the shared images, with the namespaces of an `ImageAccess` laid over their names.
+    """Overlays the namespaces of an `ImageAccess` on the shared images and names.
 
     Writes change only those namespaces. Layers, blobs and holds are shared with the whole store.
     `is_used` returns whether another user's container uses an image. Without `shows_shared`, the
-    view has only the images and names that the user may remove.
+    view contains only the images and names that the user may remove.
     """
 
     def __init__(
@@ -48,7 +48,7 @@ class ScopedImageStore(ImageStore):
 
     @property
     def whole(self) -> ImageStore:
-        """The node's store."""
+        """The node's unfiltered store."""
         return self._store
 
     @property
@@ -94,7 +94,7 @@ class ScopedImageStore(ImageStore):
     ) -> None:
         """Write an image and its names into the user's namespaces, ignoring `owners`."""
         home = self._access.home
-        # A pull or a push used the user's own credentials, so no particular scope gets its names.
+        # A pull or push used the user's own credentials, so its names go in the home namespace.
         is_transfer = any("@" in name for name in references)
         namespaces = {
             name: home if is_transfer else self._access.choose_namespace(parse_normalized(name))
@@ -103,13 +103,13 @@ class ScopedImageStore(ImageStore):
         names = [add_namespace(namespace, name) for name, namespace in namespaces.items()]
         owners = {*namespaces.values()} or {home}
         if (existing := self._store.find(image.id)) is not None:
-            # Others may use the image, so it keeps its manifest, its blobs and its time.
+            # Other users may share the image, so keep its existing manifest, blobs and tag time.
             self.indexes.gc_candidates.update({*image.blobs} - {*existing.blobs})
             is_own = self.owners.get(image.id) == owners
             tagged_ns = max(image.tagged_ns, existing.tagged_ns) if is_own else existing.tagged_ns
             image = replace(existing, tagged_ns=tagged_ns)
         await self._store.put(image, layers, names, index, owners)
-        # An older name in the home would hide the new one.
+        # Remove the same name from the home namespace, where it would shadow the new one.
         if hiding := [add_namespace(home, name) for name in references if namespaces[name] != home]:
             await self._store.untag(hiding)
 
@@ -117,13 +117,13 @@ class ScopedImageStore(ImageStore):
         """Do nothing: only administrators share images."""
 
     async def untag(self, references: Sequence[str]) -> None:
-        """Delete names of the user's namespaces; all others are ignored."""
+        """Delete names in the user's namespaces, and ignore all other names."""
         stored_names = self._get_projection().stored_names
         names = (stored_names.get(name, "") for name in references)
         await self._store.untag([name for name in names if self._is_own(name)])
 
     async def replace_indexes(self, indexes: Mapping[str, IndexRecord]) -> None:
-        """Change names of the user's namespaces; all others are ignored."""
+        """Replace the indexes of names in the user's namespaces, and ignore all other names."""
         stored_names = self._get_projection().stored_names
         stored = {stored_names.get(name, ""): index for name, index in indexes.items()}
         await self._store.replace_indexes(
@@ -195,7 +195,7 @@ class ScopedImageStore(ImageStore):
         return {name: stored_name for _, _, name, stored_name in sorted(candidates)}
 
     def _has(self, image_id: str) -> bool:
-        """Return whether the view has an image even without a name."""
+        """Return whether the view includes an image even if it has no visible name."""
         is_listed = self._shows_shared or self._store.owners.is_private(image_id)
         return is_listed and self._is_visible(image_id)
 

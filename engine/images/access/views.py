@@ -26,14 +26,14 @@ def list_scopes(rights: Rights, verb: Action, kind: Resource) -> frozenset[str] 
 
 
 def get_home(scope_names: frozenset[str] | Unrestricted) -> str:
-    """Return the namespace of the users with exactly these scopes."""
+    """Return the home namespace shared by all users who have exactly these scopes."""
     return CLUSTER_NAMESPACE if scope_names is UNRESTRICTED else get_namespace(scope_names)
 
 
 def restrict_images(
     env: ImagesEnv, rights: Rights, verb: Action, kind: Resource = "image"
 ) -> ImagesEnv:
-    """Return the environment for a user's operation, which needs a verb on a kind."""
+    """Return an environment limited to the scopes in which the user may `verb` a `kind`."""
     return restrict_to_scopes(
         env, rights, list_scopes(rights, verb, kind), shows_shared=verb != "delete"
     )
@@ -46,8 +46,8 @@ def restrict_to_scopes(
     *,
     shows_shared: bool = True,
 ) -> ImagesEnv:
-    """Return the environment for a user's operation in some scopes."""
-    # The home must not depend on the verb, or users could not list the images that they pulled.
+    """Return an environment that limits a user's operation to the given scopes."""
+    # The home namespace must not depend on the verb, or users could not list images they pulled.
     created_in = list_scopes(rights, "create", "image")
     has_home = scope_names is UNRESTRICTED or (
         created_in is not UNRESTRICTED and created_in <= scope_names
@@ -71,7 +71,7 @@ def restrict_to_container(env: ImagesEnv, rights: Rights, stack: str) -> ImagesE
 
 
 def restrict_to_task(env: ImagesEnv, scopes: ScopeIndex, stack: str) -> ImagesEnv:
-    """Return the images of a stack's tasks; outside scopes, the images of cluster-wide users."""
+    """Return the view for a stack's tasks. An unscoped stack sees cluster-wide users' images."""
     scope = scopes.by_stack.get(stack)
     scope_names = frozenset([scope.Name] if scope else [])
     home = get_home(scope_names or UNRESTRICTED)
