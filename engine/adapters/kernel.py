@@ -109,7 +109,7 @@ def read_features() -> KernelFeatures:
 
 
 def _can_reach_systemd() -> bool:
-    """Return whether runtimes can ask systemd for scopes: they send it pids over D-Bus."""
+    """Return whether an OCI runtime can create systemd scopes, which requires D-Bus."""
     has_bus = os.path.exists("/run/dbus/system_bus_socket")
     return has_bus and _SYSTEMD.is_dir() and _read("/proc/1/comm") == "systemd\n"
 

@@ -1,4 +1,4 @@
-"""Mount private memory, detach mounts, and isolate a thread's working directory and mounts."""
+"""Mount a private tmpfs, detach mounts, and isolate a thread's working directory and mounts."""
 
 from __future__ import annotations
 

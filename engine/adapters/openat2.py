@@ -21,7 +21,7 @@ def open_regular_file(root: int, path: str) -> int | None:
     """Open a file for reading, as `open_in_root` does; return None if it is not a regular file.
 
     Other files are never opened: an image or a context may hold a node for any of the host's
-    devices, and opening some, such as a watchdog, has an effect.
+    devices, and opening a device such as a watchdog has side effects.
     """
     path_fd = open_in_root(root, path, os.O_PATH)
     try:

@@ -50,8 +50,8 @@ class BindMountPinner:
     ) -> Path:
         """Bind-mount a host path read-only, and return the mount point.
 
-        A missing path is returned as it is. So is a path that contains the daemon's own mounts: its
-        copy would keep them busy, and each pin would multiply all earlier ones.
+        The path is returned unchanged if it is missing or contains the daemon's own mounts. A bind
+        mount would keep those mounts busy, and each new pin would duplicate all earlier pins.
         """
 
         def pin() -> Path:
@@ -124,7 +124,7 @@ def _pin_read_only(source: str, target: Path, *, is_recursive: bool) -> None:
 
 
 def _remount_read_only(target: Path) -> None:
-    """Change a tree mount by mount, since Linux before 5.12 has no mount_setattr(2)."""
+    """Remount each mount in a tree read-only, since Linux before 5.12 lacks mount_setattr(2)."""
     linux.mount(None, target, None, linux.MS_SLAVE | linux.MS_REC, None)
     for path in list_mount_points(target):
         flags = os.statvfs(path).f_flag & _KEPT_FLAGS | linux.MS_RDONLY

@@ -78,7 +78,7 @@ class GzipStream:
 
 
 def _read_block(fd: int, crc: int) -> tuple[bytes, int]:
-    """Read the next block, which is short only at EOF; return it and the updated CRC-32."""
+    """Return the next block and the updated CRC-32. Only the final block can be short."""
     parts: list[bytes] = []
     remaining = _BLOCK_BYTES
     while remaining and (part := os.read(fd, remaining)):

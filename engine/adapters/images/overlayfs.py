@@ -150,7 +150,7 @@ class OverlaySnapshotter:
         await self._prepare(container_id, links, [_DOCKERENV], durable=True)
 
     async def mount(self, container_id: str, mount_label: str = "") -> Path:
-        """Mount a container's rootfs, with any SELinux label; return its path. Idempotent."""
+        """Mount a rootfs, with an optional SELinux label, and return its path. Idempotent."""
         try:
             await self._inherit_attributes(self._rootfs_links.get(container_id, ()))
         except SkepError as error:  # not fatal: only implicit directories' attributes are affected
@@ -287,7 +287,7 @@ class OverlaySnapshotter:
         for directory in self._layers.iterdir():
             if len(directory.name) == 64 and (directory / "link").is_file():
                 link = (directory / "link").read_text()
-                if not link:  # power was lost before its files reached the disk
+                if not link:  # a power failure left the layer incomplete
                     log.warning("storage.layer_incomplete", path=str(directory))
                     self._trash.discard(directory)
                     continue
@@ -386,7 +386,7 @@ class OverlaySnapshotter:
 
     def _ensure_empty_layer(self) -> str:
         empty = self._layers / "empty"
-        # Concurrent build steps may both be the first to need it.
+        # Concurrent build steps may race to create it.
         empty.mkdir(mode=0o755, exist_ok=True)
         os.chown(empty, *self._owner)
         return "empty"

@@ -111,7 +111,7 @@ class DiskLogCursor:
         self._wakeup.set()
 
     def close(self) -> None:
-        """Close the files, after a read that is still in progress."""
+        """Close the files as soon as any read in progress has finished."""
         if self._watch is not None:
             self._watch.remove(self._path.parent, self.wake)
         if self._pending_call is not None and not self._pending_call.done():

@@ -1,6 +1,6 @@
 """Notify log readers of writes and rotations through inotify, without polling.
 
-One inotify instance serves all readers, since a user may have only 128. It watches the log's
+One inotify instance serves all readers, since each user is limited to 128. It watches the log's
 directory, so that it also sees the new file after a rotation.
 
 Source:  inotify(7).

@@ -96,7 +96,7 @@ class HostBridges:
                 self._host.send(netlink.add_onlink_route(index, route), ignore={errno.EEXIST})
 
     def _find_damaged(self) -> dict[str, str]:
-        """Return the first fault of each of our bridges that has one, by name."""
+        """Map the name of each damaged bridge to the first problem found."""
         with translate_errors("read the host's interfaces"):
             links = {link.name: link for link in netlink.list_links(self._host)}
             addresses = set(netlink.list_addresses(self._host))

@@ -74,7 +74,7 @@ class _Resolver:
 class DnsServers:
     """Implements `NameServers` on the running event loop.
 
-    inherited:  sockets of an earlier daemon by namespace path, which `open` uses again.
+    inherited:  the previous daemon's sockets, by namespace path; `open` reuses them.
     on_change:  called when a resolver has been opened or closed.
     """
 
@@ -158,7 +158,7 @@ class DnsServers:
             _close_all(self.inherited.popitem()[1])
 
     async def drain(self, timeout_s: float) -> None:
-        """Leave new queries to another process, and finish those in progress."""
+        """Stop accepting queries, which another process takes over, and finish pending queries."""
         tasks: set[asyncio.Task[None]] = set()
         for resolver in self._resolvers.values():
             asyncio.get_running_loop().remove_reader(resolver.udp_socket)

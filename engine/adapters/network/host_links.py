@@ -43,7 +43,7 @@ def link_exists(name: str) -> bool:
 
 
 def list_attached_links(connection: NetlinkSocket) -> dict[str, str]:
-    """Return the bridge of each link that is up and has one, by name. Errors: NetworkFailed."""
+    """Map the name of each bridge port that is up to its bridge. Errors: NetworkFailed."""
     with translate_errors("read the host's interfaces"):
         links = netlink.list_links(connection)
     names = {link.index: link.name for link in links}
@@ -63,7 +63,7 @@ def is_attached(connection: NetlinkSocket, name: str, bridge: str) -> bool:
 
 
 def set_up(connection: NetlinkSocket, name: str) -> bool:
-    """Set an interface up; return False if it was. Errors: NetworkFailed."""
+    """Set an interface up; return False if it was already up. Errors: NetworkFailed."""
     with translate_errors(f"set the interface {name} up"):
         link = netlink.parse_link(connection.get_link(name))
         if not link.is_up:

@@ -118,7 +118,8 @@ class BoundPorts:
             if error.errno in {errno.EMFILE, errno.ENFILE}:
                 raise TooManyPorts from error
             return None
-        if sock.fileno() > _get_file_limit() * _MAX_DESCRIPTOR_SHARE:  # it is the lowest free one
+        # The kernel assigns the lowest free descriptor, so all lower numbers are in use.
+        if sock.fileno() > _get_file_limit() * _MAX_DESCRIPTOR_SHARE:
             sock.close()
             raise TooManyPorts
         return bind_socket(sock, protocol, host_ip, port, may_reuse_address=may_reuse_address)

@@ -1,4 +1,4 @@
-"""The only writer of nftables tables in the host's namespace, which can restore each of them."""
+"""Write and restore nftables tables in the host's namespace. All such writes go through here."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ class HostRuleset:
         return result
 
     async def watch(self, listener: RulesetListener, inherited: Iterable[TableName] = ()) -> None:
-        """Start to notice other programs' changes. Errors: Internal.
+        """Start watching for changes by other programs. Errors: Internal.
 
         Tables in `inherited` that exist are kept as they are, until a script replaces them.
         """
@@ -65,13 +65,13 @@ class HostRuleset:
         self._watch = watch
 
     async def restore(self) -> Repairs:
-        """Write the tables again that other programs have changed."""
+        """Restore the tables that other programs have changed."""
         return await self.call(self._restore_and_report)
 
     def apply(self, script: str, *, missing_ok: bool = False) -> None:
         """Apply a transaction, and record it. Errors: Internal.
 
-        missing_ok:  the script removes something, and has succeeded if that does not exist.
+        missing_ok:  ignore the error if an object that the script removes does not exist.
         """
         try:
             self._execute_on_intact_tables(script)
@@ -81,7 +81,7 @@ class HostRuleset:
         self._journal.record(script)
 
     def apply_to_foreign_tables(self, script: str) -> None:
-        """Apply a transaction to other programs' tables, which are not kept. Errors: Internal."""
+        """Apply a transaction to other programs' tables, without recording it. Errors: Internal."""
         self._execute(script)
 
     def list_as_json(self) -> str:
@@ -99,7 +99,8 @@ class HostRuleset:
         try:
             self._execute(script)
         except FirewallFailed:
-            # A flush may have come just before: it must not fail a container's start.
+            # Another program may have just flushed the ruleset. Restore the tables and retry, so
+            # that the container still starts.
             if not self._restore_changed():
                 raise
             self._execute(script)

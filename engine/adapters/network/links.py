@@ -54,7 +54,8 @@ class KernelLinks:
         self._host = NetlinkSocket()
         self._bridges = HostBridges(self._host, filters_loopback=filters_loopback)
         self._routes_lock = asyncio.Lock()
-        # By namespace. The kernel deletes these routes with their link.
+        # Source routes by namespace. The kernel deletes them with their link, so `attach`
+        # adds them again.
         self._source_routes: dict[str, Mapping[str, DefaultRoute]] = {}
         self._thread_limit = asyncio.Semaphore(_MAX_THREADS)
 
@@ -142,7 +143,7 @@ class KernelLinks:
         return await self._run(self._bridges.restore)
 
     async def list_attached_links(self) -> dict[str, str]:
-        """Return the bridge of each of the host's links that is up and has one, by name."""
+        """Map the name of each bridge port on the host that is up to its bridge."""
         return await self._run(lambda: host_links.list_attached_links(self._host))
 
     async def is_attached(self, host_name: str, bridge: str) -> bool:
@@ -150,7 +151,7 @@ class KernelLinks:
         return await self._run(lambda: host_links.is_attached(self._host, host_name, bridge))
 
     async def set_up(self, host_name: str) -> bool:
-        """Set a link of the host up; return False if it was. Errors: Internal."""
+        """Set a host link up; return False if it was already up. Errors: Internal."""
         return await self._run(lambda: host_links.set_up(self._host, host_name))
 
     async def list_host_addresses(self) -> set[str]:
@@ -159,7 +160,7 @@ class KernelLinks:
 
     @property
     def netlink_port(self) -> int:
-        """The sender in the kernel's notifications of this object's changes to the host."""
+        """The netlink port id that identifies this object's changes in kernel notifications."""
         return self._host.port
 
     async def set_host_routes(self, spec: BridgeSpec, addresses: Collection[str]) -> None:
@@ -218,7 +219,7 @@ class KernelLinks:
     async def recover_namespaces(
         self, monitor_pids: Sequence[int], pids: Mapping[str, int]
     ) -> list[str]:
-        """Mount the namespaces again that still exist, but lack their mounts; return their keys."""
+        """Remount live namespaces that have lost their bind mounts; return their keys."""
 
         def recover() -> list[str]:
             keys = namespaces.recover_pins(self._directory, monitor_pids, pids)

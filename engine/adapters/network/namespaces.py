@@ -19,10 +19,10 @@ def list_pinned(directory: Path) -> Iterator[str]:
 
 
 def recover_pins(directory: Path, witnesses: Sequence[int], pids: Mapping[str, int]) -> list[str]:
-    """Mount the namespaces of `directory` again whose mounts are gone; return their names.
+    """Remount the namespaces in `directory` that have lost their mounts; return their names.
 
     witnesses:  processes that may still see the mounts, from an earlier daemon's mount namespace.
-    pids:       a process inside each network namespace, by name, as far as there is one.
+    pids:       maps a network namespace's name to a process inside it, if one exists.
     """
     recovered = []
     for name in list_pinned(directory):

@@ -359,7 +359,7 @@ def list_routes(connection: NetlinkSocket) -> list[tuple[int, str]]:
 
 
 def list_unicast_destinations(connection: NetlinkSocket) -> list[str]:
-    """Return the destinations of the non-default routes of all tables: VPNs have their own."""
+    """Return non-default route destinations from all tables, since VPNs use separate tables."""
     destinations = []
     for payload in connection.dump(GET_ROUTE, struct.pack("=BBBBBBBBI", *[0] * 9)):
         family, prefix, *_, kind, flags = struct.unpack_from("=BBBBBBBBI", payload)

@@ -25,7 +25,7 @@ from engine.adapters.network.netlink_socket import GET_LINK, NetlinkMessage, Net
 from engine.core.overlay.overlay import Key
 
 NOT_FOUND_ERRNOS = frozenset({errno.ENOENT, errno.ESRCH, errno.ENODEV})
-"""The kernel's errors for the deletion of missing entries."""
+"""The errors that the kernel returns when an entry to delete does not exist."""
 
 NEW_NEIGHBOUR, DELETE_NEIGHBOUR, GET_NEIGHBOUR = 28, 29, 30
 

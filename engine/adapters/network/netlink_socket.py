@@ -89,7 +89,7 @@ class NetlinkSocket:
 
     @property
     def port(self) -> int:
-        """The socket's address, which notifications of its changes carry."""
+        """The socket's port id, which the kernel reports as the sender of its changes."""
         return int(self._socket.getsockname()[0])
 
     def index_of(self, name: str) -> int:

@@ -65,9 +65,9 @@ class NetlinkWatch:
         attach_filter(self._socket, [*program, (_RETURN, 0, 0, 0xFFFFFFFF)])
 
     def start(self, on_readable: Callable[[], None]) -> None:
-        """Call `on_readable` on the running event loop whenever notifications wait."""
+        """Call `on_readable` on the running event loop whenever notifications are pending."""
         # An overflow is a socket error, after which uvloop stops watching a descriptor for good.
-        # An epoll descriptor in between is merely readable.
+        # So watch an intermediate epoll descriptor, which reports the error as readability.
         loop, poller = asyncio.get_running_loop(), select.epoll()
         poller.register(self._socket, select.EPOLLIN)
         loop.add_reader(poller.fileno(), on_readable)
@@ -79,7 +79,7 @@ class NetlinkWatch:
         self._stop = stop
 
     def read(self) -> list[Notification]:
-        """Return waiting notifications, without blocking. A flood takes several calls."""
+        """Return pending notifications without blocking. A large backlog takes several calls."""
         notifications: list[Notification] = []
         for _ in range(_MAX_PACKETS):
             try:
@@ -90,7 +90,8 @@ class NetlinkWatch:
                 if error.errno != errno.ENOBUFS:
                     raise
                 self._is_congested = True
-        # The kernel drops notifications without another error until the queue is empty.
+        # The kernel silently drops further notifications until the queue is empty, so report
+        # the overflow only then.
         if self._is_congested and self._is_empty():
             self._is_congested = False
             notifications.append(OVERFLOW)

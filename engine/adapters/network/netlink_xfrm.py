@@ -23,7 +23,7 @@ _DELETE_POLICY, _GET_POLICY, _UPDATE_POLICY, _UPDATE_STATE = 0x14, 0x15, 0x19, 0
 _REQUEST, _ACK, _EXCLUSIVE, _CREATE = 0x1, 0x4, 0x200, 0x400
 _XFRMA_TMPL, _XFRMA_REPLAY_VAL, _XFRMA_ALG_AEAD, _XFRMA_MARK = 5, 10, 18, 21
 _TRANSPORT, _OUT, _ALLOW, _BLOCK = 0, 1, 0, 1
-_BLOCK_PRIORITY = 1  # just after the policies for peers, which have 0
+_BLOCK_PRIORITY = 1  # checked after the per-peer policies, which have priority 0
 _ANY_ALGORITHM = 0xFFFFFFFF
 _CIPHER = b"rfc4106(gcm(aes))"
 _ICV_BITS = 128
@@ -98,7 +98,7 @@ def delete_policy(path: TunnelPath) -> NetlinkMessage:
 
 
 def set_block_policy(family: int, port: int) -> NetlinkMessage:
-    """Create or replace the policy that drops the marked UDP packets which match no other."""
+    """Create or replace the policy that drops marked UDP packets that match no other policy."""
     body = (
         _pack_port_selector(family, port)
         + _LIFETIME

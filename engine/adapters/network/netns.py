@@ -13,7 +13,7 @@ from skep.process.linux import mount
 
 
 def unshare_network(path: Path) -> None:
-    """Move the calling thread into a new namespace and mount that at `path`. Errors: OSError."""
+    """Move the calling thread into a new namespace, pinned at `path`. Errors: OSError."""
     with _create_mount_point(path):
         with _annotate_error("unshare", path):
             linux.unshare(linux.CLONE_NEWNET)
@@ -44,7 +44,7 @@ def _pin(source: str, path: Path) -> None:
 
 
 def repin_namespace(path: Path, sources: Iterable[Path]) -> bool:
-    """Mount the first source that is a namespace on the empty file `path`; return False if none."""
+    """Bind-mount the first live namespace in `sources` at `path`; return whether one was found."""
     device = os.stat("/proc/self/ns/net").st_dev
     for source in sources:
         with suppress(OSError):  # its process has ended, or its mount is gone too

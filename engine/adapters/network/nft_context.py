@@ -60,8 +60,8 @@ class NftContext:
         status = library.nft_run_cmd_from_buffer(context, script.encode())
         output = (library.nft_ctx_get_output_buffer(context) or b"").decode(errors="replace")
         errors = (library.nft_ctx_get_error_buffer(context) or b"").decode(errors="replace")
-        # The context caches each table of the namespace in 0.5 MB, although the transaction has
-        # outdated that cache. An empty script frees it.
+        # The context keeps a cache of 0.5 MB per table, which is stale after the transaction.
+        # Run an empty script to free it.
         library.nft_run_cmd_from_buffer(context, b"")
         if status:
             # Report only the first error: its message and the offending line.

@@ -28,7 +28,7 @@ _LINK_LOCAL_PREFIX = b"\xfe\x80"
 
 
 def set_route_mtu(path: Path, link: str, mtus: Mapping[int, int], *, may_raise: bool) -> None:
-    """Give a link's routes the MTU of their IP version; 0 is the link's own. Errors: Internal."""
+    """Set the MTU of a link's routes per IP version; 0 means the link's MTU. Errors: Internal."""
     with enter_namespace(path, f"set the MTU of the routes over {link}") as connection:
         if not link_exists(link):  # a privileged container may have renamed it
             return
@@ -45,14 +45,14 @@ def set_route_mtu(path: Path, link: str, mtus: Mapping[int, int], *, may_raise: 
 def _build_change(
     route: bytes, index: bytes, mtus: Mapping[int, int], *, may_raise: bool
 ) -> NetlinkMessage | None:
-    """Return the message that replaces a route; None if it is right, or uses another link."""
+    """Return a message to replace a route, or None if it needs no change or uses another link."""
     family, *middle, kind, flags = _ROUTE.unpack_from(route)
     attributes = dict(parse_attributes(route[_ROUTE.size :]))
     version = _VERSIONS.get(family)
     if version is None or kind != _TYPE_UNICAST or flags & _CLONED or attributes.get(_OIF) != index:
         return None
     if version == 6 and attributes.get(_DST, b"").startswith(_LINK_LOCAL_PREFIX):
-        return None  # all links have this route, and the kernel would replace another's
+        return None  # all links have this route, and the kernel could replace the wrong one
     metrics = dict(parse_attributes(attributes.get(_METRICS, b"")))
     (present,) = struct.unpack("=I", metrics.pop(_METRIC_MTU, pack_u32(0)))
     mtu = mtus[version]
@@ -61,7 +61,7 @@ def _build_change(
     metrics.pop(_METRIC_LOCK, None)
     if mtu:
         metrics[_METRIC_MTU] = pack_u32(mtu)
-    if mtu and version == 6:  # the ingress sandbox forwards, and then only a locked MTU counts
+    if mtu and version == 6:  # IPv6 forwarding (in the ingress sandbox) ignores an unlocked MTU
         metrics[_METRIC_LOCK] = pack_u32(1 << _METRIC_MTU)
     kept = {key: attributes[key] for key in _KEPT_ATTRIBUTES if key in attributes}
     if metrics:

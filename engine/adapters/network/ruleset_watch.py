@@ -32,7 +32,7 @@ class RulesetListener(NamedTuple):
 
 
 class RulesetWatch:
-    """Notes which of `own_tables` other programs have changed. Thread-safe."""
+    """Records which of `own_tables` other programs have changed. Thread-safe."""
 
     def __init__(self, own_tables: Container[TableName], listener: RulesetListener) -> None:
         """Subscribe; call this on the event loop. Errors: OSError."""
@@ -47,7 +47,7 @@ class RulesetWatch:
     def ignore_writer(self, run: Callable[[str], object]) -> None:
         """Ignore the transactions of `run`. Call this before `start`. Errors: OSError.
 
-        libnftables does not reveal its socket, so a transaction without effect identifies it.
+        libnftables does not expose its socket, so a no-op transaction is used to find its port id.
         """
         marker = TableName(INET, f"skep-marker-{secrets.token_hex(4)}")
         run(delete_table_script(marker.name))

@@ -1,4 +1,4 @@
-"""Set up a sandbox's special interfaces: loopback, overlay veth pairs, and those of plugins."""
+"""Set up a sandbox's special interfaces: loopback, overlay veth pairs and plugin interfaces."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _OWN_NAMESPACE = Path("/proc/thread-self/ns/net")
 
 
 async def connect_loopback(namespace_path: str, port: int) -> socket.socket:
-    """Return a non-blocking socket, connected by IPv4 or else by IPv6. Errors: OSError."""
+    """Return a non-blocking socket, connected over IPv4 or, failing that, IPv6. Errors: OSError."""
     try:
         return await _connect(namespace_path, socket.AF_INET, ("127.0.0.1", port))
     except ConnectionRefusedError:

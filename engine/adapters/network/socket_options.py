@@ -1,4 +1,4 @@
-"""Socket options for which Python has no names: BPF filters and forced buffer sizes.
+"""Socket options that the `socket` module does not define: BPF filters and forced buffer sizes.
 
 Source:  socket(7); the kernel's Documentation/networking/filter.rst.
 """
@@ -24,7 +24,7 @@ def attach_filter(sock: socket.socket, program: Sequence[tuple[int, int, int, in
 
 
 def set_buffer_size(sock: socket.socket, option: int, size_bytes: int) -> None:
-    """Set SO_RCVBUF or SO_SNDBUF, beyond the system's limit if the process may do that."""
+    """Set SO_RCVBUF or SO_SNDBUF, overriding the system limit if the process is privileged."""
     try:
         sock.setsockopt(socket.SOL_SOCKET, _FORCED_OPTIONS[option], size_bytes)
     except PermissionError:  # in a user namespace

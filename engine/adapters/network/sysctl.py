@@ -10,7 +10,7 @@ _ROOT = Path("/proc/sys")
 def write_sysctl(name: str, value: str) -> bool:
     """Set a value by its path under /proc/sys; return False if this kernel lacks the setting.
 
-    A setting that has the value already is not written, since /proc/sys may be read-only.
+    The write is skipped if the value is unchanged, since /proc/sys may be read-only.
     Errors:  OSError.
     """
     path = _ROOT / name

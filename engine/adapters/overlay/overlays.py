@@ -222,7 +222,7 @@ class KernelOverlayNamespaces:
 
 
 def _raise_neighbour_limits() -> None:
-    """Raise the limits where that is possible: a daemon in a container cannot."""
+    """Raise the neighbour table limits. Best effort: this fails inside a container."""
     for family, (limit, minimum) in product(("ipv4", "ipv6"), _NEIGHBOUR_LIMITS.items()):
         name = f"net/{family}/neigh/default/{limit}"
         with suppress(OSError):

@@ -21,14 +21,14 @@ from engine.ports.overlay import NftTransaction
 from skep.api.errors import SkepError
 from skep.process.malloc import schedule_malloc_trim
 
-# An open libnftables context saves each change a switch of namespaces. It takes 0.15 MB.
+# A cached libnftables context avoids a namespace switch per change, and uses 0.15 MB.
 _MAX_CONTEXTS = 32
 
 
 class SandboxNft:
     """Implements `NftRunner`.
 
-    `rulesets` maps the path of the host's namespace to its writer, which keeps the tables there.
+    `rulesets` maps the host namespace's path to the `HostRuleset` that manages its tables.
     """
 
     def __init__(self, rulesets: Mapping[str, HostRuleset] | None = None) -> None:
@@ -149,7 +149,7 @@ class SandboxNft:
     def _cache_contexts(self, contexts: Mapping[str, NftContext]) -> None:
         """Cache contexts, unless their sandbox was closed while the context was in use.
 
-        A cached context keeps its namespace alive, and would be mistaken for that of the next
+        A cached context keeps its namespace alive, and would wrongly be reused for the next
         sandbox with the same key.
         """
         for key, context in contexts.items():

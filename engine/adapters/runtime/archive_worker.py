@@ -60,11 +60,11 @@ class ArchiveWorker:
         self._loop = asyncio.get_running_loop()
 
     async def read(self) -> bytes:
-        """Return the next part of the worker's output, b"" at its end."""
+        """Return the next chunk of the worker's output, or b"" at EOF."""
         return await self._loop.sock_recv(self._socket, _READ_BYTES)
 
     async def write_all(self, chunks: AsyncIterator[bytes]) -> None:
-        """Send the worker's whole input. If the worker exits early, `wait` has the reason."""
+        """Send the worker's whole input. If the worker exits early, `wait` returns the error."""
         with contextlib.suppress(BrokenPipeError, ConnectionResetError):
             async for chunk in chunks:
                 await self._loop.sock_sendall(self._socket, chunk)

@@ -1,7 +1,7 @@
 """OCI bundle directories. They are stored in the exec root, usually a tmpfs.
 
-A bundle with secret variables is a tmpfs of its own. It also holds the runtime's state, because
-crun copies config.json there.
+A bundle with secret environment variables gets its own tmpfs. That tmpfs also holds the runtime's
+state directory, because crun copies config.json into it.
 """
 
 from __future__ import annotations
@@ -97,7 +97,8 @@ def _write_process(directory: Path, process: Mapping[str, Any]) -> None:
 def _write_secret_process(directory: Path, process: Mapping[str, Any]) -> None:
     """Write through a descriptor of the bundle's tmpfs.
 
-    If the container exits meanwhile, the path leads to the exec root, which may be on a disk.
+    Writing by path is unsafe: if the container exits meanwhile, the tmpfs is unmounted and the
+    secrets would land in the exec root, which may be on disk.
     """
     bundle = directory.parents[1]
     with _translate_errors(bundle):

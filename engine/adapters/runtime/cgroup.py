@@ -113,7 +113,7 @@ def count_oom_kills(directory: str) -> int:
 
 
 def count_slice_kills(cgroup: str) -> int:
-    """Return the OOM kills in the slice around a cgroup's directory; 0 if that is unknown."""
+    """Return the OOM kill count of a cgroup's parent slice, or 0 if it is unknown."""
     if scope := _SCOPE.match(cgroup):
         with contextlib.suppress(OSError, ValueError):
             words = Path(scope["slice"], "memory.events").read_text().split()
@@ -124,22 +124,22 @@ def count_slice_kills(cgroup: str) -> int:
 def was_killed_in_scope(
     cgroup: str, pid: int, kills_at_start: int, log_path: str = "/dev/kmsg"
 ) -> bool:
-    """Return whether one of the slice's OOM kills since a container's start hit the container.
+    """Return whether an OOM kill in the slice has hit the container since it started.
 
-    systemd removes an empty scope with its counter at once. The slice's counter still has the
-    number of kills, and the kernel's log names the victims.
+    systemd removes an empty scope immediately, along with its OOM counter. The slice's counter
+    still includes those kills, and the kernel log names the victims.
     """
     scope, new_kills = _SCOPE.match(cgroup), count_slice_kills(cgroup) - kills_at_start
     if scope is None or new_kills <= 0:
         return False
     text, slice_name = _read_kernel_log(log_path), Path(scope["slice"]).name
     victims = re.findall(rf"task_memcg=[^,]*/{re.escape(slice_name)}/([^,/]+)", text)
-    # The kernel limits the rate of the lines with a cgroup, but not of the lines with a pid.
+    # Also match by pid: the kernel rate-limits only the lines that name a cgroup.
     return scope["unit"] in victims[-new_kills:] or f"Killed process {pid} (" in text
 
 
 def _read_kernel_log(path: str) -> str:
-    """Return the log, which is in memory; "" if the daemon may not read it."""
+    """Return the kernel's log buffer, or "" if the daemon may not read it."""
     records = []
     with (
         contextlib.suppress(OSError),

@@ -306,7 +306,7 @@ def _extract_small(request: ExtractRequest, content: bytes, ids: IdMaps | None) 
 
 
 async def _read_head(chunks: AsyncIterator[bytes]) -> bytes:
-    """Read a small upload completely; of a larger one, read just past the limit."""
+    """Read the upload until it ends or exceeds `_MAX_THREAD_BYTES`."""
     head = bytearray()
     async for chunk in chunks:
         head += chunk
