@@ -67,7 +67,8 @@ def create_build_env(
         history_dir=root / "history",
         access=UNRESTRICTED,
     )
-    # Partitions appear later, when the caller has moved the contents of `resources` elsewhere.
+    # Partitions need their own exit stack: they are created on demand, after the caller has moved
+    # the callbacks of `resources` to another stack.
     partition_resources = resources.enter_context(ExitStack())
     create_partition = partial(_create_partition, env, partition_resources, records)
     return replace(env, partitions=CachePartitions(root / "scopes", create_partition))
@@ -76,7 +77,7 @@ def create_build_env(
 def _create_partition(
     env: BuildEnv, resources: ExitStack, all_records: Records, namespace: str, root: Path
 ) -> BuildEnv:
-    """Return an environment with a cache and a history of its own."""
+    """Return the environment of one cache partition, with a separate build cache and history."""
     records = PartitionRecords(all_records, namespace)
     mounts = StepMounts(root, env.settings.current.id_maps)
     resources.callback(mounts.close)

@@ -142,7 +142,7 @@ def _build_stat_header(abs_path: str, info: FileInfo) -> str:
 
 
 async def export(env: ContainersEnv, ref: str) -> AsyncIterator[bytes]:
-    """Return the tar. Errors: NoSuchContainer, RootfsUnavailable."""
+    """Return a container's rootfs as a tar stream. Errors: NoSuchContainer, RootfsUnavailable."""
     record = env.store.resolve(ref)
     chunks, stack = await read_and_keep_mounted(env, record, env.archiver.pack_rootfs, mounts=False)
     publish_event(env, record, "export")

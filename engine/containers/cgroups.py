@@ -44,7 +44,10 @@ def get_cgroup_driver(env: ContainersEnv, parent: str = "") -> str:
 def with_cgroup_driver(
     env: ContainersEnv, runtime: RuntimeBinary, host_config: HostConfig
 ) -> RuntimeBinary:
-    """Return the runtime for creating a container. Later commands find the driver in its state."""
+    """Return the runtime with the cgroup driver flag, which only `create` needs.
+
+    Later commands read the driver from the runtime's state.
+    """
     if get_cgroup_driver(env, host_config.CgroupParent) != "systemd":
         return runtime
     return RuntimeBinary(runtime.path, (*runtime.args, "--systemd-cgroup"))

@@ -88,7 +88,7 @@ async def _pause_during_commit(
         yield
         return
     live = env.live.get_or_create(record.id)
-    # Set before the pause, so that the node never reports this pause as a user's.
+    # Mark the commit before pausing, so that the node never reports the pause as user-initiated.
     if is_only_commit := live.commit_started_s is None:
         live.commit_started_s = env.clock.now_s()
     try:

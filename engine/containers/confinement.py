@@ -1,7 +1,7 @@
-"""Keep a scope's containers on the networks that the scope may use.
+"""Restrict a scope's containers to the networks that the scope may use.
 
-A container's record names its networks, and a name can pass to another scope while the container is
-stopped. Every start therefore checks the networks again, and then uses their ids.
+A container's record refers to networks by name, and another scope can reuse a name while the
+container is stopped. Every start therefore checks the networks again, and then uses their ids.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ def confine(env: ContainersEnv, record: ContainerRecord, scope: AccessScope) -> 
         elif has_bridge:
             endpoints[bridge] = replace(settings, Links=links or settings.Links)
     if next(iter(record.requested_endpoints)) == DEFAULT_BRIDGE or parse_links(host_config):
-        # Terraform replaces a container whose mode differs from the one that it has sent.
+        # Keep the requested network mode for inspect, or Terraform would recreate the container.
         record = replace(record, requested_network_mode=host_config.NetworkMode)
         host_config = replace(host_config, NetworkMode=next(iter(endpoints), bridge), Links=None)
     return replace(
@@ -66,7 +66,7 @@ async def resolve_networks(
 ) -> dict[str, EndpointSettings]:
     """Check the networks of a starting container, and return its endpoints by network id.
 
-    Errors:  PermissionDenied, NoSuchNetwork, and those of creating the scope's bridge.
+    Errors:  PermissionDenied, NoSuchNetwork, and errors from creating the scope's bridge.
     """
     await env.scopes.is_loaded.wait()
     endpoints = {}
@@ -81,7 +81,7 @@ async def resolve_networks(
 
 async def fetch_network(env: ContainersEnv, record: ContainerRecord, ref: str) -> NetworkRecord:
     """Return a network of the node or of the cluster. Errors: NoSuchNetwork, Unavailable."""
-    # The network is unchecked so far, so the container's name must not appear in its DNS.
+    # Pass the id as the name: the name must not enter the network's DNS before access is checked.
     await ensure_network_known(env.networks, record.id, record.id, ref)
     return env.networks.store.get(ref)
 
@@ -89,7 +89,7 @@ async def fetch_network(env: ContainersEnv, record: ContainerRecord, ref: str) -
 def check_endpoint(
     scopes: ScopeIndex, record: ContainerRecord, network: NetworkRecord, settings: EndpointSettings
 ) -> None:
-    """Refuse a network of another scope, and names or addresses that would disturb a shared one.
+    """Reject another scope's network, and names or addresses that could clash on a shared network.
 
     Errors:  PermissionDenied.
     """
@@ -111,7 +111,7 @@ def check_endpoint(
 
 
 def _check_shared_name(scopes: ScopeIndex, stack: str, name: str, network: str) -> None:
-    """Allow only names that the scope has reserved: any other may be in use on another network."""
+    """Allow only generated or scope-reserved names; others may be in use on another network."""
     if reserving_stack := scopes.find_reserving_stack(name):
         is_allowed = scopes.by_stack[reserving_stack] is scopes.by_stack[stack] and "." not in name
     else:
@@ -145,5 +145,5 @@ async def _create_missing_bridge(env: ContainersEnv, record: ContainerRecord, re
     if stack == ref or env.networks.store.find(ref) is not None:
         return
     if scopes is None or scopes.by_stack.get(stack) is scopes.by_stack.get(record.stack):
-        with suppress(NetworkExists):  # another container was faster
+        with suppress(NetworkExists):  # created concurrently for another container
             await create_network(env.networks, NetworkCreateRequest(Name=ref), owner=record.stack)

@@ -47,11 +47,11 @@ class Admission(Protocol):
         ...
 
     def adjust(self, record: ContainerRecord) -> ContainerRecord:
-        """Return the record as the policy wants it."""
+        """Return the record with the policy's changes applied."""
         ...
 
     def check(self, record: ContainerRecord) -> None:
-        """Return if the policy allows the container. Errors: PermissionDenied."""
+        """Raise PermissionDenied unless the policy allows the container."""
         ...
 
 
@@ -190,9 +190,9 @@ async def _create_volume(
         labels=labels or None,
         owner=record.stack,
     )
-    # A plugin's named volume may have existed before, or be in use on another node by now.
+    # Never roll back a plugin's named volume: it may be pre-existing, or in use on another node.
     is_private = volume.is_local or mount.anonymous
-    if is_new and is_private and volume.owner == record.stack:  # another scope may have been faster
+    if is_new and is_private and volume.owner == record.stack:  # another scope may have won a race
         rollback.push_async_callback(_roll_back_volume, env, mount.volume)
     acquire(env.volumes, mount.volume, record.id)
     rollback.callback(release, env.volumes, mount.volume, record.id)

@@ -54,7 +54,7 @@ def resolve_endpoints(
 def list_endpoint_warnings(
     env: ContainersEnv, endpoints: Mapping[str, EndpointSettings]
 ) -> list[str]:
-    """Return a warning for each setting that the driver of its network ignores."""
+    """Return a warning for each endpoint setting that the network driver ignores."""
     warnings = []
     for name, settings in endpoints.items():
         network = env.networks.store.find(name)

@@ -58,7 +58,7 @@ class ContainersEnv:
     trust: TrustEnforcer
     plugins: Plugins | None = None
     scopes: NodeScopes = field(default_factory=NodeScopes)
-    # The agent's checks, by name. Each refuses a container's start with a SkepError.
+    # Pre-start checks that the agent registers, by name. A check raises SkepError to block a start.
     start_checks: dict[str, Callable[[ContainerRecord], None]] = field(default_factory=dict)
     apparmor: AppArmor | None = None
     selinux: SELinux | None = None

@@ -68,7 +68,7 @@ async def launch(
     live.monitored = monitored
     env.store.set(record)
     publish_event(env, record, "start")
-    # Before the next await: if that is cancelled or fails, the process's exit must still be seen.
+    # Supervise before saving, so that the exit is handled even if the save fails or is cancelled.
     supervise(env, record.id, monitored)
     await run_to_completion(env.store.save(record.id))
 
@@ -125,9 +125,9 @@ async def _prepare_concurrently(
     mount_rootfs: Coroutine[Any, Any, MountedRootfs],
     set_up_network: Coroutine[Any, Any, Sandbox | None],
 ) -> tuple[CreateContainer, MountedRootfs, Sandbox | None]:
-    """Wait for all even if one fails, so that nothing is still being created during the rollback.
+    """Await all three steps even if one fails, so that none of them races with the rollback.
 
-    If the caller is cancelled, the network setup is cancelled too, and all are still awaited.
+    If the caller is cancelled, the network setup is cancelled too, and all steps are still awaited.
     """
     monitor_task = asyncio.ensure_future(spawn_monitor)
     rootfs_task = asyncio.ensure_future(mount_rootfs)

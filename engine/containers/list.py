@@ -51,7 +51,7 @@ async def list_containers(
     """Return container summaries, newest first.
 
     Only running containers are listed unless `include_stopped`, `limit` or a status filter is set.
-    `health` adds the health summary of API 1.52 and newer, `manifests` the descriptor of API 1.48.
+    `health` adds the health summary (API 1.52+), `manifests` the manifest descriptor (API 1.48+).
 
     Errors:  InvalidFilter, InvalidArgument, NoSuchContainer (before, since).
     """
@@ -154,7 +154,7 @@ def _resolve_ancestors(env: ContainersEnv, refs: Iterable[str]) -> set[str]:
 
 
 def _find_in_any_scope(env: ContainersEnv, name: str) -> set[str]:
-    """Return the ids of the images that have a normalized name, shared or in some scope."""
+    """Return the ids of the images with this normalized name, whether shared or in any scope."""
     references = env.images.store.by_reference()
     return {references[stored] for stored in references if split_namespace(stored)[1] == name}
 

@@ -21,7 +21,7 @@ from skep.registry.core.manifest import OciPlatform
 class BaseImage:
     """A resolved and unpacked image that FROM, `COPY --from` or a mount uses.
 
-    `reference` is fully qualified. `digest` is the digest of its manifest, or else of its config.
+    `reference` is fully qualified. `digest` is the manifest digest if known, else the image ID.
     """
 
     reference: str

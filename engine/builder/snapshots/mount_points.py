@@ -2,8 +2,8 @@
 
 The runtime would create them in the snapshot, and they would end up in the layer. So they are
 created in a separate directory, which is mounted between the layers and the upper directory. This
-stub directory also holds their parent directories. Those get the owner and mode that they have in
-the rootfs, because overlayfs shows the attributes of the topmost directory.
+stub directory also holds their parent directories, whose owner and mode are copied from the
+rootfs, because overlayfs shows the attributes of the topmost directory.
 """
 
 from __future__ import annotations

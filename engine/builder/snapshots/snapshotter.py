@@ -124,7 +124,7 @@ class StepSnapshotter(OverlaySnapshotter):
     async def open_layers(
         self, layers: Sequence[str], view: Path | None = None
     ) -> AsyncIterator[list[Path]]:
-        """Yield the directories of the layers, in order; they survive renames and removals.
+        """Yield the layer directories in order. The paths survive layer renames and removals.
 
         The paths refer to open file descriptors. With `view`, the layers, base first, are also
         mounted there; the caller unmounts it.

@@ -95,7 +95,7 @@ async def find_cached(job: BuildJob, query: CacheQuery) -> StepRecord | None:
 
 
 async def _find_imported(job: BuildJob, query: CacheQuery) -> StepRecord | None:
-    """Return the step's layer from a `--cache-from` cache, or None if none has it."""
+    """Return the step's layer from a `--cache-from` cache, or None on a cache miss."""
     if job.imported_cache is None:
         return None
     action = query.step.action

@@ -75,7 +75,7 @@ class ImportedCache:
         if imported is None or list(parents) != imported.step.parents or parent_chain_ids is None:
             return None
         if self._env.access is not UNRESTRICTED:
-            # A scope's record must not name the layers of others, which it could then read.
+            # Reject a record that names a layer outside this scope: the build could then read it.
             layer_id = imported.step.id
             if not is_canonical(layer_id) or self._is_foreign_layer(layer_id):
                 return None

@@ -32,7 +32,7 @@ async def plan_with_images(
 
     `plan` runs in a thread.
 
-    Errors:  those of `plan` and of `BaseImages.resolve`.
+    Errors:  as `plan` and `BaseImages.resolve`.
     """
     while isinstance(result := await asyncio.to_thread(plan, dict(images.resolved)), MissingImages):
         await images.resolve(result.requests)
@@ -44,7 +44,7 @@ async def resolve_plan(
 ) -> BuildPlan:
     """Plan a build, and collect the warnings of the build checks.
 
-    Errors:  DockerfileError, and those of `BaseImages.resolve`.
+    Errors:  DockerfileError, and the errors of `BaseImages.resolve`.
     """
     dockerfile = definition.dockerfile
     ignore_patterns = await asyncio.to_thread(PathPatterns, definition.ignore_patterns)

@@ -46,7 +46,7 @@ class BaseImages:
         self.platform = self._images.platform
 
     async def resolve(self, requests: Sequence[ImageRequest]) -> None:
-        """Resolve images concurrently. Errors: DockerfileError with the image's lines."""
+        """Resolve images concurrently. Errors: DockerfileError with the source lines."""
         try:
             async with asyncio.TaskGroup() as group:
                 tasks = {

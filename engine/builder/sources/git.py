@@ -55,7 +55,7 @@ _ALL_BRANCHES = "+refs/heads/*:refs/remotes/origin/*"
 
 
 class GitFailed(InvalidArgument):
-    """A Git command failed; the message has the last lines of its stderr."""
+    """A Git command failed; the message includes the last lines of its stderr."""
 
     def __init__(self, remote: str, stderr: str) -> None:
         lines = [line for line in stderr.splitlines() if line.strip()][-3:]

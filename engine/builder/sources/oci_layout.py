@@ -58,7 +58,7 @@ async def _fetch_missing_layers(
     name: str,
     progress: ProgressOutput,
 ) -> None:
-    """Fetch the layers that the cache does not have."""
+    """Fetch the layers that are not in the build cache."""
     images, cache = env.images, env.cache
     chain_ids = [plan.chain_id for plan in plans]
     missing = [plan for plan in plans if not _is_cached(env, plan.chain_id)]

@@ -129,11 +129,11 @@ class UploadedClient:
         return self._credentials.get(registry_domain(host))
 
     async def secret(self, secret_id: str) -> bytes | None:
-        """Implement `BuildClient.secret`. An upload has none."""
+        """Implement `BuildClient.secret`. An uploaded context has no secrets."""
         return None
 
     async def has_ssh_agent(self, agent_id: str) -> bool:
-        """Implement `BuildClient.has_ssh_agent`. An upload has none."""
+        """Implement `BuildClient.has_ssh_agent`. An uploaded context has no SSH agents."""
         return False
 
     async def forward_ssh_agent(
@@ -189,7 +189,7 @@ class UploadedClient:
 
 
 async def _read_head(chunks: AsyncIterator[bytes], size: int) -> bytes:
-    """Return the next chunks, until they have `size` bytes or the stream ends."""
+    """Read whole chunks until at least `size` bytes are buffered or the stream ends."""
     head = bytearray()
     while len(head) < size and (chunk := await anext(chunks, None)) is not None:
         head += chunk
