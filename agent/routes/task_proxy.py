@@ -22,7 +22,7 @@ _PREFIXES = ("/containers/", "/exec/")
 
 
 class TaskProxy:
-    """ASGI middleware for the tunnelled operations. Local containers and execs come first."""
+    """ASGI middleware for tunnelled operations. Local containers and execs take precedence."""
 
     def __init__(self, app: ASGIApp, env: ManagerProxyEnv, containers: ContainersEnv) -> None:
         self._app = app

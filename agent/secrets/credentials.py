@@ -1,4 +1,4 @@
-"""The credentials that a node gets for each task alone: leased secrets and the identity token."""
+"""Per-task credentials that the node obtains: leased secrets and the identity token."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class _Holder:
 class TaskCredentials:
     """Holds the credentials of a node's tasks. A task that uses none costs nothing.
 
-    on_notice:  receives the id of a task whose `annotate` has changed.
+    on_notice:  called with a task's id when the result of `annotate` changes.
     """
 
     def __init__(
@@ -79,12 +79,12 @@ class TaskCredentials:
             await self._pool.aclose()
 
     def annotate(self, task_id: str, status: TaskStatus) -> TaskStatus:
-        """Return a task's status with the problems of its credentials."""
+        """Return a task's status with any credential problems added."""
         holder = self._holders.get(task_id)
         return status if holder is None else holder.notices.annotate(status)
 
     def set_pull_notice(self, task_id: str, text: str) -> None:
-        """Show among a task's notices why its pull hangs; "" clears that."""
+        """Set the notice that explains why a task's image pull hangs; "" clears it."""
         if text or task_id in self._holders:
             self._open_holder(task_id).notices.set_problem("pull", text, "task.pull_hangs")
 
@@ -112,7 +112,7 @@ class TaskCredentials:
     async def prepare_start(
         self, task: AssignedTask, write_files: Callable[[], Awaitable[object]]
     ) -> None:
-        """Replace the credentials that have aged since a task was prepared. Errors: SkepError."""
+        """Refresh credentials that became stale since the task was prepared. Errors: SkepError."""
         await self.prepare_token(task)
         if (leases := self._find_leases(task.ID)) is not None:
             await delivery.replace_before_start(leases, write_files)
@@ -127,7 +127,7 @@ class TaskCredentials:
         if state > TaskState.RUNNING:
             self.release(task.ID)
             return
-        with suppress(InvalidSpec):  # an older release has started the task with such labels
+        with suppress(InvalidSpec):  # an older release may have accepted invalid labels
             if state >= TaskState.READY and (token_file := self._open_token_file(task)):
                 self._start_loop(task.ID, "token", token_file.run)
         if state is TaskState.RUNNING and (leases := self._find_leases(task.ID)):
@@ -181,7 +181,7 @@ class TaskCredentials:
     def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[SkepError | None]:
         assert self._group is not None
         task = self._group.create_task(_return_error(work), name="task.credentials")
-        task.add_done_callback(lambda _: work.close())  # it may be cancelled before its start
+        task.add_done_callback(lambda _: work.close())  # in case it is cancelled before it starts
         return task
 
 

@@ -1,4 +1,4 @@
-"""Add the problems of a task's leases, identity token and pull to its reported status."""
+"""Add lease, identity token and image pull problems to a task's reported status."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ class TaskNotices:
         attempt: Callable[[], Awaitable[T]],
         errors: tuple[type[SkepError], ...] = (SkepError,),
     ) -> T:
-        """Repeat an attempt with back-off while it raises one of `errors`, and show the error."""
+        """Retry with backoff while `attempt` raises one of `errors`; show each as a notice."""
         source = object()
         failures = count(1)
         try:

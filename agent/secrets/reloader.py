@@ -37,8 +37,8 @@ ReloadCallback: TypeAlias = Callable[[ReloadStatus], Awaitable[None]]
 class ReloaderEnv:
     """The dependencies of reloaders.
 
-    `wait_for_secrets` waits until the node has a task's secrets. They follow the task after a
-    restart of the daemon, and if a new leader has to ask a secret driver again.
+    `wait_for_secrets` waits until the node has a task's secrets. They can arrive later than the
+    task after a daemon restart, or if a new leader has to query a secret driver again.
     """
 
     executor: Executor
@@ -93,7 +93,7 @@ class Reloader:
         await self._notify()
 
     async def _wait_for_request(self, last_number: int) -> None:
-        # The number falls if the managers are restored from a backup.
+        # Accept any different number: it decreases if the managers are restored from a backup.
         await self._changed.wait_for(lambda: self._task.ReloadNumber != last_number)
 
     async def _reload(self, number: int, report: ReloadCallback) -> None:
@@ -106,13 +106,13 @@ class Reloader:
             if await self._env.executor.wait_next_check(self._require_container()):
                 await report(ReloadStatus(Number=number, IsHealthy=True))
         except NoSuchContainer:
-            return  # the task's controller reports that
+            return  # the task's controller reports the missing container
         except SkepError as error:
             log.warning("task.not_reloaded", task=task_name(self._task), error=error.message)
             await report(ReloadStatus(Number=number, Err=error.message))
 
     async def _notify(self) -> None:
-        """Send the signal of the last switch, if it is due. After a crash, it may be sent twice."""
+        """Signal the task if it has not been told of the last switch. A crash may repeat this."""
         signal = get_change_signal(self._task.ServiceLabels)
         if not signal:
             return

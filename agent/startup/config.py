@@ -107,7 +107,7 @@ def build_with_flags(
     file: Path,
     build: Callable[[dict[str, Any]], DaemonConfig],
 ) -> DaemonConfig:
-    """Build from a file's values and the flags. Warnings and errors name the keys that flags hide.
+    """Build the configuration from a file's values and the flags; report keys that flags override.
 
     Errors:  InvalidConfiguration.
     """
@@ -126,7 +126,7 @@ def build_with_flags(
 
 
 def _is_hidden(key: str, in_file: object, in_flag: object) -> bool:
-    """Return whether a flag takes away anything that the file sets."""
+    """Return whether a flag overrides or drops any value that the file sets."""
     if isinstance(in_file, list) and isinstance(in_flag, list):
         return any(item not in in_flag for item in in_file)
     if isinstance(in_file, dict) and isinstance(in_flag, dict):

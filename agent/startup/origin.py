@@ -30,7 +30,7 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
 
     allows_anonymous_tls:      `tls` without a CA file accepts every client, as in 0.1.0.
     has_exact_registry_ports:  an insecure registry without a port means only 443, as in 0.2.0.
-    compatibility_level:       the node's, or its swarm's. A file of 0.3.0 lacks it.
+    compatibility_level:       the level of the node or its swarm; 0.3.0 did not write it.
     """
 
     allows_anonymous_tls: bool = False
@@ -39,7 +39,7 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
 
 
 NEW_ORIGIN: Final = Origin(compatibility_level=NEWEST_LEVEL)
-"""That of a data root which this release creates."""
+"""The origin of a data root created by this release."""
 _STRICT_ORIGIN: Final = Origin(
     has_exact_registry_ports=True, compatibility_level=CompatibilityLevel.V0_2
 )
@@ -93,7 +93,7 @@ async def set_node_level(settings: LiveSettings, level: CompatibilityLevel) -> N
 
 
 async def follow_cluster_level(settings: LiveSettings, name: str) -> None:
-    """Take the level that a manager sent. An older manager sends none, a newer an unknown one."""
+    """Adopt the cluster's level. Ignore an empty name; treat an unknown name as the newest."""
     if not name:
         return
     level = CompatibilityLevel(name) if name in [*CompatibilityLevel] else NEWEST_LEVEL

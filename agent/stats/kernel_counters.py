@@ -56,7 +56,7 @@ class KernelCounters:
         self._paths: dict[TaskProcess, dict[str, str]] = {}
 
     async def read(self) -> CounterReading:
-        """Return the current counters. Errors: OSError, ValueError if the node's are unreadable."""
+        """Return the current counters. Errors: OSError, ValueError from the node's counters."""
         return await asyncio.to_thread(self._read, self._list_processes())
 
     def _read(self, processes: Sequence[TaskProcess]) -> CounterReading:
@@ -84,7 +84,7 @@ class KernelCounters:
         )
 
     def _read_task(self, process: TaskProcess, paths: dict[str, str]) -> TaskCounters:
-        # Each task has its own time, since a busy daemon can delay this thread between tasks.
+        # Timestamp each task separately, since a busy daemon can delay this thread between tasks.
         time_s = self._clock.now_s()
         cpu_s, memory_bytes = parse.parse_cgroup(
             {name: _read_text(path) for name, path in paths.items()}

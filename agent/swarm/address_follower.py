@@ -1,4 +1,4 @@
-"""Follow the machine's addresses: restart the node with a new address, or report the lost one."""
+"""Watch the machine's addresses: restart the node on a new address, or report a lost address."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _AUTOLOCK_TIMEOUT_S = 3.0
 
 
 async def update_saved_addresses(env: SwarmEnv, state: SavedNodeState) -> SavedNodeState:
-    """Return a resuming node's state with the machine's present addresses. It never fails."""
+    """Return a resuming node's state with the machine's current addresses. It never fails."""
     try:
         machine = await _inspect_machine(env, source="")
     except SkepError as error:
@@ -49,7 +49,7 @@ async def follow_addresses(env: SwarmEnv) -> Never:
             continue
         try:
             addresses = await env.list_addresses()
-            # An interface that is being configured loses and gains addresses in several steps.
+            # Wait for two equal polls: an interface changes its addresses in several steps.
             if addresses == previous:
                 await check_addresses(env, node, addresses)
             elif previous is not None:

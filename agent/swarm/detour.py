@@ -17,12 +17,12 @@ from skep.process.clock import Clock
 log = structlog.get_logger(__name__)
 
 _CHECK_INTERVAL_S = 1.5
-# A link that flaps should not take the session back.
+# Consecutive successful checks needed to leave the relay, so that a flapping link is not used.
 _CHECKS_TO_RETURN = 3
 
 
 class NoDetour(Unavailable):
-    """The node reaches the leader neither directly nor through the follower that named it."""
+    """The leader is unreachable, both directly and through the follower that sent the redirect."""
 
     def __init__(self, leader_address: str, relay_address: str, error: SkepError) -> None:
         is_old = isinstance(error, Unsupported)
@@ -45,7 +45,7 @@ class Detour:
     async def open(
         self, relay_address: str, leader_address: str, credentials: Credentials
     ) -> AsyncIterator[None]:
-        """Relay new connections to the leader through a follower in the block. Errors: NoDetour."""
+        """Within the block, relay new leader connections through a follower. Errors: NoDetour."""
         async with AsyncExitStack() as stack:
             try:
                 self._route = await stack.enter_async_context(
@@ -71,7 +71,7 @@ class Detour:
     async def wait_for_direct_link(
         self, is_leader_reachable: Callable[[], Awaitable[bool]], spread_s: float
     ) -> None:
-        """Return when the direct link has worked for some checks in a row."""
+        """Wait until the direct link passes several consecutive checks."""
         successes = 0
         while successes < _CHECKS_TO_RETURN:
             await self._clock.sleep(_CHECK_INTERVAL_S + spread_s)

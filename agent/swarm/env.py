@@ -36,7 +36,7 @@ class SwarmMembership:
         self._replaced = Notifier()
 
     def replace_node(self, node: SwarmNode) -> None:
-        """Put a node in the place of the stopped one, also for the callers that wait for it."""
+        """Replace the stopped node, and wake the callers that are waiting on it."""
         self.node = node
         self._replaced.notify()
 
@@ -84,7 +84,7 @@ class SwarmEnv:
     new_node:            creates a node from a saved state.
     remove_tasks:        removes the containers of the node with this id (of all nodes for ""),
                          and the swarm's other resources; failures are logged.
-    launch_early:        starts a manager now, for a node that asks for it within the block.
+    launch_early:        prestarts a manager process, which a node can claim within the block.
     join_timeout_s:      how long a client waits for a join.
     manager_timeout_s:   how long a client waits for a new swarm's session, or for its manager.
     recovery_timeout_s:  how long a client waits until a manager has started and read its state.

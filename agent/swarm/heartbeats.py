@@ -21,12 +21,12 @@ _TIMEOUT_S = 120.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Heartbeats:
-    """The calls of one session.
+    """Sends one session's heartbeats and pings.
 
     send:                   takes a timeout; returns the seconds until the next heartbeat.
     before_send:            receives the seconds until a heartbeat is sent.
     ping:                   takes a timeout; None if the connection crosses no network.
-    wait_for_other_leader:  takes the time that the leader's answer is expected to need.
+    wait_for_other_leader:  takes the expected response time; returns if the leader has changed.
     """
 
     clock: Clock
@@ -38,7 +38,7 @@ class Heartbeats:
     wait_for_other_leader: Callable[[float], Awaitable[LeaderRedirect]]
 
     async def run(self, period_s: float, response_s: float) -> LeaderRedirect:
-        """Send heartbeats; return if an answer is late because the cluster has another leader.
+        """Send heartbeats; return if a response is late because the cluster has another leader.
 
         response_s:  how long the leader took for its last response.
         """
@@ -56,7 +56,7 @@ class Heartbeats:
             period_s, response_s = outcome, self.clock.now_s() - sent_s
 
     async def _ping_for(self, duration_s: float, response_s: float) -> LeaderRedirect | None:
-        """Ping the leader until the time is over, or the cluster has another leader."""
+        """Ping the leader for `duration_s`, or until the cluster has another leader."""
         end_s = self.clock.now_s() + duration_s
         interval_s = get_ping_interval_s(self.get_reconnect_window_s())
         while self.ping is not None and end_s - self.clock.now_s() > interval_s:

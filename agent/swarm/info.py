@@ -93,7 +93,7 @@ class SwarmView:
         """Return the manager's part of the status, or the reason why it is missing."""
         try:
             async with asyncio.timeout(_MANAGER_TIMEOUT_S):
-                # In this order, a short election is over before /info reports a missing leader.
+                # Check readiness first, so a short election ends before /info reports no leader.
                 reason = await self._fetch_not_ready_reason()
                 response = await fetch(self.manager, ManagerRequest(b"GET", b"/info"))
             if response.status != 200:

@@ -22,7 +22,7 @@ from skep.api.types.nodes import NodeDescription
 from skep.api.types.swarm import SwarmInitRequest
 from skep.process.tasks import wait_first
 
-# How much longer than the manager's start its first session may take.
+# The first session may take this multiple of the manager's startup time.
 _SLOWDOWN_FACTOR = 3
 _STILL_STARTING = "the manager is still starting; this machine may be too slow or too busy"
 
@@ -103,10 +103,10 @@ async def _create_swarm(
 
 
 async def _wait_ready(env: SwarmEnv, node: SwarmNode, session_timeout_s: float) -> None:
-    """Wait until the node is ready. Errors: InitTimedOut, and those of `SwarmNode.wait_ready`.
+    """Wait until the node is ready. Errors: InitTimedOut, or any from `SwarmNode.wait_ready`.
 
-    A manager that cannot start exits, so one that is still starting is only slow. The time that it
-    takes then extends the wait for the session.
+    A manager that cannot start exits, so a manager that is still starting is merely slow. A slow
+    startup therefore extends the timeout for the session.
     """
     started_s = env.clock.now_s()
     timeout_s = env.recovery_timeout_s

@@ -61,7 +61,7 @@ async def join(env: SwarmEnv, request: SwarmJoinRequest) -> None:
             advertise=state.advertise,
             join=remotes,
         )
-        # Only the certificate states the role. A manager loads its code meanwhile, just in case.
+        # The role is unknown until the certificate arrives, so prestart a manager just in case.
         async with env.launch_early(arguments):
             if sources.is_automatic and not request.DataPathAddr:
                 chosen, _ = split_host_port(state.advertise, 0)

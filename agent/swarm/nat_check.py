@@ -30,9 +30,10 @@ async def check_not_behind_nat(
 ) -> None:
     """Ask a manager for the address from which this machine connects. Errors: BehindNat.
 
-    Only proof refuses a join. The address that the user dialled may be that of a load balancer or
-    of another network, so the manager is asked again at the addresses that nodes use. Any error
-    ends the check: a manager may be too old for it, and the join itself reports the other errors.
+    The join is refused only if NAT is certain. The user may have given a load balancer's address,
+    or an address on another network, so the manager is asked again at the addresses that nodes use.
+    Errors are ignored: the manager may be too old for this check, and the join itself reports any
+    other error.
     """
     own = await env.list_addresses()
     for remote in remotes:
@@ -47,7 +48,7 @@ async def check_not_behind_nat(
 
 
 async def _find_foreign_source(env: SwarmEnv, remote: str, token: str, own: Collection[str]) -> str:
-    """Return the source that a manager sees, if it is foreign on all direct paths; else ""."""
+    """Return the source address that a manager sees if every direct path is NATed; else ""."""
     first = await env.ask_source_address(remote, token)
     if first.source in own:
         return ""

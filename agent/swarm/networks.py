@@ -76,8 +76,8 @@ class NodeNetworksEnv:
     """The dependencies of network operations: the engine, and the local manager's API.
 
     `status` is reliable only after `wait_for_status` returns. For a restricted user, `engine` has
-    only the user's networks, `guard` checks new ones, and the manager checks the cluster's for
-    `principal`. `on_forwarded` is called when the manager has responded to a change.
+    only the user's networks, `guard` checks new networks, and the manager authorizes `principal`
+    for swarm networks. `on_forwarded` is called when the manager has responded to a change.
     `drop_network` removes the node's copy of a swarm network, by id, unless a container uses it.
     """
 
@@ -147,7 +147,7 @@ async def inspect_node_network(
     record = env.engine.store.find(cluster_network.Id)
     network = replace(cluster_network, Containers={})
     if record is not None:
-        on_node = await inspect(_get_whole(env), record.id)  # the manager has checked the right
+        on_node = await inspect(_get_whole(env), record.id)  # authorized by the manager
         network = replace(network, Containers=on_node.Containers)
         if record.is_instance and not network.IPAM.Config:  # each node has its own subnets
             network = replace(on_node, Created=network.Created, Services=network.Services)
@@ -209,7 +209,7 @@ async def remove_node_network(env: NodeNetworksEnv, ref: str) -> None:
         if env.guard is not UNRESTRICTED:
             env.guard.check_removal(local_record)
         for other in env.engine.store.whole.all():
-            # An instance outlives its last container by some seconds.
+            # Remove unused instances first: they outlive their last container by a few seconds.
             if other.is_instance and other.config_from == local_record.name:
                 await swarm_scope.remove_instance(_get_whole(env), other)
         await remove(env.engine, local_record.id)
@@ -285,7 +285,7 @@ async def _find_local(env: NodeNetworksEnv, ref: str) -> NetworkRecord | None:
         return None
     is_prefix = ref not in {record.id, record.name}
     if is_prefix and await _has_swarm_network(dataclasses.replace(env, principal=None), ref):
-        return None  # a name, such as `db`, precedes the prefix of an id
+        return None  # a name such as `db` takes precedence over an id prefix
     return record if record.scope == LOCAL else None
 
 

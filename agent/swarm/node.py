@@ -170,7 +170,7 @@ class SwarmNode:
 
     @property
     def health(self) -> HealthMonitor:
-        """The node's present faults."""
+        """The monitor of the node's current faults."""
         return self._env.health
 
     @property
@@ -189,7 +189,7 @@ class SwarmNode:
         return self.state.data_path or split_host_port(self.state.advertise, 0)[0]
 
     async def diagnose(self, *, probes_paths: bool) -> list[NodeProblem]:
-        """Return the problems that this node sees, also without any manager."""
+        """Return the problems that this node sees, even if no manager is reachable."""
         is_lost = self._has_session and not self._env.overlays.is_connected
         env = DiagnosisEnv(
             health=self._env.health,

@@ -1,7 +1,8 @@
-"""Find a manager that accepts TCP connections, before the agent spends seconds on a silent one.
+"""Find a manager that accepts TCP connections, so that the agent skips unresponsive managers.
 
-The kernel repeats an unanswered SYN at growing intervals, so one long attempt would find a restored
-link late. Several overlapping attempts find it within half a second, and still allow a slow link.
+The kernel retransmits an unanswered SYN with exponential backoff, so one long attempt would be slow
+to notice a restored link. Overlapping attempts notice it within half a second, and still tolerate a
+slow link.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ async def find_reachable(
 ) -> str:
     """Return the address that first accepts a connection; the first one has a head start.
 
-    The wait is a number of short sleeps, so a stall of this process counts as one at most.
+    The timeout is a series of short sleeps, so a stall of this process uses up at most one sleep.
     Errors:  Unreachable, at once if all refuse the connection.
     """
     steps = [(addresses[:1], _HEAD_START_S), (addresses[1:], _ROUND_S - _HEAD_START_S)] * _ROUNDS

@@ -1,6 +1,6 @@
 """Wait until a promotion or demotion that a client has requested is carried out.
 
-The daemon waits, and not the manager, because a demotion may end the leader or the local manager.
+The daemon waits instead of the manager, since a demotion may stop the leader or the local manager.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ async def wait_for_role_change(
 
 
 async def _is_settled(manager: LocalManagerClient, node_id: str) -> bool:
-    """Return whether a node has its role, or cannot take it now. Errors: Unavailable."""
+    """Return whether a role change is complete, or cannot proceed now. Errors: Unavailable."""
     try:
         node = await _get(manager, f"/nodes/{node_id}", Node)
     except NotFound:

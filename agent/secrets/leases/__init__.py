@@ -1,7 +1,8 @@
 """Leased secrets: values that a node fetches from Vault for one task, renews, and revokes.
 
-`task_leases.py` holds a task's leases through their life, by the state machine in `core/lease.py`.
-`delivery.py` gives their values to the task, and gets successors before they expire.
+`task_leases.py` manages the lifecycle of a task's leases, using the state machine in
+`core/lease.py`. `delivery.py` delivers their values to the task, and acquires a replacement lease
+(the "successor") before a lease expires.
 
 Invariants:
 - A token is stored before it is used, so no crash loses track of a lease.

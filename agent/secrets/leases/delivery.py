@@ -1,6 +1,6 @@
-"""Give the values of leases to their task, and replace them before they expire.
+"""Deliver leased values to their task, and replace the leases before they expire.
 
-A task that reloads its secrets gets a successor by a switch of its files. For any other task, and
+If a task reloads its secrets, its files are switched to the new values. For any other task, and
 for environment variables, the node asks the managers to replace the task.
 """
 
@@ -34,7 +34,7 @@ _PROBE_INTERVAL_S: Final = 15.0
 async def resolve(
     leases: TaskLeases, secrets: Sequence[AssignedSecret], context: TemplateContext
 ) -> dict[str, AssignedSecret]:
-    """Return a task's leased secrets with their values, by id. Take the leases that it lacks.
+    """Return a task's leased secrets with their values, by id. Acquire any missing leases.
 
     Waits while Vault or the managers are unavailable. Errors: SkepError if they refuse.
     """
@@ -50,7 +50,7 @@ async def resolve(
 
 
 async def replace_before_start(leases: TaskLeases, write_files: WriteFiles) -> None:
-    """Replace the leases that have aged while a prepared task waited. Errors: as `resolve`."""
+    """Replace leases that became due while the task waited to start. Errors: as `resolve`."""
     now_s = leases.env.clock.now_s()
     # A task should not start with credentials whose renewal Vault refuses.
     if due := [lease for lease in leases.in_use if _get_due_s(lease) <= now_s or lease.is_refused]:
@@ -91,7 +91,7 @@ async def _wait_for_lease(leases: TaskLeases, request: LeaseRequest) -> None:
 async def _switch_when_due(
     leases: TaskLeases, may_switch: Callable[[Lease], bool], switch_files: WriteFiles
 ) -> None:
-    """Replace one lease of each request at a time: a failing path holds back no other."""
+    """Replace due leases, one at a time per request, so that a failing path blocks no others."""
     busy: set[LeaseRequest] = set()
 
     def is_candidate(lease: Lease) -> bool:
@@ -111,7 +111,7 @@ async def _switch_when_due(
 
 
 async def _fetch_changes(leases: TaskLeases, lease: Lease) -> bool:
-    """Take a lease's successor; return whether the task lacks its values."""
+    """Acquire a replacement lease; return whether the task's files need updating."""
     prefix = f"{lease.request.subject}: cannot get new credentials"
     await leases.notices.retry(prefix, partial(_take_successor, leases, lease))
     newest = find_newest(leases.in_use, lease.request)
@@ -145,7 +145,7 @@ async def _request_replacement(leases: TaskLeases, is_fixed: Callable[[Lease], b
 
     while True:
         due = await _wait_until_due(leases, is_fixed)
-        # A read that Vault keeps refusing must not hold back a lease that surely needs a new task.
+        # Prefer a lease that certainly needs a new task: re-reading another may fail indefinitely.
         lease = min(due, key=lambda lease: lease.may_repeat)
         await wait_first(ask_if_changed(lease), wait_for_other_leases([d.number for d in due]))
         if not _list_due(leases, is_fixed):
@@ -153,7 +153,7 @@ async def _request_replacement(leases: TaskLeases, is_fixed: Callable[[Lease], b
 
 
 async def _ask_while_login_works(leases: TaskLeases, request: LeaseRequest) -> None:
-    """Ask for a new task, but only while a login works: the managers may stop this one first."""
+    """Request a new task only while Vault login works: the managers may stop this task first."""
 
     async def probe() -> None:
         try:

@@ -36,7 +36,7 @@ _REVOKE_TIMEOUT_S: Final = 5.0
 class TaskLeases:
     """The leases of one task. `run` must be running.
 
-    stored:  the entry that an earlier daemon has left. Its unfinished reads are given up.
+    stored:  the leases saved by the previous daemon. Any that are still pending are revoked.
     """
 
     def __init__(
@@ -92,8 +92,8 @@ class TaskLeases:
     async def take(self, request: LeaseRequest, *, should_read: bool = True) -> None:
         """Log in and get a new lease; without `should_read`, only try the login. Errors: SkepError.
 
-        The request goes on if the caller is cancelled: Vault could miss a lease that it creates
-        while the token is being revoked.
+        The request continues if the caller is cancelled. Otherwise it could race with the token's
+        revocation, and Vault could leak the new lease.
         """
         if self._is_released:
             raise Conflict("the task has ended")
@@ -109,7 +109,7 @@ class TaskLeases:
             self._update(lease, lambda current: replace(current, phase=Phase.REPLACED))
 
     def retire(self, leases: Iterable[Lease], *, has_grace: bool = False) -> None:
-        """Have these leases revoked, now or after their grace periods."""
+        """Schedule these leases for revocation, now or after their grace periods."""
         now_s = self.env.clock.now_s()
         for lease in leases:
             revoke_s = now_s + (lease.request.grace_s if has_grace else 0)
@@ -117,12 +117,12 @@ class TaskLeases:
         self._changed.notify()
 
     def release(self) -> None:
-        """Have all leases revoked, because the task has ended."""
+        """Schedule all leases for revocation, because the task has ended."""
         self._is_released = True
         self.retire([lease for lease in self._leases.values() if lease.phase is not Phase.PENDING])
 
     async def save(self) -> None:
-        """Store the leases if they have changed. A failure is logged; renewals go on."""
+        """Store the leases if they have changed. A failure is logged; renewals continue."""
         try:
             await self._save()
         except SkepError as error:

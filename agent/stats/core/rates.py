@@ -51,7 +51,7 @@ def build_report(previous: CounterReading, current: CounterReading, now_s: float
 def _find_baseline(
     previous: CounterReading, task_id: str, counters: TaskCounters
 ) -> UsageCounters | None:
-    """Return a task's previous counters. For a new container, they are zeros at its start."""
+    """Return a task's previous counters. For a new container, return zeros at its start time."""
     baseline = previous.tasks.get(task_id)
     if baseline is not None and baseline.pid == counters.pid:
         return baseline

@@ -30,13 +30,13 @@ from skep.vault.core.values import UnusableValue, check_version, read_fields, re
 
 BACKOFF: Final = Backoff(initial_s=0.5, max_s=15.0)
 
-# The fraction of a term after which it is renewed. The spread keeps replicas from acting together.
+# The fraction of the TTL after which to renew, plus jitter so that replicas do not renew at once.
 _DUE_MIN: Final = 0.6
 _DUE_SPREAD: Final = 0.1
 # One failure is often just an idle connection that Vault has closed.
 _TOLERATED_FAILURES: Final = 1
-# How long renewals may be refused before the task gets a successor: a standby may lag, or a policy
-# may be rewritten. Most of the remaining time is kept for the replacement.
+# How long to tolerate refused renewals before replacing the lease: a Vault standby may lag, or a
+# policy may be mid-update. Most of the remaining TTL is reserved for the replacement.
 _MAX_REFUSED_S: Final = 15.0
 _REFUSED_SHARE: Final = 1 / 3
 # The time to fetch a static role's next password, before the old one is reported as expired.
@@ -66,8 +66,8 @@ class LeaseAction(Enum):
 class Term(Struct, frozen=True):
     """The validity of a token or lease. At `due_s` it is renewed, or else replaced.
 
-    ttl_s:  the time that Vault granted first. A shorter renewal means that the maximum age is near.
-    give_up_s:  when a successor is needed, because Vault refuses renewals. They go on meanwhile.
+    ttl_s:  the TTL that Vault first granted. A shorter renewal means that the max TTL is near.
+    give_up_s:  when to replace the lease if Vault keeps refusing renewals. Retries still continue.
     """
 
     ttl_s: float = math.inf
@@ -112,7 +112,7 @@ class Lease(Struct, frozen=True, kw_only=True):
 
     @property
     def may_repeat(self) -> bool:
-        """Whether the next read may give the same values, as one of a static role does."""
+        """Whether the next read may return the same values, as with a static role."""
         return not self.lease_id and not self.request.params
 
     @property
@@ -141,7 +141,7 @@ def start_term(ttl_s: float, now_s: float, random: float, *, is_renewable: bool)
 def activate(
     lease: Lease, response: VaultResponse, now_s: float, epoch_s: float, random: float
 ) -> Lease:
-    """Return a lease with the response to its read. Errors: UnusableValue.
+    """Return the lease activated with the values in Vault's read response. Errors: UnusableValue.
 
     now_s, epoch_s:  the time of the request, by the monotonic clock and by the wall clock.
     """
@@ -225,16 +225,16 @@ def record_revocation(lease: Lease) -> Lease:
 def record_refusal(
     lease: Lease, action: LeaseAction, error: str, now_s: float, random: float
 ) -> Lease:
-    """Return a lease after Vault has refused an action, which is repeated until the term expires.
+    """Record that Vault refused an action. The action is retried until the term expires.
 
-    If the refusals of a renewal last, the task needs a successor.
+    If Vault keeps refusing a renewal, the lease must be replaced.
     """
     failed = record_failure(lease, action, error, now_s, random)
     term = _get_term(failed, action)
     if action is LeaseAction.REVOKE or not term.is_renewable:
         return failed
     patience_s = min((term.expires_s - now_s) * _REFUSED_SHARE, _MAX_REFUSED_S)
-    # Vault is up, so only this action waits.
+    # Vault is reachable, so back off only this action, not the lease's other actions.
     term = replace(term, due_s=failed.retry_s, give_up_s=min(term.give_up_s, now_s + patience_s))
     return replace(_with_term(failed, action, term), retry_s=0)
 
@@ -242,7 +242,7 @@ def record_refusal(
 def record_failure(
     lease: Lease, action: LeaseAction, error: str, now_s: float, random: float
 ) -> Lease:
-    """Return a lease after Vault was unavailable. The action is repeated until the term expires."""
+    """Record that Vault was unavailable. The action is retried until the term expires."""
     remaining_s = _get_term(lease, action).expires_s - now_s
     if remaining_s <= 0:
         return _record_expiry(lease, action, error, now_s)
@@ -273,7 +273,7 @@ def iter_in_use(leases: Iterable[Lease]) -> Iterator[Lease]:
 
 
 def describe_problem(leases: Iterable[Lease], now_s: float) -> str:
-    """Return why a task's credentials are at risk, or "". Without times, the text is stable."""
+    """Return why a task's credentials are at risk, or "". Times are omitted to keep it stable."""
     for lease in sorted(iter_in_use(leases), key=lambda lease: lease.expires_s):
         if lease.expires_s <= now_s:
             return f"{lease.request.subject}: {CREDENTIALS_EXPIRED}"
