@@ -54,7 +54,7 @@ class PlannedEntry:
 
     @property
     def members(self) -> list[str]:
-        """The paths in the archive of the manifest, the config and the layers."""
+        """The archive paths of the manifest, config and layers."""
         return [
             layout_blob_path(blob.digest)
             for blob in (self.descriptor, self.manifest.config, *self.manifest.layers)
@@ -90,7 +90,7 @@ class _InvalidDockerManifest(InvalidArgument):
 def plan_archive(
     staging: StagedArchive, host_platform: OciPlatform, requested: Sequence[OciPlatform] = ()
 ) -> list[PlannedImage]:
-    """Return the images to load. A named index keeps the requested platforms, by default all.
+    """Return the images to load. A tagged index is limited to the `requested` platforms, if any.
 
     Errors:  InvalidArgument.
     """
@@ -150,7 +150,7 @@ def _list_layout(staging: StagedArchive) -> list[Descriptor]:
 
 
 def _list_layout_manifests(staging: StagedArchive) -> dict[str, PlannedEntry]:
-    """Return the valid manifests of index.json, by the member names of their configurations."""
+    """Return the valid manifests of index.json, keyed by their config's archive path."""
     entries = {}
     for descriptor in _list_layout(staging):
         with suppress(InvalidArgument):
@@ -168,7 +168,7 @@ def _has_same_layers(manifest: Manifest, members: Sequence[str]) -> bool:
 
 
 def _is_generated(entry: PlannedEntry) -> bool:
-    """Return whether the store generates this very manifest for uncompressed layers.
+    """Return whether a manifest equals the one that the store generates for uncompressed layers.
 
     Such a manifest is not kept, so that a push has the same result before and after a load.
     """
@@ -292,7 +292,7 @@ def _plan_index(
 
 
 def _plan_entry(staging: StagedArchive, descriptor: Descriptor) -> PlannedEntry | None:
-    """Verify a manifest and its blobs; return None if one is missing. Errors: InvalidArgument."""
+    """Verify a manifest and its blobs; return None if any is missing. Errors: InvalidArgument."""
     names = staging.names()
     if layout_blob_path(descriptor.digest) not in names:
         return None

@@ -26,7 +26,7 @@ async def list_attestations(
     *,
     with_statements: bool = False,
 ) -> list[AttestationStatement]:
-    """Return the stored statements of a platform's image: all, or those of some predicate types.
+    """Return the stored statements for a platform's image, optionally filtered by predicate type.
 
     Errors:  NoSuchImage, NotFound (platform), Internal (statements too large, or not JSON).
     """

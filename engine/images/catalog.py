@@ -1,4 +1,4 @@
-"""The images, references and indexes that a store shows."""
+"""The in-memory catalog of a store's images, references and indexes."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class ImageCatalog:
     indexes: IndexTable = field(default_factory=IndexTable)
 
     def set_reference(self, name: str, image_id: str) -> None:
-        """Point a reference to an image, and remove the index that it had."""
+        """Point a reference to an image, and remove the reference's previous index."""
         self.remove_reference(name)
         self.references[name] = image_id
         self.references_by_image.setdefault(image_id, set()).add(name)
@@ -46,9 +46,9 @@ class ImageCatalog:
         return descriptor.digest if descriptor else ""
 
     def list_names(self, image_id: str) -> list[Reference]:
-        """Return an image's references, then the local digests of repositories that have none.
+        """Return an image's references, then a local digest for repositories with no stored digest.
 
-        The order matters: scripts take the first of `RepoDigests` after a push.
+        The order matters: scripts read `RepoDigests[0]` after a push.
         """
         names = [*map(parse_normalized, sorted(self.references_by_image.get(image_id, ())))]
         in_registry = {name.name for name in names if name.digest}
@@ -60,7 +60,7 @@ class ImageCatalog:
         return [*names, *dict.fromkeys(local_digests)]
 
     def find_references(self, reference: Reference) -> list[str]:
-        """Return the stored form of a reference; for a local digest, all tags that have it."""
+        """Return the stored form of a reference; for a local digest, the tags with that digest."""
         if not reference.digest:
             name = str(reference.with_default_tag())
             return [name] if name in self.references else []
@@ -74,7 +74,7 @@ class ImageCatalog:
         )
 
     def find_image_index(self, image_id: str) -> IndexRecord | None:
-        """Return the index of an image's references: a tag's if possible, then the largest."""
+        """Return the index for an image, preferring a tagged index, then the largest."""
         candidates = [
             (("@" not in name, len(index.entries), name), index)
             for name in self.references_by_image.get(image_id, ())

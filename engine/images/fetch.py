@@ -37,8 +37,8 @@ async def fetch_layer(
         bar = ProgressBar(
             progress, layer_id, plan.blob.size, "Downloading", final_status="Verifying Checksum"
         )
-        # A scope must not receive the bytes that another repository sends for this digest,
-        # nor the error that another scope's credentials cause.
+        # Share restricted downloads only within one namespace and repository. Otherwise a scope
+        # could get another repository's content, or an error caused by another scope's credentials.
         source = "" if env.access is UNRESTRICTED else f"{env.namespace}/{reference.name}"
         download = _create_download(env, reference, plan.blob, auth, source)
         await env.transfers.run_or_join(digest + source, download, bar)
@@ -59,7 +59,7 @@ def _create_download(
     """Return a function that downloads and verifies a blob, for `Transfers.run_or_join`.
 
     A resumed download with a wrong digest is retried once from the start: the earlier partial
-    download may have been corrupt. A download with its own `source` is not resumed later.
+    download may have been corrupt. If `source` is set, a failed download is discarded, not resumed.
     """
 
     async def download(report: ReportBytes) -> None:

@@ -20,7 +20,7 @@ from skep.registry.url_client import UrlClient, check_status
 
 _MAX_BYTES = 100 << 30
 _BAD_ESCAPE = re.compile(r"%(?![0-9A-Fa-f]{2})")
-_QUERY = re.compile(r"[?#]\S*")  # a signed URL has its token there
+_QUERY = re.compile(r"[?#]\S*")  # the query of a signed URL contains its token
 
 
 async def import_url(
@@ -52,7 +52,7 @@ def _parse_source(source: str) -> str:
     except ValueError:
         is_url = False
     if not is_url or not source.isprintable() or " " in source or _BAD_ESCAPE.search(source):
-        # The source is not quoted: the password in a malformed URL cannot be found and removed.
+        # Omit the source from the message: a password in a malformed URL cannot be redacted.
         raise InvalidArgument("invalid source: it is neither - nor an http address")
     return url
 
@@ -75,6 +75,6 @@ async def _download(
     except NotFound:
         raise
     except SkepError as error:
-        # The HTTP library quotes the URL in some errors.
+        # Some errors from the HTTP library include the URL, so redact its query.
         error_type = InvalidArgument if isinstance(error, InvalidArgument) else Internal
         raise error_type(_QUERY.sub("", error.message)) from None

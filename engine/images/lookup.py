@@ -1,4 +1,4 @@
-"""Find the image or index that a user names by a reference, a digest or a prefix of an id."""
+"""Look up an image or index by reference, digest or id prefix."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _SHORT_ID_LENGTH = 12
 
 
 def resolve_image_id(catalog: ImageCatalog, ref: str, may_abbreviate: Callable[[str], bool]) -> str:
-    """Return an image's id. `may_abbreviate` allows a very short id prefix for an image.
+    """Return an image's id. Prefixes under 12 digits match only if `may_abbreviate` allows it.
 
     Errors:  NoSuchImage, AmbiguousPrefix, InvalidArgument (malformed reference).
     """

@@ -95,10 +95,10 @@ def _is_gzip(env: ImagesEnv, digest: str) -> bool:
 
 
 def _describe_decompressed_layers(env: ImagesEnv, image: ImageRecord) -> dict[str, Descriptor]:
-    """Describe the gzip layers that `save` decompresses, by the digests of their blobs.
+    """Describe the gzip layers that `save` decompresses, keyed by blob digest.
 
-    The sizes come from gzip's trailer, so that a build need not read its base image. The trailer
-    is too small for a layer of 4 GiB or of several members, which is then left out.
+    The sizes come from the gzip trailer, so that a build need not read its base image. The trailer
+    understates the size of multi-member layers and layers of 4 GiB or more, so those are omitted.
     """
     if has_only_gzip_layers(env, image):
         return {}

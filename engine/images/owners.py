@@ -7,13 +7,13 @@ from collections.abc import Collection, Iterable
 from engine.ports.records import RecordChange
 
 _PRIVATE = ""
-"""Every private image has this owner, so it stays private when its last namespace leaves."""
+"""A placeholder owner that keeps an image private after its last real owner is removed."""
 
 
 class OwnerTable:
     """Maps each private image to the namespaces that own it. All other images are shared.
 
-    Each pair is a record of its own, so concurrent writers cannot undo each other's change.
+    Each (image, namespace) pair is a separate record, so concurrent writers cannot lose updates.
     """
 
     def __init__(self) -> None:
@@ -39,7 +39,7 @@ class OwnerTable:
         return _to_changes(image_id, removed, None)
 
     def apply(self, changes: Iterable[RecordChange]) -> None:
-        """Apply changes that the database has stored."""
+        """Apply changes that have been committed to the database."""
         for change in changes:
             image_id, _, namespace = change.key.partition(" ")
             namespaces = self._by_image.setdefault(image_id, set())

@@ -56,7 +56,7 @@ async def prune(env: ImagesEnv, filters: Mapping[str, Collection[str]]) -> Image
 
 
 def _iter_unlisted_images(env: ImagesEnv) -> Iterator[ImageRecord]:
-    """Yield the images that no other image's index lists, also once the caller has deleted it."""
+    """Yield images that no other image's index lists, rechecking as the caller deletes indexes."""
     pending = env.store.all()
     while True:
         listed = []
@@ -71,7 +71,7 @@ def _iter_unlisted_images(env: ImagesEnv) -> Iterator[ImageRecord]:
 
 
 def _find_used_image_ids(env: ImagesEnv) -> set[str]:
-    """Return the images of containers, and the tagged images of the indexes that list them."""
+    """Return the images that containers use, plus the default image of each index listing one."""
     used = {ref.image_id for ref in env.container_image_refs()}
     indexes = env.store.indexes.all().values()
     return used | {index.image for index in indexes if not used.isdisjoint(index.images)}

@@ -107,8 +107,8 @@ async def pull(
     """Pull images, and return their records.
 
     `tag` may be a digest; if neither argument has a tag, all tags are pulled. No progress is
-    reported until the first manifest is fetched. A name keeps the platforms that the registry's
-    index still lists. With `keep_other_platforms`, the tag also keeps all its other platforms.
+    reported until the first manifest is fetched. Previously pulled platforms stay under the name
+    if the registry's index still lists them, or regardless if `keep_other_platforms` is set.
 
     Errors:  InvalidArgument, NotFound, Internal (the registry is unreachable or returns an error).
     """
@@ -272,7 +272,7 @@ async def _store_entry(
     manifest_digest: str,
     holds: ExitStack,
 ) -> IndexEntry:
-    """Store an index; return the image's entry. `manifest_digest` is "" if other blobs are used."""
+    """Store an index; return the image's entry. `manifest_digest` is "" if layer blobs differ."""
     await store_document(env, index.document, holds, index.descriptor.digest)
     if manifest_digest:
         blobs = [manifest_digest, image.config_digest or image.id, *image.layer_digests]
@@ -290,10 +290,10 @@ async def _register(
     request: _PullRequest,
     holds: ExitStack,
 ) -> ImageRecord:
-    """Write a pulled image, and point its digest and its tag, if any, to it or to its index."""
+    """Register a pulled image, and point the digest and optional tag to the image or its index."""
     digest_name, *tags = names
     combined = None
-    # In a scope, a tag next to a registry's digest must not lead to an image that was built there.
+    # Don't combine platforms in a scope: a pulled tag must not resolve to a locally built image.
     if tags and request.keep_other_platforms and env.access is UNRESTRICTED:
         combined = await combine_platforms(env, tags[0], image, index, holds)
     names = [digest_name] if combined else names

@@ -30,7 +30,7 @@ _UNCOMPRESSED = "none"
 async def reduce_index(
     env: ImagesEnv, index: IndexRecord, progress: ProgressOutput, holds: ExitStack
 ) -> IndexRecord | None:
-    """Store an index of a partial index's images; None for one image, which is pushed alone."""
+    """Rebuild a partial index from its local images; None if there is only one image to push."""
     progress.report_message(
         f"Only a part of {index.descriptor.digest} is on this node: pushing the stored platforms"
     )

@@ -16,7 +16,7 @@ async def refresh_tag(env: ImagesEnv, name: str, auth: AuthConfig | None) -> Non
     """Pull a local image again if its registry has a different image under the tag.
 
     Image ids and pulled digests are immutable, so they are not checked. A local digest is pulled,
-    because only a pull shows that the image is in that repository.
+    because only a pull proves that the image is in that repository.
     Errors:  as `inspect_distribution` and `pull`; the local image is then unchanged.
     """
     if name.startswith("sha256:") or name == env.store.resolve_id(name).removeprefix("sha256:"):

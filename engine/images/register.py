@@ -179,7 +179,7 @@ async def put_image(
     *,
     is_private: bool = False,
 ) -> ImageRecord:
-    """Write an image. An administrator's is shared with all scopes, unless `is_private` is set."""
+    """Store an image. Administrators' images are shared with all scopes unless `is_private`."""
     if references:
         image = replace(image, tagged_ns=env.clock.now_ns())
     layer_records = [LayerRecord(layer.diff_id, layer.chain_id, layer.size) for layer in layers]

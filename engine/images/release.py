@@ -59,10 +59,10 @@ async def _forget_incomplete_indexes(env: ImagesEnv) -> None:
 
 
 async def _add_descriptors(env: ImagesEnv) -> None:
-    """Give the images of an older release their digests."""
+    """Backfill manifest descriptors in image records written by an older release."""
     if images := [image for image in env.store.all() if image.descriptor is None]:
         described = await asyncio.to_thread(lambda: [with_descriptor(env, i) for i in images])
-        with suppress(Internal):  # a full disk must not stop the start; the next one tries again
+        with suppress(Internal):  # a full disk must not block startup; retried on the next start
             await env.store.upgrade_records(described)
 
 

@@ -31,8 +31,8 @@ async def remove(
 ) -> list[ImageDeleteItem]:
     """Untag an image, and delete it and its unshared layers if that was its last reference.
 
-    With `platforms`, an index that has other platforms too loses only these. Removing the reference
-    of an index also deletes the index, and any of its images that have no other reference.
+    If `platforms` selects part of an index, only those platforms are removed. Removing an index's
+    reference also deletes the index, and any of its images that have no other reference.
     Errors:  NoSuchImage, NotFound (platform mismatch), Conflict (in use, or multiple tags).
     """
     image = env.store.resolve(ref)
@@ -148,7 +148,7 @@ async def _remove_platforms(
 
 
 def _without_images(env: ImagesEnv, index: IndexRecord, image_ids: Collection[str]) -> IndexRecord:
-    """Drop images and their attestations. The index keeps its document, and so its digest."""
+    """Drop images and their attestations. The index document and digest stay the same."""
     digests = {entry.listed.digest for entry in index.entries if entry.image in image_ids}
     entries = [
         entry
@@ -181,7 +181,7 @@ def _find_orphaned_images(env: ImagesEnv, names: Iterable[str]) -> list[str]:
 
 
 async def _delete_orphans(env: ImagesEnv, image_ids: Sequence[str]) -> list[ImageDeleteItem]:
-    """Delete images that lost their index, unless they are in use."""
+    """Delete images that no index lists any longer, unless they are in use."""
     items: list[ImageDeleteItem] = []
     for image_id in image_ids:
         image = env.store.find(image_id)
@@ -198,7 +198,7 @@ def _is_layer_shared(env: ImagesEnv, image: ImageRecord, chain: str) -> bool:
 
 
 def _resolve_stored_references(env: ImagesEnv, ref: str, image: ImageRecord) -> list[Reference]:
-    """Return the stored form of a reference; for a local digest, the image's tags that have it."""
+    """Return the stored form of a reference; for a local digest, the image's matching tags."""
     reference = parse_normalized(ref)
     names = env.store.catalog.find_references(reference)
     own = [parse_normalized(name) for name in names if env.store.get_image_id(name) == image.id]

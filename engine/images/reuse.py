@@ -1,7 +1,7 @@
 """Reuse stored blobs and layers for a scope only if it has access to their content.
 
-Manifests and archives merely claim digests. If a claim sufficed, a digest would give a scope the
-layers of another, or let it store a different blob for a layer that others use.
+The digests in manifests and archives are untrusted. Without these checks, a scope could read
+another scope's layers just by naming their digests, or store a different blob for a shared layer.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from skep.api.references import Reference
 
 
 def may_reuse_blob(env: ImagesEnv, source: Reference, digest: str, diff_id: str = "") -> bool:
-    """Return whether a stored blob can replace a download; with `diff_id`, also its check."""
+    """Return whether a blob's download can be skipped, and its `diff_id` check too, if given."""
     if env.access is not UNRESTRICTED and not any(
         digest == stored_digest and diff_id in {"", stored_diff_id}
         for image in env.store.list_reusable(source.name)
@@ -29,7 +29,7 @@ def may_reuse_blob(env: ImagesEnv, source: Reference, digest: str, diff_id: str 
 
 
 async def verify_diff_id(env: ImagesEnv, digest: str, diff_id: str) -> None:
-    """Check a scope's blob for a layer that is already unpacked. Errors: InvalidArgument."""
+    """Verify that a scope's blob matches an already unpacked layer. Errors: InvalidArgument."""
     if env.access is UNRESTRICTED or digest == diff_id:
         return
     if any((digest, diff_id) in _list_layers(image) for image in env.store.all()):

@@ -73,7 +73,7 @@ def with_index_blobs(image: ImageRecord, index: IndexRecord | None) -> ImageReco
 
 
 def resolve_index(env: ImagesEnv, ref: str) -> IndexRecord | None:
-    """Return the index of a name; for an id, the index of its names. Errors: NoSuchImage."""
+    """Return a reference's index; for an id, look under the image's names. Errors: NoSuchImage."""
     image, index = env.store.resolve(ref), env.store.find_index(ref)
     if index is None and is_id_or_digest(image, ref):
         return env.store.catalog.find_image_index(image.id)

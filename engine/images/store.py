@@ -45,7 +45,7 @@ class ImageStore:
 
     @property
     def whole(self) -> ImageStore:
-        """The node's store, also if this is the view of a user or a task."""
+        """The node's unfiltered store, even when called on a user's or task's view."""
         return self
 
     @property
@@ -87,7 +87,7 @@ class ImageStore:
         self.view_cache.clear()
 
     async def _load_indexes(self) -> None:
-        """Load the indexes; drop those whose reference or images an older release has changed."""
+        """Load the indexes; drop any whose reference or images were changed by an older release."""
         stale = []
         for name, document in (await self._records.load("index")).items():
             index = decode_index_record(document)
@@ -156,7 +156,7 @@ class ImageStore:
         return resolve_image_id(self.catalog, ref, self._may_abbreviate)
 
     def _may_abbreviate(self, image_id: str) -> bool:
-        """Return False for a scope's image, whose id could begin with a name such as `db`."""
+        """Return False for a scope's image, so that a name such as `db` cannot match its id."""
         return not self.owners.get(image_id)
 
     def find_index(self, ref: str) -> IndexRecord | None:
@@ -180,7 +180,7 @@ class ImageStore:
         return sorted(self.catalog.references_by_image.get(image_id, ()))
 
     def list_names(self, image_id: str, namespaces: Collection[str]) -> list[str]:
-        """Return the plain names of an image and of its indexes in some namespaces."""
+        """Return the names of an image and its indexes in `namespaces`, without the prefix."""
         names = self._split_names(image_id)
         return [*dict.fromkeys(name for namespace, name in names if namespace in namespaces)]
 
@@ -189,10 +189,10 @@ class ImageStore:
         return {namespace for namespace, _ in self._split_names(image_id)}
 
     def select_namespaces(self, image_id: str, reference: str) -> frozenset[str]:
-        """Return the namespaces whose names and proofs count when the caller uses an image.
+        """Return the namespaces whose names and signatures apply when the caller uses an image.
 
-        These are the shared namespace, the caller's, and the namespace of `reference`. Other scopes
-        count only for a private image that has no origin in those.
+        These are the shared namespace, the caller's namespaces and the namespace of `reference`.
+        Other scopes are added only for a private image with no registry digest in any of these.
         """
         own = frozenset({"", *self._list_own_namespaces(reference)})
         has_origin = any("@" in name for name in self.list_names(image_id, own))
@@ -204,7 +204,7 @@ class ImageStore:
         return [split_namespace(reference)[0]]
 
     def _split_names(self, image_id: str) -> Iterator[tuple[str, str]]:
-        """Return the namespace and the plain form of each stored name, also in a view."""
+        """Return (namespace, name) for each of an image's stored names, ignoring view filters."""
         names = sorted(self._catalog.references_by_image.get(image_id, ()))
         return map(
             split_namespace, [*names, *self._catalog.indexes.find_index_references(image_id)]
@@ -219,7 +219,7 @@ class ImageStore:
         return self._layers.get(chain_id)
 
     def get_layer_size(self, chain_id: str) -> int:
-        """Return the bytes of an unpacked layer; 0 if there is no such layer."""
+        """Return an unpacked layer's size in bytes; 0 if there is no such layer."""
         layer = self.layer(chain_id)
         return layer.size if layer else 0
 
@@ -243,7 +243,7 @@ class ImageStore:
         self._compressed[digest] = compressed
 
     def find_proofs(self, image_id: str) -> bytes | None:
-        """Return the document with an image's accepted signatures, which engine/trust wrote."""
+        """Return an image's accepted signatures, as serialized by engine/trust."""
         return self._proofs.get(image_id)
 
     async def put_proofs(self, image_id: str, document: bytes) -> None:
@@ -266,8 +266,8 @@ class ImageStore:
     ) -> None:
         """Write an image with its layers and references in one transaction.
 
-        `index` replaces any index that the references had. With `owners`, even if empty, a new
-        image is private. Private images, including the images of `index`, gain these owners.
+        `index` replaces any index that the references had. If `owners` is given, even empty, a
+        new image is private. The owners are added to private images, including those in `index`.
         """
         layers = list(layers)
         if self._has_new_files(image, index):

@@ -31,12 +31,12 @@ class _Transfer:
 
 
 def get_download_limit(settings: Settings) -> int:
-    """Return the limit of concurrent downloads."""
+    """Return the maximum number of concurrent downloads."""
     return settings.max_concurrent_downloads
 
 
 def get_upload_limit(settings: Settings) -> int:
-    """Return the limit of concurrent uploads."""
+    """Return the maximum number of concurrent uploads."""
     return settings.max_concurrent_uploads
 
 

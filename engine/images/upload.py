@@ -145,7 +145,7 @@ async def push_layer(
 
     bar = ProgressBar(progress, layer_id, env.blobs.size(layer.digest), "Pushing")
     bar.on_progress(0)
-    # Another scope's upload has other credentials, so neither its success nor its failure counts.
+    # Don't share uploads between scopes: they use different credentials, so results may differ.
     key = f"{env.namespace} {target.reference.name}@{layer.digest}"
     await env.uploads.run_or_join(key, upload, bar)
     progress.report_step("Pushed", layer_id)

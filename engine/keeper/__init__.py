@@ -1,1 +1,1 @@
-"""The keeper restores the kernel state that other programs change in the host's namespace."""
+"""The keeper restores the host's kernel network state when other programs change it."""

@@ -24,12 +24,12 @@ _NETCONF_INDEX, _ALL_INTERFACES = 1, struct.pack("=i", -1)
 _NETCONF_BYTES, _ROUTE_BYTES = 4, 12  # struct netconfmsg, struct rtmsg
 _RTA_OIF = 4
 _IFF_UP, _NEW_DEVICE = 1, 0xFFFFFFFF
-# The deletion of a state or a policy, the update of a policy, and the two flushes.
+# XFRM_MSG_DELSA, DELPOLICY, UPDPOLICY, FLUSHSA and FLUSHPOLICY.
 _XFRM_CHANGES = frozenset({0x11, 0x14, 0x19, 0x1C, 0x1D, OVERFLOW.kind})
 
 
 class HostWatch:
-    """Reads notifications on the event loop. `list_own_links` returns the names that matter."""
+    """Reads netlink notifications on the event loop. `list_own_links` names the links to watch."""
 
     def __init__(self, keeper: Keeper, list_own_links: Callable[[], Collection[str]]) -> None:
         self._keeper = keeper
@@ -37,7 +37,7 @@ class HostWatch:
         self._watches: dict[int, NetlinkWatch] = {}
 
     def watch_links(self, own_port: int) -> None:
-        """Watch links and forwarding, except for the changes of the netlink socket `own_port`."""
+        """Watch links and forwarding, ignoring changes made through netlink port `own_port`."""
         try:
             watch = NetlinkWatch(socket.NETLINK_ROUTE, _ROUTE_GROUPS)
             self._watches[socket.NETLINK_ROUTE] = watch

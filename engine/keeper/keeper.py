@@ -1,4 +1,4 @@
-"""Run a repair whenever the kernel announces a change. Without changes, no timer runs."""
+"""Run a repair whenever the kernel reports a change. There is no periodic polling."""
 
 from __future__ import annotations
 
@@ -33,16 +33,16 @@ class Part(StrEnum):
     SANDBOXES = "the containers' networks"
 
 
-# Accept rules are also added to chains that never had them, which restores nothing.
+# Log event by part. Accept rules are also added to new chains, so their event avoids "restored".
 _EVENTS: Final = {
     Part.TABLES: "firewall.restored",
     Part.ACCEPT_RULES: "firewall.foreign_chains_opened",
 }
-# One command causes many notifications, so each repair waits for the rest.
+# Debounce delay: one command causes a burst of notifications.
 _SETTLE_S: Final = 0.02
-# Firewalls add their rules one at a time, and each check reads the whole ruleset.
+# A longer delay: firewalls add their rules one at a time, and each check reads the whole ruleset.
 _ACCEPT_RULES_SETTLE_S: Final = 0.3
-# A repair that fails halfway may itself cause notifications.
+# Pause after a failure, since a partial repair may itself trigger notifications.
 _FAILURE_PAUSE_S: Final = 0.2
 
 
@@ -52,7 +52,7 @@ class Keeper:
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._changed = {part: asyncio.Event() for part in Part}
-        # A firewall that refuses our accept rules may allow the bridges by its own rules.
+        # Rejected accept rules are only a warning: the firewall's own rules may allow the bridges.
         self._histories = {
             part: RepairHistory(is_error=part is not Part.ACCEPT_RULES) for part in Part
         }
@@ -61,7 +61,7 @@ class Keeper:
         self._tasks: list[asyncio.Task[Never]] = []
 
     def notify(self, part: Part) -> None:
-        """Have a part checked soon. Calls before `start` take effect then."""
+        """Schedule a check of a part. Checks requested before `start` are deferred until then."""
         self._changed[part].set()
 
     def report_unwatched(self, part: Part, reason: str) -> None:
@@ -77,7 +77,7 @@ class Keeper:
         self._unwatched.pop(part, None)
 
     def start(self, repairs: Mapping[Part, Repair]) -> None:
-        """Start to repair."""
+        """Start a repair task for each part."""
         self._tasks = [asyncio.create_task(self._keep(*item)) for item in repairs.items()]
 
     async def close(self) -> None:
@@ -85,7 +85,7 @@ class Keeper:
         await cancel(*self._tasks)
 
     def list_problems(self) -> list[NodeProblem]:
-        """Return the present problems, without any I/O."""
+        """Return the current problems, without any I/O."""
         now_s = self._clock.now_s()
         histories = self._histories.values()
         problems = [problem for history in histories for problem in history.list_problems(now_s)]
@@ -104,7 +104,7 @@ class Keeper:
             )
             changed.clear()
             restored, failed = await _attempt(part, repair)
-            # Log repeated repairs until they count as a conflict, and a failure only once.
+            # Stop logging an object's repairs once it is contested, and log each failure only once.
             to_log = [name for name in restored if not history.is_contested(name)]
             history.record(restored, failed, self._clock.now_s())
             if to_log:

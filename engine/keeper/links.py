@@ -19,7 +19,7 @@ from skep.api.errors import SkepError
 
 log = structlog.get_logger(__name__)
 
-# Each port costs a dump of the kernel's flows. With more ports, one dump deletes the flows of all.
+# Each port requires a conntrack dump. Above this many ports, use a single dump for all ports.
 _MAX_FLOW_DUMPS = 16
 _ALL_PORTS = 0
 
@@ -53,8 +53,8 @@ async def restore_links(env: NetworksEnv) -> Repairs:
 async def restore_parents(env: NetworksEnv, lost: set[tuple[str, str]]) -> Repairs:
     """Repair the parents that the engine created for macvlan and ipvlan networks.
 
-    The containers' interfaces are deleted with their parent. `lost` keeps the container and network
-    ids of the interfaces that are still missing, between calls.
+    The containers' interfaces are deleted with their parent. `lost` persists between calls, and
+    holds the (container id, network id) of each interface that is still missing.
     """
     restored, failed = [], {}
     async with env.store.change_lock:
@@ -82,7 +82,7 @@ async def restore_parents(env: NetworksEnv, lost: set[tuple[str, str]]) -> Repai
 
 
 async def restore_forwarding(env: NetworksEnv) -> Repairs:
-    """Switch IP forwarding on again, as the daemon's start does. Errors: Internal."""
+    """Re-enable IP forwarding, as at daemon startup. Errors: Internal."""
     if not env.settings.current.ip_forward:
         return Repairs()
     has_ipv6 = any(network.bridge and network.ipv6 for network in env.store.all())
@@ -94,7 +94,7 @@ async def restore_forwarding(env: NetworksEnv) -> Repairs:
 
 
 async def _restore_veth(env: NetworksEnv, container_id: str, link: str) -> bool:
-    """Attach a veth to its bridge, or create it again; return False if there was no need."""
+    """Reattach a veth to its bridge, or recreate it; return False if no repair was needed."""
     # The container may be starting, stopping or changing its networks, so check again.
     async with env.store.lock(container_id):
         sandbox = env.store.sandbox(container_id)
@@ -118,7 +118,7 @@ async def _recreate_subinterface(env: NetworksEnv, container_id: str, network_id
         for endpoint in sandbox.endpoints:
             if endpoint.network_id == network_id:
                 spec = _build_spec(env, sandbox, endpoint)
-                await env.links.remove_link(container_id, spec)  # a failed attempt may leave one
+                await env.links.remove_link(container_id, spec)  # left by a failed attempt
                 await env.links.attach(container_id, spec)
 
 
@@ -142,7 +142,7 @@ def _list_bridge_endpoints(
 
 
 async def delete_untranslated_flows(env: OverlayEnv) -> None:
-    """Delete the flows to published UDP ports that end at the host itself. Errors: Internal.
+    """Delete conntrack entries for published UDP ports that missed DNAT. Errors: Internal.
 
     The kernel translates a flow's addresses only at its first packet. A client that keeps sending
     from one port would otherwise never reach its container.

@@ -35,7 +35,7 @@ class HostKeeper(Keeper):
         self._host_watch = HostWatch(self, partial(list_own_links, env.networks))
 
     async def watch(self) -> None:
-        """Subscribe to the kernel's notifications. A failure becomes a problem of the node."""
+        """Subscribe to the kernel's notifications. Failures are reported as node problems."""
         settings = self._env.settings.current
         self._host_watch.watch_links(self._env.links.netlink_port)
         self._env.networks.pending_repairs.on_added = partial(self.notify, Part.SANDBOXES)
@@ -52,7 +52,7 @@ class HostKeeper(Keeper):
                 self.report_unwatched(Part.TABLES, error.message)
 
     def run(self) -> None:
-        """Start to repair, beginning with the changes since `watch`."""
+        """Start the repair tasks, which first handle any changes seen since `watch`."""
         env = self._env
         self.start(
             {
@@ -79,10 +79,10 @@ class HostKeeper(Keeper):
 
 
 def _list_inherited_tables(firewall_table: str) -> list[TableName]:
-    """Return the tables that outlive a daemon, and that the next one does not write at its start.
+    """Return the tables that survive a daemon restart and are not rewritten at startup.
 
-    The routing mesh and the gateway wait for the managers. A prefix would not do, since it also
-    matches the tables of other daemons on the host.
+    The routing mesh and gateway write their tables only after the managers respond. The tables are
+    listed by name, because a prefix would also match the tables of other daemons on the host.
     """
     router = routing_filter_table_name(firewall_table)
     return [

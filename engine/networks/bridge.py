@@ -202,7 +202,7 @@ async def narrow_gwbridge_routes(env: NetworksEnv) -> None:
 async def widen_gwbridge_routes(env: NetworksEnv) -> None:
     """Route the whole subnet to `docker_gwbridge` again. Errors: Internal.
 
-    The next daemon may be of an earlier release, which adds no routes for its containers.
+    The next daemon to start may be an older release that adds no per-container routes.
     """
     network = env.store.find(GWBRIDGE)
     if network is not None and network.bridge:
@@ -217,7 +217,7 @@ def build_bridge_spec(network: NetworkRecord) -> BridgeSpec:
         for subnet in network.subnets
         if subnet.gateway and ip_network(subnet.subnet).version not in excluded_versions
     )
-    # The id of a swarm network is not hexadecimal.
+    # Swarm network ids are not hexadecimal, so use their raw bytes as the seed.
     seed = network.id.encode() if network.is_instance else bytes.fromhex(network.id[:8])
     mac = mac_from_bytes(seed)
     return BridgeSpec(name=network.bridge, mac=mac, addresses=addresses, mtu=network.mtu)

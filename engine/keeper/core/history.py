@@ -1,4 +1,4 @@
-"""Decide from past repairs how soon to repair again, and which faults to report."""
+"""Use the repair history to compute the retry backoff and decide which faults to report."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from skep.api.types.node_health import NodeProblem
 from skep.process.backoff import Backoff
 
 STREAK_GAP_S: Final = 5.0
-"""Repairs of one object that follow one another within this time form a streak."""
+"""Consecutive repairs of one object form a streak if they are less than this far apart."""
 CONTESTED_STREAK: Final = 10
-"""After so many repairs in a streak, another program is assumed to undo each of them."""
+"""At this streak length, assume that another program keeps undoing the repairs."""
 
-# The pause after a streak of this length; the longest first.
+# (minimum streak length, pause in seconds), longest streak first.
 _PAUSES_S: Final = ((4 * CONTESTED_STREAK, 3.0), (CONTESTED_STREAK, 0.5))
 _RETRY: Final = Backoff(initial_s=0.2, max_s=5.0)
 # A single failure is usually a race with the program that is still making its changes.
@@ -26,7 +26,7 @@ class _Streak(NamedTuple):
 
 
 class RepairHistory:
-    """The recent repairs of one kind of kernel state. Objects are named as in messages."""
+    """The recent repairs of one kind of kernel state. Objects are keyed by display name."""
 
     def __init__(self, *, is_error: bool) -> None:
         self.remedy = "look for a firewall or network manager that has changed or locked it"
@@ -36,7 +36,7 @@ class RepairHistory:
         self._failure_count = 0
 
     def record(self, restored: Iterable[str], failed: Mapping[str, str], now_s: float) -> None:
-        """Record a check: the restored objects, and the reason for each that is still damaged."""
+        """Record a check: the restored objects, and the error for each failed repair."""
         self._streaks = dict(self._list_streaks(now_s))
         for name in restored:
             self._streaks[name] = _Streak(self._streaks.get(name, _Streak(0, 0)).length + 1, now_s)
@@ -48,7 +48,7 @@ class RepairHistory:
         return name in self._streaks and self._streaks[name].length >= CONTESTED_STREAK
 
     def pause_s(self, restored: Iterable[str]) -> float:
-        """Return how long to leave the kernel alone after these repairs were recorded."""
+        """Return how long to pause before the next check. Call `record` first."""
         longest = max((self._streaks[name].length for name in restored), default=0)
         return next((pause_s for length, pause_s in _PAUSES_S if longest >= length), 0.0)
 
