@@ -65,7 +65,7 @@ class LocalVolumeDisk:
         """Return the names of the directories that hold a volume's files. Errors: Internal."""
 
         def list_names() -> list[str]:
-            # The files of a mount point, such as an NFS share, go when it is unmounted.
+            # Skip mount points, such as NFS shares: their files are not stored in the volume.
             paths = (path for path in self._root.glob("[!.]*/_data") if not os.path.ismount(path))
             return sorted(path.parent.name for path in paths if path.is_dir() and os.listdir(path))
 
@@ -124,7 +124,7 @@ class LocalVolumeDisk:
             await finish_in_thread(self._copy_up, target, subpath, root, destination, is_exclusive)
 
     async def copy_into(self, target: Path, subpath: str, root: Path, destination: str) -> None:
-        """Do `copy_up` for a directory that a plugin has mounted. Errors: Internal."""
+        """Populate a directory that a plugin has mounted, as `copy_up` does. Errors: Internal."""
         with _translate_errors(f"copy {destination}"):
             await finish_in_thread(
                 self._copy_up, target, subpath, root, destination, is_exclusive=False
@@ -199,7 +199,8 @@ class LocalVolumeDisk:
         try:
             with _open_directory(staged, None) as staged_fd:
                 _copy(source, staged_fd)
-            # Sync first: a power loss could leave empty files, and only empty volumes are filled.
+            # Sync before the rename. Otherwise a power loss could leave truncated files, which
+            # would never be repaired, since only an empty volume is populated.
             sync_filesystems(staged)
             staged.rename(target)
         except BaseException:

@@ -51,7 +51,7 @@ def is_mounted(target: Path) -> bool:
 def list_mount_points(directory: Path, type_prefix: str = "") -> list[Path]:
     """Return the mount points at and below a directory, whose path must have no symlinks.
 
-    `type_prefix` selects file systems by the start of their type.
+    Only file systems whose type starts with `type_prefix` are included.
     """
     with open("/proc/self/mountinfo", encoding="utf-8", errors="surrogateescape") as mountinfo:
         paths = [
@@ -71,5 +71,5 @@ def _mount(device: str, target: Path, fstype: str, flags: int, data: str) -> Non
 
 
 def _unescape(path: str) -> str:
-    """Decode a path of mountinfo, which has space, tab, newline and backslash in octal."""
+    """Decode a mountinfo path, in which space, tab, newline and backslash are octal escapes."""
     return re.sub(r"\\([0-7]{3})", lambda match: chr(int(match[1], 8)), path)

@@ -78,7 +78,7 @@ class Conmon:
     async def spawn(self, spec: MonitorSpec) -> AsyncIterator[CreateContainer]:
         """Start a container's monitor; see `Monitor.spawn`.
 
-        If the daemon dies meanwhile, conmon goes on, and exits when the runtime finds no config.
+        If the daemon dies meanwhile, conmon continues, and exits when the runtime finds no config.
         """
         log_target = f"k8s-file:{spec.log_path}" if spec.log_path else "none"
         arguments = [
@@ -92,7 +92,7 @@ class Conmon:
         async def create() -> MonitoredProcess:
             nonlocal is_waiting
             is_waiting = False
-            self._warmup.prepare()  # again, if the preparation took long
+            self._warmup.prepare()  # the first warm-up may have worn off by now
             spawned.resume()
             sync_message = await self._read_sync_message(spawned)
             check_create(spec, sync_message)

@@ -21,13 +21,13 @@ _IDENTITY_FILE = "monitor.json"
 
 
 class MonitorIdentity(msgspec.Struct):
-    """The content of monitor.json, with which a restarted daemon finds the monitor again."""
+    """The content of monitor.json, which lets a restarted daemon find the monitor again."""
 
     monitor_pid: int
     monitor_start: int
     pid: int
     memory_cgroup: str = ""
-    slice_oom_kills: int = 0  # at the start
+    slice_oom_kills: int = 0  # the slice's OOM kill count when the process started
 
 
 def save_identity(directory: Path, monitor_pid: int, pid: int) -> MonitoredProcess:
@@ -50,7 +50,8 @@ def read_identity(directory: Path) -> MonitorIdentity | None:
 def was_oom_killed(directory: Path) -> bool:
     """Return whether the OOM killer has killed a process of the container."""
     # The monitor may miss the OOM event if the exit follows immediately, so also check the cgroup's
-    # oom_kill counter. The cgroup exists until the runtime deletes it, unless it is systemd's.
+    # oom_kill counter. The cgroup exists until the runtime deletes it, except for a systemd
+    # scope, which is removed as soon as it is empty.
     if (directory / "oom").exists():
         return True
     identity = read_identity(directory)

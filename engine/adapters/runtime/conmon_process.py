@@ -1,4 +1,4 @@
-"""Start conmon, and follow it over its pipes until the runtime has created the process."""
+"""Start conmon, and communicate over its pipes until the runtime has created the process."""
 
 from __future__ import annotations
 

@@ -58,7 +58,7 @@ class ConmonStream:
             self._pidfd = linux.pidfd_open(pid)
 
     def set_post_exit_output(self, output: PostExitOutput) -> None:
-        """Continue with the output of child processes after the monitor exits."""
+        """Set the source of output that child processes write after the monitor exits."""
         self._post_exit_output = output
 
     async def read(self) -> tuple[int, bytes] | None:

@@ -1,4 +1,4 @@
-"""Add mounts that the runtime cannot make to a container that already has its mount namespace.
+"""Add mounts to a container's existing mount namespace, for cases the runtime cannot handle.
 
 Source:  open_tree(2), move_mount(2) (Linux 5.2), setns(2).
 """

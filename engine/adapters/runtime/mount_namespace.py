@@ -165,7 +165,7 @@ def _bind_mount(root: int, bind: BindMount) -> None:
         if stat.S_ISDIR(os.fstat(tree).st_mode) != stat.S_ISDIR(os.fstat(target).st_mode):
             return
         linux.move_mount(tree, f"/proc/self/fd/{target}", linux.MOVE_MOUNT_T_SYMLINKS)
-        if bind.read_only:  # by descriptor: the mount may have covered a symlink in its own path
+        if bind.read_only:  # remount by fd: the mount may now hide a symlink in its own path
             _mount(
                 None, f"/proc/self/fd/{tree}", linux.MS_REMOUNT | linux.MS_BIND | linux.MS_RDONLY
             )

@@ -37,7 +37,7 @@ class OomWatcher:
                     self._watch_v2(cgroup, on_oom, stack)
             except FileNotFoundError:
                 pass  # the cgroup has no memory controller, or is gone
-            except OSError as error:  # the exit still reports a kill
+            except OSError as error:  # not fatal: an OOM kill is still reported at exit
                 log.warning("container.oom_not_watched", cgroup=cgroup, reason=str(error))
             yield
 
@@ -54,7 +54,7 @@ class OomWatcher:
         self._checks[watch] = check
         stack.callback(self._inotify.remove_watch, watch)
         stack.callback(self._checks.pop, watch, None)
-        stack.callback(check)  # the kernel delays notifications, so the exit can come first
+        stack.callback(check)  # a final check, since the notification may arrive after the exit
 
     def _dispatch(self, events: list[tuple[int, int]]) -> None:
         has_overflowed = any(mask & IN_Q_OVERFLOW for _, mask in events)
@@ -73,7 +73,7 @@ def _watch_v1(cgroup: Path, on_oom: Callable[[], None], stack: ExitStack) -> Non
     def read() -> None:
         with suppress(BlockingIOError):
             os.eventfd_read(eventfd)
-            if cgroup.exists():  # its removal is signalled too
+            if cgroup.exists():  # the eventfd also fires when the cgroup is removed
                 on_oom()
 
     loop = asyncio.get_running_loop()

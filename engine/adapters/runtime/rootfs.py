@@ -51,7 +51,7 @@ class RootfsFiles:
 
 
 def _add_standard_files(root: Path, owner: tuple[int, int]) -> None:
-    # Errors are ignored: a container can run without these, or else the runtime reports it.
+    # Ignore errors: if the container needs one of these paths, the runtime reports the failure.
     for path in (*_STANDARD_DIRECTORIES, *_STANDARD_FILES):
         with suppress(SkepError, OSError):
             _make_mount_point(root, path, owner, is_file=path in _STANDARD_FILES, mode=0o755)
@@ -77,7 +77,7 @@ def _read(root: Path, path: str, limit: int) -> bytes:
     if fd is None:
         return b""
     with os.fdopen(fd, "rb") as file:
-        return file.read(min(limit, os.fstat(fd).st_size))  # `read` allocates its whole argument
+        return file.read(min(limit, os.fstat(fd).st_size))  # `read(n)` preallocates n bytes
 
 
 def _make_directory(root: Path, path: str, owner: tuple[int, int]) -> None:

@@ -112,7 +112,7 @@ class SocketBody:
                 yield memoryview(self._buffer)[:size]
 
     def drain(self) -> None:
-        """Discard the rest; clients read the response only after they have sent the request."""
+        """Discard the remaining body, since clients send all of it before reading the response."""
         deadline_s = time.monotonic() + _DRAIN_TIMEOUT_S
         try:
             while not self._decoder.is_complete and (left_s := deadline_s - time.monotonic()) > 0:

@@ -129,7 +129,7 @@ class TarWriter:
         self._buffer = bytearray()
 
     def add(self, member: TarMember) -> None:
-        """Write a member without content, or the header of one whose content follows."""
+        """Write a member's header. Any content must be written next."""
         self._buffer += encode_header(member)
         if len(self._buffer) >= _BUFFER_BYTES:
             self.flush()

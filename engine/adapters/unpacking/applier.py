@@ -72,7 +72,8 @@ class LayerApplier:
                 self._map_owner(entry)
                 self._create_directory(path, entry)
         elif IS_ROOTLESS and entry.kind in {tar.CHAR, tar.BLOCK_DEVICE} and any(entry.device):
-            # A user namespace cannot create devices. Images have them in /dev, which is hidden.
+            # Skip the device, which cannot be created in a user namespace. Images keep devices in
+            # /dev, which the runtime mounts over anyway.
             self._create_parents(path)
         else:
             self.create_entry(path, entry)

@@ -76,7 +76,7 @@ class MappedFileSource:
 class StreamSource:
     """A tar stream that is read in chunks. If `digest` is given, it hashes every byte.
 
-    A chunk is not used after the next has been requested, so all may share one buffer.
+    A chunk is not used once the next chunk is requested, so the chunks may share one buffer.
     """
 
     def __init__(self, chunks: Iterator[bytes | memoryview], digest: _Hash | None = None) -> None:

@@ -22,33 +22,33 @@ from skep.api.errors import PermissionDenied
 class BuildAccess:
     """The limits of one user's builds.
 
-    `stacks` has one stack of each scope in which the user may build. A build names no stack, so it
-    is admitted if one of these scopes allows all of it.
+    `stacks` holds one representative stack per scope in which the user may build. A build does not
+    name a stack, so it is admitted if any single scope meets all of its requirements.
     """
 
     guard: ContainerGuard
     stacks: Sequence[str]
 
     def check_options(self, options: BuildOptions) -> None:
-        """Refuse a build before it reads anything. Errors: PermissionDenied."""
+        """Authorize the options before the build reads any input. Errors: PermissionDenied."""
         self._choose_stack(self._list_option_requirements(options))
 
     def check_remote_source(self) -> None:
-        """Refuse to download a context or a file. Errors: PermissionDenied."""
+        """Check that the user may download a remote context or file. Errors: PermissionDenied."""
         self._choose_stack([REMOTE_SOURCE])
 
     def check_push(self) -> None:
-        """Refuse to push the result. Errors: PermissionDenied."""
+        """Check that the user may push the result. Errors: PermissionDenied."""
         if not any(self.guard.rights.allows("export", "image", stack) for stack in self.stacks):
             self.guard.rights.require("export", "image", self.stacks[0])
 
     def admit(self, options: BuildOptions, plan: BuildPlan) -> BuildOptions:
-        """Return the options with the stack that owns the steps. Errors: PermissionDenied."""
+        """Authorize a plan; return the options with `owner` set. Errors: PermissionDenied."""
         requirements = [*self._list_option_requirements(options), *list_plan_requirements(plan)]
         return replace(options, owner=self._choose_stack(requirements))
 
     def confine(self, container: ContainerRecord) -> ContainerRecord:
-        """Put a step on its scope's networks, like a container. Errors: PermissionDenied."""
+        """Attach a step's container to its scope's networks. Errors: PermissionDenied."""
         container = self.guard.admission.adjust(container)
         self.guard.admission.check_networks(container)
         return container

@@ -1,7 +1,7 @@
 """The visibility classes of the fields in BuildKit's responses, as in `response_fields.py`.
 
 A build's log shows its arguments, its steps and its errors, so they all need the right `logs`.
-A field without a class is left out, and a test fails for it.
+A field without a class is omitted from responses, and makes a test fail.
 """
 
 from __future__ import annotations
@@ -21,7 +21,8 @@ _PUBLIC_KEYS: Final = frozenset(
     {"filename", "target", "platform", "name", "image.name"}
     | {"containerimage.digest", "containerimage.config.digest"}
 )
-# Clients parse the values of the other attributes, and would report a substitute as an error.
+# Free-text attributes, which are masked. Other non-public attributes are omitted instead, because
+# clients parse their values and would reject a placeholder.
 _TEXT_PREFIXES: Final = ("build-arg:", "label:", "context")
 
 
@@ -57,7 +58,7 @@ def has_text(field: FieldDescriptor) -> bool:
 
 
 def render_message(message: M, clearance: frozenset[Visibility]) -> M:
-    """Return a copy of a response, as a reader with a clearance may see it."""
+    """Return a copy of a response, with the fields that `clearance` does not cover redacted."""
     rendered = type(message)()
     rendered.CopyFrom(message)
     _hide_fields(rendered, clearance)

@@ -1,4 +1,4 @@
-"""List the entitlements that a build's options and steps need, by an allow-list of fields."""
+"""List the entitlements that a build's options and steps need, using a field allowlist."""
 
 from __future__ import annotations
 
@@ -50,7 +50,8 @@ OPTION_RULES: Final[Mapping[str, FieldRule]] = {
             "hostname", "context_kind", "export_stages",
             # These become images and sources of the plan, which are checked there.
             "named_contexts", "sbom_generator",
-            # These only permit steps, and buildx allows the host's network in every build.
+            # These flags only permit steps, which are checked individually. Also, buildx allows
+            # host networking in every build.
             "allow_insecure", "allow_host_network",
         ),
         HARMLESS,
@@ -84,7 +85,7 @@ def list_option_requirements(
 
 
 def list_plan_requirements(plan: BuildPlan) -> Iterator[Requirement]:
-    """Yield the requirements of all steps, including the cached ones and those of ONBUILD."""
+    """Yield the requirements of all steps, including cached steps and ONBUILD triggers."""
     for step in plan.steps:
         if isinstance(step.action, RunCommand):
             yield from apply_rules(step.action, COMMAND_RULES)
