@@ -4,8 +4,8 @@ The session follows the leader. A follower redirects the agent to the leader; if
 respond, the agent tries another. If only the leader is out of reach, the follower relays the
 connection. Session messages are passed to the node.
 
-A new session costs the leader far more than a heartbeat. So the agent waits for a leader that is
-only slow, and leaves it when another manager knows of a new one.
+A new session costs the leader far more than a heartbeat. So the agent keeps waiting for a slow
+leader, and switches only when another manager reports a new leader.
 """
 
 from __future__ import annotations
@@ -55,11 +55,11 @@ _MAX_REDIRECTS = 3
 _LEADER_CHECK_BACKOFF = Backoff(initial_s=2.0, max_s=8.0, jitter=0)
 _LEADER_CHECK_TIMEOUT_S = 10.0
 _DESCRIPTION_CHECK_INTERVAL_S = 20.0
-# A manager that accepts no connection fails much sooner, by the channel's own timeout.
+# An unreachable manager fails much sooner, at the channel's connect timeout.
 _REGISTRATION_TIMEOUT_S = 60.0
-_BUSY_REGISTRATION_S = 4.0  # the time to connect to a busy leader, and to pass its queue
+_BUSY_REGISTRATION_S = 4.0  # the expected time to connect and register with a busy leader
 _FAILURES_PER_DETOUR = 4
-# All nodes return to a new leader within about this many reconnect windows.
+# All nodes reconnect to a new leader within about this many reconnect windows.
 _RETURN_WINDOWS = 3
 _STANDBY_CHECK_INTERVAL_S = 300.0
 _PAUSE_TIMEOUT_S = 1.0
@@ -90,8 +90,8 @@ class SessionEnv:
     send_heartbeat:       sends a heartbeat, with a timeout; returns the seconds until the next.
     before_heartbeat:     receives the seconds until a heartbeat is sent.
     dial_address:         returns the address to dial for a manager's advertised address.
-    is_own_manager:       returns whether this node's own manager has an address.
-    detour:               leads around a broken link to the leader.
+    is_own_manager:       returns whether an address belongs to this node's own manager.
+    detour:               relays through a follower while the direct link to the leader is down.
     """
 
     dispatchers: DispatcherClientFactory
@@ -143,7 +143,7 @@ class ManagerSession:
         self._standby = StandbyConnection(self._dial)
 
     def check_description(self) -> None:
-        """Register again now if the node's description has changed, and not at the next check."""
+        """Check the node's description now, and register again if it has changed."""
         self._may_have_changed.set()
 
     async def pause(self) -> None:
@@ -189,7 +189,7 @@ class ManagerSession:
                 await self._env.detour.close()
 
     async def _follow_leader(self) -> None:
-        leader_address = referrer = ""  # the follower that has just named the leader
+        leader_address = referrer = ""  # `referrer` is the follower that sent the redirect
         redirects = 0
         while True:
             address = leader_address or self.peers.choose(self._env.random(), self._tried)
@@ -208,7 +208,7 @@ class ManagerSession:
                 self._record_failure(address, error)
                 if self._has_lost_session:
                     leader_address = self._successor_address
-                elif is_presumed_leader and self._may_be_crowded(started_s):
+                elif is_presumed_leader and self._is_leader_probably_busy(started_s):
                     leader_address = address
                 redirects, referrer = 0, ""
                 await self._back_off(_classify(error), self._env.clock.now_s() - started_s)
@@ -228,11 +228,11 @@ class ManagerSession:
                 await self._back_off()
 
     def _remember_attempt(self, address: str) -> None:
-        """Remember all managers but one, so that a dead one is never tried twice in a row."""
+        """Record an attempt, so that the other managers are tried before this one is retried."""
         self._tried = [*self._tried, address][-max(len(self.peers.entries) - 1, 1) :]
 
     async def _connect_to_leader(self, address: str, referrer: str) -> LeaderRedirect | None:
-        """Run a session with the leader: directly, or else through the follower that named it.
+        """Run a session with the leader: directly, or else through the referring follower.
 
         Errors:  as `_connect`.
         """
@@ -245,7 +245,7 @@ class ManagerSession:
             try:
                 return await self._connect_directly(address)
             except Unavailable as error:
-                self._link = self._link.record_failure(self._judge_link(error))
+                self._link = self._link.record_failure(self._classify_link_failure(error))
                 if not self._link.is_relayed:
                     raise
         async with detour.open(referrer, address, self._env.credentials()):
@@ -255,7 +255,7 @@ class ManagerSession:
         await self._find_reachable(address, may_change=False)
         return await self._connect(address)
 
-    def _judge_link(self, error: Unavailable) -> LinkFailure:
+    def _classify_link_failure(self, error: Unavailable) -> LinkFailure:
         if isinstance(error, Unreachable):
             return LinkFailure.SILENT if error.is_silent else LinkFailure.UNCLEAR
         has_answered = self._has_lost_session or isinstance(error, NoLeader)
@@ -293,11 +293,11 @@ class ManagerSession:
     async def _check_port(self, address: str) -> None:
         await self._env.dispatchers.check_port(self._env.dial_address(address))
 
-    def _may_be_crowded(self, started_s: float) -> bool:
-        """Return whether a failed attempt probably timed out behind a large cluster's other nodes.
+    def _is_leader_probably_busy(self, started_s: float) -> bool:
+        """Return whether an attempt probably timed out because a large cluster's leader is busy.
 
-        Asking a follower would cost a handshake, and lead to the same leader. Some attempts still
-        do so, in case the leader's host is dead.
+        The agent then retries the leader: asking a follower would cost a handshake, and return the
+        same leader. Every few attempts it asks a follower anyway, in case the leader is dead.
         """
         has_timed_out = self._env.clock.now_s() - started_s >= _BUSY_REGISTRATION_S
         is_turn_of_follower = self._failures % _FAILURES_PER_DETOUR == 0
@@ -374,9 +374,9 @@ class ManagerSession:
     async def _register(
         self, dispatcher: DispatcherClient, address: str, request: SessionRequest
     ) -> tuple[SessionMessage | LeaderRedirect, _Messages]:
-        """Open a session; return its first message and the stream of the others.
+        """Open a session; return its first message and the stream of later messages.
 
-        After a refusal the agent keeps its connection, which saves the leader another handshake.
+        If the leader is overloaded, retry on the same connection, to avoid another handshake.
         """
         while True:
             messages = dispatcher.session(request)
@@ -430,7 +430,7 @@ class ManagerSession:
                     return leader
 
     async def _wait_for_direct_link(self, address: str) -> None:
-        """Return when a relayed session can do without its follower."""
+        """Wait until a relayed session's direct link works again; never return if not relayed."""
         if self._env.detour is None or self._resolve(address) == address:
             await asyncio.Event().wait()
         else:
@@ -439,7 +439,7 @@ class ManagerSession:
             )
 
     async def _keep_standby(self, credentials: Credentials) -> Never:
-        """Connect to the likely next leader of a large cluster, once the other nodes are back."""
+        """Connect to the likely next leader of a large cluster, after the reconnect burst."""
         delay_s = _RETURN_WINDOWS * self._reconnect_window_s or _STANDBY_CHECK_INTERVAL_S
         while True:
             await self._env.clock.sleep(delay_s * (1 + self._env.random()))
@@ -460,7 +460,7 @@ class ManagerSession:
             message = await _read_first(client.session(request), _LEADER_CHECK_TIMEOUT_S)
         except SkepError:
             return None
-        # A leader of an older release knows no probes, and answers with a session.
+        # Leaders from older releases do not support probes, and respond with a session.
         return message if isinstance(message, LeaderRedirect) else LeaderRedirect("", address)
 
     async def _wait_for_new_description(self, request: SessionRequest) -> None:
@@ -497,7 +497,7 @@ class ManagerSession:
     async def _back_off(
         self, failure: Failure = Failure.NOT_REGISTERED, attempt_s: float = 0.0
     ) -> None:
-        # Only the first attempt after a session is spread: the later ones are then apart anyway.
+        # Add the reconnect window's jitter only to the first retry: later retries stay spread out.
         window_s = self._reconnect_window_s if self._has_lost_session else 0.0
         self._has_lost_session = False
         outage_s = self._env.clock.now_s() - self._lost_s

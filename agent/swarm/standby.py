@@ -1,7 +1,7 @@
 """An idle connection to the manager that is likely to lead next.
 
 TLS handshakes are the largest cost of a large cluster's failover. With this connection, each node
-has made its handshake beforehand, at a follower that had time for it.
+completes its handshake in advance, while that manager is still a lightly loaded follower.
 """
 
 from __future__ import annotations
@@ -21,25 +21,25 @@ class StandbyConnection:
         self._target: tuple[str, Credentials] | None = None
 
     async def open(self, address: str, credentials: Credentials) -> DispatcherClient:
-        """Return the held client of this manager, after replacing any other."""
+        """Return the cached client for this manager, replacing a client for any other target."""
         if self._client is None or self._target != (address, credentials):
             await self.close()
             self._client, self._target = self._connect(address, credentials), (address, credentials)
         return self._client
 
     def has(self, address: str) -> bool:
-        """Return whether a client of this manager is held."""
+        """Return whether a client for this manager is cached."""
         return self._client is not None and self._target is not None and self._target[0] == address
 
     def take(self, address: str, credentials: Credentials) -> DispatcherClient:
-        """Return a client that the caller must close: the held one if it fits, or a new one."""
+        """Return a client that the caller must close: the cached client if it matches, else new."""
         if self._client is None or self._target != (address, credentials):
             return self._connect(address, credentials)
         client, self._client = self._client, None
         return client
 
     async def close(self) -> None:
-        """Close the held client, if there is one."""
+        """Close the cached client, if there is one."""
         client, self._client = self._client, None
         if client is not None:
             await client.close()

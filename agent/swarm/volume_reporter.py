@@ -29,7 +29,7 @@ _RETRY_S = 30.0
 
 
 class VolumeReporter:
-    """Reports changes at once; after a burst of reports, only once in the leader's period.
+    """Reports changes immediately; after a burst, at most once per period set by the leader.
 
     list_volumes:  returns the named volumes, the most important first.
     changed:       is notified when a volume is created, changed or removed.
@@ -57,7 +57,7 @@ class VolumeReporter:
             await self._clock.sleep(_RETRY_S * (1 + self._random()))
 
     async def _report_changes(self, dispatcher: DispatcherClient) -> Never:
-        # After a change of leader, the stored report is usually still right.
+        # Fetch the stored report's digest first: it is usually still current after a failover.
         reply = await dispatcher.report_inventory(InventoryReport())
         while not reply.MaxVolumes:
             await self._clock.sleep(reply.PeriodSeconds)

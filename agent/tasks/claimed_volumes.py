@@ -33,7 +33,7 @@ class ClaimedVolumeMissing(NotFound):
 def with_image_volumes(
     executor: Executor, task: AssignedTask, container: TaskContainer
 ) -> TaskContainer:
-    """Give the volumes of a task's image the names of its slot, if the slot keeps them."""
+    """Mount the image's volumes under per-slot names, if the slot keeps them across tasks."""
     request, host_config = container.request, container.request.HostConfig
     if KEEPS_UNNAMED_LABEL not in task.ServiceLabels or not host_config:
         return container
@@ -48,7 +48,7 @@ def with_image_volumes(
 async def check_claimed_volumes(
     executor: Executor, task: AssignedTask, container: TaskContainer
 ) -> None:
-    """Check that the data that the task's slot has used exists. Errors: ClaimedVolumeMissing."""
+    """Check that the slot's claimed volumes and paths still exist. Errors: ClaimedVolumeMissing."""
     claimed = task.ServiceLabels.get(CLAIMED_VOLUMES_LABEL, "").split(",")
     for source, claim in _find_claim_names(task, container).items():
         exists = executor.has_path if source.startswith("/") else executor.has_volume
@@ -66,7 +66,7 @@ async def label_claimed_volumes(
 
 
 def _find_claim_names(task: AssignedTask, container: TaskContainer) -> dict[str, str]:
-    """Return the name of the claim for each source of the container's mounts that has one."""
+    """Map each of the container's claimed mount sources to its claim name."""
     labels, host_config = task.ServiceLabels, container.request.HostConfig
     mounts = (host_config and host_config.Mounts) or []
     sources = [mount.Source for mount in mounts if mount.Source]

@@ -132,7 +132,7 @@ class TaskController:
         await check_claimed_volumes(self._env.executor, self._task, container)
         if self._volumes is not None:
             container = await self._volumes.acquire(self._task, container)
-        # After the pull, so that credentials do not age during it.
+        # Fetch credentials after the pull, so that a slow pull does not use up their lifetime.
         token_mounts = await self._env.credentials.prepare_token(self._task)
         files = await self._env.build_files(self._task)
         mounts = [*await self._write_files(files), *token_mounts, *await self._open_socket()]
@@ -226,7 +226,7 @@ class TaskController:
         """Raise NonZeroExit if the container failed before this daemon started."""
         exit_status = await self._env.executor.wait_exit(container_id)
         if exit_status.code == 0 and exit_status.error and MAY_EXIT.read(self._task.ServiceLabels):
-            # A server that a shutdown has stopped exits with 0, and must come back all the same.
+            # Report a failure: a server stopped by a shutdown exits with 0, but must be restarted.
             raise TaskFailed(f"task: {exit_status.error}: {NODE_RESTARTED}")
         if exit_status.code != 0:
             raise NonZeroExit(
@@ -316,7 +316,7 @@ class TaskController:
         return await self._env.files.write(self._task.ID, files, is_switchable=is_switchable)
 
     def _locate_variables(self, files: Sequence[TaskFile]) -> tuple[dict[str, str], dict[str, str]]:
-        """Return the host file of each secret variable: of the whole files, and of the lines."""
+        """Map secret variables to host files: whole-file secrets first, then env-file entries."""
         task = self._task
         sources = find_sources(task.Spec, task.ServiceLabels)
         is_switchable = is_reloadable(task.ServiceLabels)

@@ -60,7 +60,7 @@ class RuntimeController(Protocol):
         """Return the container's volumes that carry over to the next task of its slot."""
 
     async def prepare(self) -> None:
-        """Do the work that may precede the end of the previous task."""
+        """Do the setup that can run before the previous task has ended."""
 
     async def start(self) -> None:
         """Start the task."""
@@ -75,7 +75,7 @@ class RuntimeController(Protocol):
         """Delete the secrets and configs of a task that has ended."""
 
     async def remove(self) -> None:
-        """Stop the task, and remove all that it has on this node."""
+        """Stop the task, and remove all of its resources from this node."""
 
 
 class TaskRunner:
@@ -203,7 +203,7 @@ class TaskRunner:
         await self._on_status(self.task, self.status)
 
     async def _report_reload(self, reload: ReloadStatus) -> None:
-        # The timestamp stays: clients show it as the time since which the task runs.
+        # Keep the timestamp: clients display it as the time when the task started running.
         reload = replace(reload, Err=reload.Err[:_MAX_ERROR_LENGTH])
         self.status = replace(self.status, Reload=reload)
         await self._on_status(self.task, self.status)

@@ -413,7 +413,7 @@ class TaskWorker:
 
 
 def _must_report(status: TaskStatus, known: TaskStatus) -> bool:
-    """Return whether the managers lack a task's state, its reload, or a change of its notices."""
+    """Return whether the managers' copy of a task's state, reload status or notices is stale."""
     if status.State > known.State or status.Reload != known.Reload:
         return True
     has_other_notice = (status.Err, status.Message) != (known.Err, known.Message)

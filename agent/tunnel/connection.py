@@ -35,7 +35,7 @@ class TunnelConnection:
         return self._stream.ended
 
     async def receive(self) -> Message:
-        """Return the next part of the request's body; after the last, wait for the disconnect."""
+        """Return the next request body chunk; after the last chunk, wait for the disconnect."""
         if not self._has_more_body:
             await self._stream.closed()
             return {"type": "http.disconnect"}
@@ -99,4 +99,4 @@ class _HijackedStream:
         await self._stream.closed()
 
     def close(self) -> None:
-        """Do nothing: a failed request also closes, and its output must not count as complete."""
+        """Do nothing: failed requests call this too, and their output must not look complete."""

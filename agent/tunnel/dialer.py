@@ -41,7 +41,7 @@ class TunnelDialer:
     async def take_dial_orders(
         self, orders: AsyncIterator[LogSubscriptionMessage | DialOrder]
     ) -> AsyncIterator[LogSubscriptionMessage]:
-        """Open a tunnel for each order to dial, and yield the other orders."""
+        """Open a tunnel for each dial order, and yield the log subscriptions."""
         async for order in orders:
             if isinstance(order, DialOrder):
                 tunnel = asyncio.create_task(self._serve(order), name="swarm.tunnel")

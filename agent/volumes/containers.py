@@ -1,4 +1,4 @@
-"""Find the containers that still use a cluster volume, and keep others from starting on it."""
+"""Find the containers that still use a cluster volume, and block unauthorized writers."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from skep.api.errors import Conflict
 
 
 def list_volume_users(store: ContainerStore, publication_id: str) -> set[str]:
-    """Return the task id of each running container on a publication; `NO_TASK` if it has none."""
+    """Return the task id of each running container that uses a publication, or `NO_TASK`."""
     return {
         _get_task_id(record)
         for record in store.all()

@@ -34,14 +34,14 @@ log = structlog.get_logger(__name__)
 
 _BACKOFF: Final = Backoff(initial_s=0.5, max_s=30.0)
 _POLL_S: Final = 1.0
-# A task waits this long for a volume, or only the shorter time if the plugin reports an error.
+# How long a task waits for a volume. The shorter timeout applies if the plugin reports an error.
 _MOUNT_TIMEOUT_S: Final = 300.0
 _ERROR_TIMEOUT_S: Final = 30.0
 _ABSENT: Final = VolumeMountState()
 
 
 class NodePlugins(Protocol):
-    """The node services of CSI plugins. All methods may be repeated, and raise a SkepError."""
+    """The node services of CSI plugins. All methods are idempotent, and raise SkepError."""
 
     async def describe(self) -> list[NodeCSIInfo]:
         """Return this node's identity for each plugin; never raises."""
@@ -96,7 +96,7 @@ class NodeVolumes:
         return await self.plugins.describe() if self._is_active.is_set() else []
 
     async def run(self) -> None:
-        """Mount and unmount until cancelled. The end of a session interrupts no call."""
+        """Mount and unmount until cancelled. Plugin calls continue if the session ends."""
         if not self._is_needed():
             await self._is_active.wait()
         mounted = VolumeMountState(may_be_mounted=True)
@@ -212,7 +212,7 @@ class NodeVolumes:
         self._states[id_] = VolumeMountState(may_be_mounted=True, ready_task_ids=ready_ids)
 
     async def _unmount(self, id_: str) -> None:
-        if self._list_users(id_):  # such as one with --volumes-from
+        if self._list_users(id_):  # such as a container with --volumes-from
             raise Conflict(STILL_MOUNTED)
         await self.plugins.unmount(id_)
         del self._states[id_]

@@ -57,7 +57,7 @@ class CsiNodePlugins:
         self._queries: dict[str, asyncio.Task[None]] = {}
 
     async def describe(self) -> list[NodeCSIInfo]:
-        """Return this node's identity for each plugin. A slow answer counts for the next call."""
+        """Return this node's identity for each plugin. Slow plugins appear in a later call."""
         names = sorted(self._list_names())
         self._infos = {name: info for name, info in self._infos.items() if name in names}
         for name in {*names} - self._infos.keys() - self._queries.keys():
@@ -161,7 +161,7 @@ class CsiNodePlugins:
 
 
 def _to_node_info(name: str, info: csi.NodeGetInfoResponse) -> NodeCSIInfo:
-    if not info.node_id:  # ControllerUnpublishVolume would apply it to all nodes
+    if not info.node_id:  # ControllerUnpublishVolume treats an empty id as all nodes
         raise CsiError(f"plugin {name}: NodeGetInfo: the answer has no node id")
     segments = dict(info.accessible_topology.segments)
     return NodeCSIInfo(

@@ -76,7 +76,7 @@ class UserAdmission:
         scope = rights.get_scope(stack)
         for ref in (*list_joined_ids(record), *volumes_from_names(host_config)):
             self._check_container(stack, self.env.store.resolve(ref))
-        # Each start would copy the variables of the container that has the linked name then.
+        # Reject links: each start would copy the environment of whichever container has that name.
         if parse_links(host_config):
             raise AdminRequired(rights.user, "HostConfig.Links on the default bridge")
         for mount in record.mounts:
@@ -97,7 +97,7 @@ class UserAdmission:
     def check_network(
         self, record: ContainerRecord, network: NetworkRecord | None, settings: EndpointSettings
     ) -> None:
-        """Check an endpoint. A start checks a network that is still unknown, given as None."""
+        """Check an endpoint. `network` is None if still unknown; it is then checked at start."""
         rights, stack = self.rights, record.stack
         if network is None:
             rights.require("use", "network", stack)

@@ -81,7 +81,7 @@ class ContainerGuard:
             self._check_capacity(record.stack, "the start of a container")
 
     def check_update(self, container_id: str, request: ContainerUpdateRequest) -> None:
-        """Check new limits, which no quota would count."""
+        """Check an update of resource limits, which quotas do not account for."""
         self.check_entry(container_id)
         stack = self.env.store.get(container_id).stack
         self.rights.require_entitlements(stack, apply_rules(request, UPDATE_RULES))
@@ -125,7 +125,7 @@ class ContainerGuard:
     async def resolve_connect(
         self, ref: str, request: NetworkConnectRequest
     ) -> tuple[str, NetworkConnectRequest]:
-        """Check a new endpoint; return the network's id, and the request with the container's."""
+        """Check a new endpoint; return the network id, and the request with the container id."""
         container = self._resolve_for_update(request.Container)
         self.check_entry(container.id)
         network = await fetch_network(self.env, container, ref)

@@ -55,7 +55,7 @@ def list_joined_ids(record: ContainerRecord) -> set[str]:
 def list_anonymous_volume_users(
     env: ContainersEnv, volume: VolumeRecord, record: ContainerRecord
 ) -> list[ContainerRecord]:
-    """Return the other containers of an anonymous volume, which is a part of their files."""
+    """Return the other containers that use an anonymous volume, which holds their own files."""
     if ANONYMOUS_LABEL not in (volume.labels or {}):
         return []
     other_ids = set(env.volumes.store.references(volume.name)) - {record.id}

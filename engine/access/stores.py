@@ -2,7 +2,7 @@
 
 Each is a view that shares all state with the node's store. It lists only the objects on which the
 user has the request's right, refuses references to others, and rejects new objects of other owners.
-So a route or an operation that forgets a check gets a refusal.
+So a route or an operation that omits a check fails closed.
 """
 
 from __future__ import annotations

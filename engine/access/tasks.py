@@ -1,4 +1,4 @@
-"""Admit the container of a task. Managers have checked all but its mounts and images."""
+"""Admit a task's container. The managers have checked everything except its mounts and images."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ _ROLES_WITHIN_DEPLOYER: Final = frozenset({"viewer", "operator", "deployer"})
 def create_admission(
     env: ContainersEnv, stack: str, confinement: Confinement
 ) -> TaskAdmission | Unrestricted:
-    """Return the admission of a stack's task, unless only administrators can have written it."""
+    """Return a task's admission check; UNRESTRICTED if only administrators can edit its spec."""
     scopes = env.scopes.get_index() or ScopeIndex(())
     if stack not in scopes.by_stack and confinement is Confinement.STACK:
         scopes = ScopeIndex([build_implied_scope(stack)])
@@ -131,7 +131,7 @@ class TaskAdmission:
         return ""
 
     def _is_local_tag(self, stack: str, ref: str, image_id: str) -> bool:
-        """Return whether a name is the scope's own, and its repository never had the image."""
+        """Return whether a tag is local to the scope, and the image is not from its repository."""
         with suppress(NoSuchImage):
             if self.env.images.store.resolve(ref).id == image_id:
                 return False

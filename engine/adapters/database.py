@@ -70,7 +70,7 @@ class DatabaseRecords:
         return await asyncio.get_running_loop().run_in_executor(self._executor, self._load, kind)
 
     async def apply(self, changes: Sequence[RecordChange]) -> None:
-        """Write all changes in one transaction, in order of call. Errors: Internal.
+        """Write all changes in one transaction, in call order. Errors: Internal.
 
         Cancelling the caller does not cancel the write.
         """

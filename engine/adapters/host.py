@@ -90,7 +90,7 @@ class LinuxHost:
         return len(os.listdir("/proc/self/fd"))
 
     def _probe(self, key: Path | str, check: Callable[[], bool]) -> bool:
-        """Return the result of a check of the file system, which a burst of requests shares."""
+        """Run a file system check, and cache the result briefly for a burst of requests."""
         result = self._probes.get(key)
         if result is None:
             result = check()

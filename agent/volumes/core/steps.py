@@ -53,13 +53,14 @@ def may_start(volume: AssignedVolume, state: VolumeMountState, task_id: str) -> 
 def build_report(
     volume: AssignedVolume, state: VolumeMountState, may_run: Callable[[str], bool]
 ) -> VolumeReport | None:
-    """Return the state that the managers do not have yet, if any.
+    """Return a report if the managers' view of the publication is stale; otherwise None.
 
     may_run: whether a task's container runs or is about to, regardless of the managers' state.
     """
     released_ids = [task_id for task_id in volume.EndedTaskIDs if not may_run(task_id)]
     error = state.error
-    # The next writer of such a volume waits only for the release, not for an unmount.
+    # Withhold the release while a plain container uses a one-writer volume: the next writer waits
+    # only for the release, not for an unmount.
     if released_ids and volume.AccessMode.Sharing == "onewriter" and may_run(NO_TASK):
         released_ids, error = [], STILL_MOUNTED
     report = VolumeReport(

@@ -29,7 +29,7 @@ def measure_usage(directory: Path) -> int:
 
 
 def measure_writable_layer(directory: Path) -> int:
-    """Return the size of a container's own files. As with Docker, the link /etc/mtab is none."""
+    """Return the size of a container's own files, excluding the /etc/mtab link as Docker does."""
     total = measure_usage(directory)
     with suppress(OSError):
         etc = directory / "etc"
