@@ -1,6 +1,6 @@
 """The visibility classes of the fields in BuildKit's responses, as in `response_fields.py`.
 
-A build's log shows its arguments, its steps and its errors, so they all need the right `logs`.
+A build's log shows its arguments, its steps and its errors, so they all require the `logs` right.
 A field without a class is omitted from responses, and makes a test fail.
 """
 

@@ -27,13 +27,13 @@ _HTTP_ATTRIBUTES = frozenset({"http.filename", "http.checksum"})
 _GIT_ATTRIBUTES = frozenset(
     {"git.fullurl", "git.keepgitdir", "git.checksum", "git.skipsubmodules", "git.knownsshhosts"}
 )
-# Clients name the secrets and the SSH agent that a fetch uses anyway.
+# Accepted only with these values, which name the secrets and SSH agent used by default.
 _DEFAULT_ATTRIBUTES = {
     "git.authtokensecret": "GIT_AUTH_TOKEN",
     "git.authheadersecret": "GIT_AUTH_HEADER",
     "git.mountsshsock": "default",
 }
-# Options of a copy that would change its result, by their numbers in BuildKit's `FileActionCopy`.
+# Unsupported copy options that affect the result, by field number in BuildKit's `FileActionCopy`.
 _COPY_OPTIONS = {3: "owner", 12: "include_patterns", 13: "exclude_patterns", 15: "modeStr"}
 
 
@@ -122,7 +122,7 @@ def _format_git_query(attributes: Mapping[str, str]) -> str:
 
 
 def _check_attributes(source: SourceOp, supported: frozenset[str]) -> None:
-    """Reject attributes that would be dropped: they pin, verify or authenticate the source."""
+    """Reject unsupported attributes, since they may pin, verify or authenticate the source."""
     for name, value in sorted(source.attrs.items()):
         if value and name not in supported and value != _DEFAULT_ATTRIBUTES.get(name):
             raise Unsupported(f"the attribute {name[:100]} of an LLB source is not supported")

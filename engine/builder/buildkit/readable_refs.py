@@ -63,7 +63,7 @@ class ReadableRef:
         return self._with_open_file(path, read)
 
     def _with_open_file(self, path: str, callback: Callable[[int], T]) -> T:
-        """Pass an O_PATH descriptor, since the path may be a node for a device of the host."""
+        """Call `callback` with an O_PATH descriptor, which is safe even for a device node."""
         if self.name and path.strip("/") == self.name:
             [path] = os.listdir(self.root)
         root_fd = os.open(self.root, os.O_PATH | os.O_DIRECTORY)

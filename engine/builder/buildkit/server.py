@@ -61,8 +61,8 @@ class SessionTunnel:
 class BuildPeer(Struct, frozen=True):
     """The client of a connection.
 
-    user:      its name in grants; "" for local root, and without a policy.
-    check:     the access check of each call.
+    user:      the user name that grants refer to; "" for local root, or if there is no policy.
+    check:     authorizes each call.
     restrict:  returns the environment for a call that has passed the check.
     """
 
@@ -73,7 +73,7 @@ class BuildPeer(Struct, frozen=True):
 
 @dataclass(eq=False)
 class _UserState:
-    """The sessions of one user, and the user's builds by the namespace of their cache."""
+    """One user's sessions and builds. The builds are keyed by cache namespace."""
 
     sessions: SessionManager = field(default_factory=SessionManager)
     builds: dict[str, BuildRegistry] = field(default_factory=dict)
@@ -82,7 +82,7 @@ class _UserState:
 class BuildKitServer:
     """Serves BuildKit's services and sessions, and implements `BuildSessions`.
 
-    Clients choose the IDs of their sessions and builds, so each user has separate ones.
+    Clients choose their own session and build IDs, so these IDs are tracked separately per user.
     """
 
     def __init__(self, env: BuildEnv) -> None:
@@ -125,7 +125,7 @@ class BuildKitServer:
         await state.sessions.serve(client, headers, peer.check)
 
     def _create_handlers(self, env: BuildEnv, state: _UserState) -> dict[str, Handler]:
-        """Return the services for one call, whose environment has the caller's current rights."""
+        """Create the handlers for one call; `env` carries the caller's current rights."""
         if env.history_dir not in self._histories:
             self._histories[env.history_dir] = BuildHistory(env.history_dir)
         history, builds = self._histories[env.history_dir], _ensure_builds(env, state)
@@ -144,7 +144,7 @@ def _ensure_builds(env: BuildEnv, state: _UserState) -> BuildRegistry:
 
 
 def _restrict_responses(call: Call, request: AccessRequest | None) -> None:
-    """Hide fields from a restricted reader. Other calls return the data that their right allows."""
+    """Redact a restricted user's responses to list, inspect, watch and delete calls."""
     if request is None or (rights := request.rights) is UNRESTRICTED:
         return
     if request.operation.action in ("list", "inspect", "watch", "delete"):

@@ -176,7 +176,7 @@ class BuildKitSolver:
 
 
 def _to_result(build: ClientBuild, build_result: BuildResult, *, is_multi_platform: bool) -> Result:
-    """Register a result, and return its references: one, or one per platform."""
+    """Register a result; return a single reference, or one reference per platform."""
     refs = [_to_reference(name) for name in build.add_result(build_result)]
     configs = [msgspec.json.encode(image.target.config) for image in build_result.images]
     if len(refs) == 1 and not is_multi_platform:

@@ -1,4 +1,4 @@
-"""The build caches of scopes, which share no step, cache mount, download or history.
+"""Per-scope build caches (partitions), which share no steps, cache mounts, downloads or history.
 
 <data root>/build/scopes/<namespace>/   the directories of one partition
 """
@@ -18,7 +18,7 @@ _KIND: Final = "scoped build cache"
 
 
 class CachePartitions:
-    """The environments of the namespaces that have built on this node."""
+    """Holds a `BuildEnv` for each cache namespace that has been used on this node."""
 
     def __init__(self, root: Path, create: Callable[[str, Path], BuildEnv]) -> None:
         """`create` returns the environment for a namespace and its directory."""
@@ -43,12 +43,12 @@ class CachePartitions:
 
 
 def list_caches(env: BuildEnv) -> list[BuildEnv]:
-    """Return the caches that an environment covers: an administrator's covers all."""
+    """Return an environment's own cache and, for an administrator, all partitions too."""
     return [env, *(env.partitions.all() if env.partitions else ())]
 
 
 class PartitionRecords:
-    """Implements `Records` for one namespace, under a kind that older releases do not read."""
+    """Implements `Records` for one namespace, using a record kind that older releases ignore."""
 
     def __init__(self, records: Records, namespace: str) -> None:
         self._records = records

@@ -17,7 +17,7 @@ class StepRecord(Struct, frozen=True, kw_only=True):
     sources: the layer chains of the other steps that this step read.
     size: in bytes, or -1 until it is measured. Times are since the epoch.
     diff_id, chain_id: set once an image contains the layer, which is then stored by its chain ID.
-    is_imported: `--cache-from` supplied the `id`, so a layer with that name is not this record's.
+    is_imported: the `id` came from `--cache-from`, so a local layer with that name is unrelated.
 
     The layers of an unnamed image have records too. Their `id` is the chain ID, and `blob` is the
     digest of their blob.

@@ -9,7 +9,7 @@ from engine.builder.env import BuildEnv
 
 
 async def list_cache_usage(env: BuildEnv) -> list[CacheUsage]:
-    """Return the entries of all caches that an environment covers."""
+    """Return the entries of all caches that are visible to an environment."""
     return [entry for cache_env in list_caches(env) for entry in await list_entries(cache_env)]
 
 

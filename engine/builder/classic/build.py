@@ -41,7 +41,7 @@ class ClassicBuildSpec:
     """A build request, its exporters, and the progress format.
 
     `build_id` lets the client cancel the build. `session` is the ID of a BuildKit session, or "";
-    only the sessions of `user` count.
+    it is looked up among the sessions of `user` only.
     `is_quiet` requests only the image ID. `wants_trace` requests progress in BuildKit's format.
     """
 
