@@ -14,9 +14,9 @@ from skep.api.references import Reference, parse_normalized
 class ImageCatalog:
     """Images by id, and the image id of each normalized reference.
 
-    A digest among `references` means that a registry has the image. A tag also makes its target
-    known as `REPOSITORY@DIGEST`, but such a *local digest* is derived and never stored, since trust
-    policies, scopes and tasks rely on the stored ones.
+    A digest reference in `references` means that the image exists in a registry. A tagged image
+    can also be addressed as `REPOSITORY@DIGEST`. Such a *local digest* is computed on demand and
+    never stored, because trust policies, scopes and tasks treat stored digests as proof of origin.
     """
 
     images: dict[str, ImageRecord] = field(default_factory=dict)

@@ -9,8 +9,8 @@ from msgspec.structs import replace
 
 from engine.images.record import IndexRecord
 
-# Older releases would push a partial index as if it were complete. With this prefix on its image,
-# they take the record for stale, and keep only the reference.
+# Older releases would push a partial index as if it were complete. This prefix on the image id
+# makes them treat the index record as stale and keep only the reference.
 _PARTIAL_PREFIX = "partial:"
 
 

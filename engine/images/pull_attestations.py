@@ -28,7 +28,7 @@ async def pull_attestations(
     progress: ProgressOutput,
     holds: ExitStack,
 ) -> list[IndexEntry]:
-    """Store the attestations that a name lacks. A failure only warns: the image runs without."""
+    """Pull a reference's missing attestations. They are optional, so failures are warnings."""
     stored = {entry.descriptor.digest for entry in list_entries(env, name)}
     repository, max_bytes = parse_normalized(name).bare(), MAX_ATTESTATION_BYTES // len(descriptors)
     try:

@@ -15,8 +15,8 @@ class ImageRecord(Struct, frozen=True, kw_only=True):
     another digest algorithm for that blob. `layer_digests` identify the stored, possibly compressed
     blobs; `diff_ids` and `chain_ids` identify the same layers. All three lists start at the base
     layer. `size` is the total size of the unpacked layers in bytes. `created` is RFC 3339. `parent`
-    is the id of a committed image's parent. `descriptor` describes the manifest that a saved
-    archive has; it is None in an older release's record, and if a blob is lost.
+    is the id of a committed image's parent. `descriptor` describes the manifest that `save`
+    writes; it is None if an older release wrote the record or a blob is missing.
     """
 
     id: str
@@ -55,8 +55,8 @@ class IndexEntry(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     `blobs` are the manifest itself, its configuration, and its layers, base first. `image` is the
     id of the image that it describes, or "" for another artifact, such as an attestation.
-    If a pull reused layers in another compression, `descriptor` describes a manifest of the stored
-    blobs, and `original` the manifest in the registry's index.
+    If a pull reused layers that were compressed differently, `descriptor` describes a manifest
+    generated for the stored blobs, and `original` describes the manifest in the registry's index.
     """
 
     descriptor: Descriptor
@@ -66,7 +66,7 @@ class IndexEntry(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def listed(self) -> Descriptor:
-        """The descriptor that the index document has for this entry."""
+        """The entry's descriptor as it appears in the index document."""
         return self.original or self.descriptor
 
     @property

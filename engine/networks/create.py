@@ -92,7 +92,7 @@ def get_ipam_driver(request: NetworkCreateRequest) -> str:
 async def create_network(
     env: NetworksEnv, request: NetworkCreateRequest, identity: NetworkIdentity
 ) -> NetworkRecord:
-    """Create a network from a request that is merged with its configuration.
+    """Create a network from a request that has already been merged with its config-only network.
 
     Plugins are called outside the store's lock, so that they cannot block other networks.
     Errors:  as `create`.
@@ -116,7 +116,7 @@ async def create_network(
 
 
 def _check_name(env: NetworksEnv, request: NetworkCreateRequest, identity: NetworkIdentity) -> None:
-    # Like an overlay, an instance is found by its id if a local network has its name.
+    # Swarm network instances, like overlays, may share a local network's name and be found by id.
     if not identity.is_instance and env.store.has_name(request.Name):
         raise NetworkExists(request.Name)
 
@@ -148,7 +148,7 @@ async def _install_remote(env: NetworksEnv, record: NetworkRecord) -> None:
 
 
 def _select_subnets(env: NetworksEnv, pools: list[PoolRecord]) -> list[SubnetRecord]:
-    """Return the pools' subnets, except those that cover all addresses. Errors: PoolOverlaps."""
+    """Return the pools' subnets, omitting /0 subnets. Errors: PoolOverlaps."""
     subnets = [pool.subnet for pool in pools if not pool.subnet.subnet.endswith("/0")]
     if any(overlaps(subnet.subnet, env.store.list_used_subnets()) for subnet in subnets):
         raise PoolOverlaps

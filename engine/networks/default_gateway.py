@@ -38,7 +38,7 @@ def choose_gateways(pairs: Sequence[NetworkEndpoint]) -> DefaultGateways:
 
 
 def has_default_route(endpoint: EndpointRecord) -> bool:
-    """Return whether an endpoint has a gateway, or its plugin's route to all addresses."""
+    """Return whether an endpoint has a gateway, or a /0 route from its plugin."""
     routes = endpoint.join.routes if endpoint.join else ()
     has_gateway = endpoint.settings.Gateway or endpoint.settings.IPv6Gateway
     return bool(has_gateway) or any(subnet.endswith("/0") for subnet, _ in routes)

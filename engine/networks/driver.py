@@ -159,9 +159,9 @@ class NetworkDriver(Protocol):
 
 
 class PluginDriver(NetworkDriver, Protocol):
-    """The driver of all networks with a network plugin or an IPAM driver of their own.
+    """The driver for all networks that use a network plugin or a non-default IPAM driver.
 
-    Its calls wait for plugins, so the caller must not hold the store's `change_lock`.
+    Its methods block on plugin calls, so the caller must not hold the store's `change_lock`.
     """
 
     async def resolve_plugins(self, request: NetworkCreateRequest) -> NetworkCreateRequest:
@@ -175,7 +175,7 @@ class PluginDriver(NetworkDriver, Protocol):
         ...
 
     async def release_network(self, network_id: str) -> None:
-        """Undo `prepare` and `request_pools`: at once, or when the plugins are back."""
+        """Undo `prepare` and `request_pools`; if a plugin is down, do so once it is available."""
 
     async def create_endpoint(
         self,

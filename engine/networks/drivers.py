@@ -22,7 +22,7 @@ class Drivers:
         self._load_lock = asyncio.Lock()
 
     async def load_plugins(self, name: str) -> PluginDriver:
-        """Return the driver for the plugin `name` and all others. Errors: NoSuchNetworkDriver."""
+        """Return the shared plugin driver, loading it on first use. Errors: NoSuchNetworkDriver."""
         if self.create_plugin_driver is None:
             raise NoSuchNetworkDriver(name)
         async with self._load_lock:

@@ -63,7 +63,7 @@ async def _open(
     async with env.store.lock(request.container_id), AsyncExitStack() as undo:
         check_no_overlap(networks)
         endpoints = await _create_endpoints(env, request, networks, port_requests, undo)
-        # Look them up again: a network may have been removed while a plugin was answering.
+        # Look them up again: a network may have been removed during a plugin call.
         networks = [env.store.get(endpoint.network_id) for endpoint in endpoints]
         default_gateways = choose_gateways(list(zip(networks, endpoints, strict=True)))
         mappings = reserve_port_mappings(

@@ -1,4 +1,4 @@
-"""Changes to running containers' networks that have failed. The keeper repeats and reports them."""
+"""Failed network changes for running containers, which the keeper retries and reports."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class _Pending(NamedTuple):
 
 
 class PendingRepairs:
-    """The failed changes by name. `on_added` asks for a call of `retry`."""
+    """The failed changes by name. The `on_added` callback should schedule a call to `retry`."""
 
     def __init__(self) -> None:
         self.on_added: Callable[[], None] = lambda: None
@@ -30,7 +30,7 @@ class PendingRepairs:
     def add(self, sandbox: SandboxRecord, part: str, reason: str, repair: SandboxRepair) -> None:
         """Record that a part of a sandbox, such as "the resolver", could not be set up.
 
-        repair:  gets the current record. If it fails, it raises a SkepError or calls `add` again.
+        repair:  called with the current record. On failure, it must raise SkepError or call `add`.
         """
         name = f"{part} of container {sandbox.container_name}"
         self._pending[name] = _Pending(sandbox.container_id, reason, repair)
@@ -38,7 +38,7 @@ class PendingRepairs:
             self.on_added()
 
     def forget(self, container_id: str) -> None:
-        """Drop the changes of a sandbox that closes: its successor is set up from scratch."""
+        """Drop a closing sandbox's pending repairs; the next sandbox is set up from scratch."""
         self._pending = {
             name: pending
             for name, pending in self._pending.items()
@@ -46,7 +46,7 @@ class PendingRepairs:
         }
 
     async def retry(self, store: NetworkStore) -> Repairs:
-        """Repeat each change once; forget those of containers that have stopped."""
+        """Retry each pending repair once, dropping repairs for stopped containers."""
         restored, self._is_retrying = [], True
         try:
             for name in [*self._pending]:

@@ -120,7 +120,7 @@ def forward_ports(env: NetworksEnv, mappings: Iterable[PortMapping]) -> None:
 def needs_userland_proxy(env: NetworksEnv, mapping: PortMapping) -> bool:
     """Return whether a port needs the userland proxy, and the settings allow it."""
     settings = env.settings.current
-    if settings.is_rootless:  # the firewall is in a namespace that the host's clients do not enter
+    if settings.is_rootless:  # host traffic never enters the namespace with the NAT rules
         return bool(mapping.host_port)
     return settings.userland_proxy and is_proxied(mapping, settings.firewall_families)
 

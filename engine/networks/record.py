@@ -28,7 +28,7 @@ class SubnetRecord(Struct, frozen=True, kw_only=True):
 
 
 class PoolRecord(Struct, frozen=True):
-    """An address pool of an IPAM plugin. Its subnet may be all addresses: 0.0.0.0/0."""
+    """An address pool of an IPAM plugin. Its subnet may be 0.0.0.0/0."""
 
     id: str
     address_space: str
@@ -36,7 +36,7 @@ class PoolRecord(Struct, frozen=True):
 
 
 class JoinRecord(Struct, frozen=True):
-    """The interface that a network plugin has made for an endpoint.
+    """The interface that a network plugin created for an endpoint.
 
     source:  its name on the host.
     routes:  pairs of a subnet and its next hop, which is "" for a directly connected subnet.
@@ -160,7 +160,8 @@ class SandboxRecord(Struct, frozen=True, kw_only=True):
 
     `port_requests` and `exposed` come from the container's configuration. `nameservers` are the
     upstream servers of its resolver. `has_exited` is only set in memory, once the container has
-    exited and its disconnect events have been published. `is_in_scope`: a scope owns it.
+    exited and its disconnect events have been published. `is_in_scope` is set if the container
+    belongs to an access scope.
     """
 
     container_id: str

@@ -1,4 +1,4 @@
-"""Reconcile the kernel with the network records at the daemon's start, and clean up at its end."""
+"""Reconcile the kernel with the network records at daemon startup, and clean up at shutdown."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ async def restore(env: NetworksEnv, running: Collection[str]) -> None:
 
 
 async def _load_plugins(env: NetworksEnv, dead_sandboxes: Collection[SandboxRecord]) -> None:
-    """Load the driver of plugins if it has work, and return exited containers' interfaces."""
+    """Load the plugin driver if needed, and move exited containers' interfaces back to the host."""
     if await env.store.has_plugin_state():
         plugins = await env.drivers.load_plugins("")
         for record in dead_sandboxes:
@@ -132,7 +132,7 @@ async def _repair_link(env: NetworksEnv, network_id: str, record: SandboxRecord)
 
 
 async def _retry_port(env: NetworksEnv, mapping: PortMapping, record: SandboxRecord) -> None:
-    """Try once, without waiting: a container that stopped meanwhile would keep the port."""
+    """Try once to reserve the port. Waiting could leak it if the container stopped meanwhile."""
     if mapping in record.port_mappings:
         env.reservations.reserve(mapping.protocol, mapping.host_ip, mapping.host_port)
         forward_ports(env, [mapping])

@@ -34,16 +34,16 @@ class NetworkStore:
         self._closing_count = 0
         self._last_ephemeral_port = 0
         self.change_lock = asyncio.Lock()
-        # New networks that wait for their plugin, by id. Their names and subnets are taken.
+        # Networks that a plugin is still creating, by id. Their names and subnets are reserved.
         self.pending: dict[str, NetworkRecord] = {}
-        # A swarm's address pools, and its nodes' networks, which automatic subnets try to avoid.
+        # The swarm's address pools and node networks, which subnet allocation avoids if possible.
         self.avoided_subnets: list[str] = []
         self.dns = DnsDirectory()
         self._dns_views: dict[str, DnsView] = {}
 
     @property
     def whole(self) -> NetworkStore:
-        """The node's store, also in a user's view: for conflicts of names and subnets."""
+        """The unfiltered store, even in a user's view. Used to detect name and subnet conflicts."""
         return self
 
     async def load(self) -> list[SandboxRecord]:
@@ -110,7 +110,7 @@ class NetworkStore:
         return [subnet.subnet for network in networks for subnet in network.subnets]
 
     async def has_plugin_state(self) -> bool:
-        """Return whether a network uses a plugin, or a plugin still has something to release."""
+        """Return whether a network uses a plugin, or a plugin release call is still pending."""
         return any(network.uses_plugins for network in self._networks.values()) or bool(
             await self._records.load("network undo")
         )
@@ -174,7 +174,7 @@ class NetworkStore:
         return self._last_ephemeral_port
 
     def lock(self, container_id: str) -> asyncio.Lock:
-        """Return the lock that serializes changes to a container's sandbox, or to an instance."""
+        """Return the lock for changes to a container's sandbox or to a swarm network instance."""
         return self._locks.setdefault(container_id, asyncio.Lock())
 
     def begin_close(self) -> None:

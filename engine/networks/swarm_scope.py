@@ -1,7 +1,7 @@
 """The node's instances of swarm networks that are not overlays (`--scope swarm`).
 
 An instance is a local network with the swarm network's id. It is created for the node's first
-container on the network, and removed after the last.
+container on the network, and removed when the last container leaves.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ async def ensure_instance(env: NetworksEnv, network: ClusterNetwork) -> None:
         if any(record.id == network.ID for record in env.store.whole.all()):
             return
         for record in env.store.whole.all():
-            if record.is_instance and record.name == name:  # a predecessor holds the subnet
+            if record.is_instance and record.name == name:  # a stale instance holds the subnet
                 await remove_instance(env, record)
         identity = NetworkIdentity(network.ID, network.Owner, is_instance=True)
         try:

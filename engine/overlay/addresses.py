@@ -117,7 +117,7 @@ async def wait_for_release(
         return
     networks = (env.store.find(id_) for _, id_ in _list_attachments(env, container_id))
     if teardown and any(network is not None and network.scope == SWARM for network in networks):
-        # Clients learn of an exit just before its teardown releases the addresses.
+        # Wait for the teardown: clients see the exit just before the addresses are released.
         await asyncio.wait([teardown], timeout=_TEARDOWN_TIMEOUT_S)
     await env.state.attachments.wait_for_release(container_id)
 

@@ -66,7 +66,7 @@ async def _find_differences(env: OverlayEnv) -> list[str]:
 
 
 async def _probe(subject: str, find_differences: Awaitable[list[str]]) -> list[str]:
-    """Return the differences of one part. A failure to read it is one, and hides no others."""
+    """Run one check. An error is reported as a difference, so the other checks still run."""
     try:
         return await find_differences
     except SkepError as error:

@@ -58,7 +58,7 @@ async def enable_encryption(env: OverlayEnv, network: NetworkRecord) -> None:
 
 
 async def filter_cleartext(env: OverlayEnv, network: NetworkRecord) -> None:
-    """Add the table that keeps an encrypted network closed while the host's tables are missing.
+    """Add a table that blocks an encrypted network's cleartext even if the host's tables are gone.
 
     Call it once the namespace exists, and before a container or a peer is added to it.
     Errors:  Internal.
@@ -149,7 +149,7 @@ async def restore_encryption(env: OverlayEnv) -> Repairs:
 async def compute_encryption_change(env: OverlayEnv, desired: EncryptionSpec) -> AssociationsChange:
     """Diff the kernel's security associations against the spec. Errors: Internal."""
     actual = await env.encryption.read_associations()
-    # Deriving the keys for a thousand peers takes 0.1 s.
+    # Use a thread: deriving the keys for a thousand peers takes 0.1 s.
     desired_associations = await asyncio.to_thread(
         derive_associations, desired.paths, desired.keys or ()
     )

@@ -40,8 +40,8 @@ class EncryptionSpec(Struct, frozen=True):
 class EncryptionState:
     """Encrypted networks by id, their keys, and the spec last applied to the kernel.
 
-    inherited:  the earlier daemon's associations, which stand in until the managers send the keys.
-    on_use:     is called before a network is encrypted, so that the keeper watches IPsec.
+    inherited:  the previous daemon's security associations, used until the managers send the keys.
+    on_use:     called before a network is encrypted, so that the keeper starts watching IPsec.
     """
 
     networks: dict[str, OverlayRecord] = field(default_factory=dict)

@@ -112,11 +112,11 @@ async def retire_published_targets(
 
 
 async def move_flows(env: OverlayEnv, network_id: str, addresses: Collection[str]) -> None:
-    """Let UDP flows and unanswered connections to unreachable targets be balanced again."""
+    """Delete UDP flows and unanswered connections to unreachable targets, to rebalance them."""
     await _delete_on_network(env, network_id, addresses, FlowKind.DATAGRAMS | FlowKind.UNANSWERED)
     if not addresses or (mesh := env.state.host_mesh) is None:
         return
-    # The host's flows lead to the ingress sandbox, which rejects them if it has no target left.
+    # Also delete the host's flows to the ingress sandbox, which rejects them if it has no targets.
     hops = _list_ingress_addresses(env)
     for port in list(env.state.published_ports):
         protocol, number = port
@@ -125,7 +125,7 @@ async def move_flows(env: OverlayEnv, network_id: str, addresses: Collection[str
 
 
 async def delete_stuck_flows(env: OverlayEnv, network_id: str, addresses: Collection[str]) -> None:
-    """Delete the TCP flows that wait in vain for these targets, so that their clients are reset."""
+    """Delete TCP flows that get no reply from these targets, so that their clients are reset."""
     await _delete_on_network(env, network_id, addresses, FlowKind.STUCK, skip_idle=True)
 
 

@@ -148,7 +148,7 @@ async def _apply_tables(
     host_targets, sandbox_targets = compute_published_targets(env, network, changed)
 
     def compute_all_targets() -> PublishedTargets:
-        # The cost grows with all services, so compute it only for a rebuild.
+        # This is linear in the total number of services, so call it only for a rebuild.
         return compute_published_targets(env, network, state.published.values())
 
     host_mesh, sandbox = state.host_mesh, env.store.sandbox(INGRESS_SANDBOX)
@@ -348,7 +348,7 @@ def reserve_port(env: OverlayEnv, port: Port) -> None:
                 env.reservations.reserve(protocol, address, number)
                 undo.callback(env.reservations.release, protocol, address, number)
         if env.settings.current.is_rootless:
-            # The sockets are the host's, and only the proxy leads from there to the rules.
+            # The sockets are in the host's namespace, so only the proxy can reach our NAT rules.
             for address in _WILDCARD_ADDRESSES:
                 env.reservations.forward(
                     PortMapping(protocol, address, number, "127.0.0.1", number)

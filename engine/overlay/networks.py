@@ -157,7 +157,7 @@ async def set_services(
                 new_targets |= targets_by_address(service, net_state.members)
         env.state.record_change(net_state)
         retire_targets(env, network_id, old_targets, new_targets)
-        # The filter comes after all services, since it reads the sides of rollouts.
+        # Filter only after storing all services: the filter also reads a rollout's canary service.
         for service_id in changes:
             _update_usable_service(env, network_id, net_state, service_id)
             if (usable := net_state.filtered.get(service_id)) is not None:
@@ -180,7 +180,7 @@ async def set_targets(env: OverlayEnv, network_id: str, changes: Iterable[Target
         removed_targets: dict[str, Mapping[str, int]] = {}
         new_targets: dict[str, Mapping[str, int]] = {}
         # If a removed target is no longer a member, its address is unknown, so all targets of the
-        # service are replaced. So are those of a service with unreachable targets.
+        # service are replaced. The same applies to a service with unreachable targets.
         full_ids: set[str] = set()
         for change in changes:
             service = net_state.services.get(change.service_id)
@@ -217,7 +217,7 @@ async def set_targets(env: OverlayEnv, network_id: str, changes: Iterable[Target
 async def set_unreachable_nodes(
     env: OverlayEnv, network: NetworkRecord, addresses: frozenset[str]
 ) -> set[str]:
-    """Remove the targets on these nodes from virtual addresses and DNS, and restore all others.
+    """Withdraw the targets on these nodes from VIPs and DNS, and restore all other targets.
 
     Returns the ids of the services that have changed. Unlike retired targets, unreachable ones keep
     their established connections.
@@ -284,7 +284,7 @@ def _store_member(
 def _update_usable_service(
     env: OverlayEnv, network_id: str, net_state: NetworkState, service_id: str
 ) -> None:
-    """Filter a service that was stored or removed, and replace its DNS entries."""
+    """Recompute a changed or removed service's reachable targets, and replace its DNS entries."""
     net_state.filtered.pop(service_id, None)
     service = net_state.services.get(service_id)
     if service is not None and (usable := net_state.filter_service(service)) is not service:

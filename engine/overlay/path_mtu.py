@@ -27,9 +27,9 @@ def get_route_mtu(network: NetworkRecord, link_mtu: int) -> int:
 
 
 async def set_link_mtu(env: OverlayEnv, link_mtu: int, *, may_raise: bool) -> bool:
-    """Apply a link MTU to all sandboxes, and to later ones; return whether all have it.
+    """Apply a link MTU to current and future sandboxes; return whether all updates succeeded.
 
-    Without `may_raise`, a sandbox keeps a lower limit, such as one of the previous daemon.
+    Unless `may_raise` is set, a lower existing MTU is kept, such as one set by the previous daemon.
     """
     env.state.link_mtu = link_mtu
     if not link_mtu and not may_raise:
@@ -46,7 +46,7 @@ async def set_link_mtu(env: OverlayEnv, link_mtu: int, *, may_raise: bool) -> bo
 async def limit_sandbox(
     env: OverlayEnv, sandbox: SandboxRecord, *, may_raise: bool = False
 ) -> bool:
-    """Apply the link MTU to a sandbox's routes to overlay networks; log a failure, as False."""
+    """Apply the link MTU to a sandbox's overlay routes; on failure, log it and return False."""
     for endpoint in sandbox.endpoints:
         network = env.store.find(endpoint.network_id)
         if network is None or network.overlay is None or has_explicit_mtu(network):

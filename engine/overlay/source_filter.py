@@ -67,7 +67,7 @@ def _collect_sources(env: OverlayEnv, network: NetworkRecord) -> dict[str, Permi
                 sources[endpoint.link] = PermittedSource(
                     settings.MacAddress,
                     tuple(filter(None, addresses)),
-                    # All scopes share the ingress network, but need it only to accept connections.
+                    # All scopes share the ingress network, so allow them only inbound connections.
                     may_connect=not (sandbox.is_in_scope and network.is_ingress),
                 )
     return sources

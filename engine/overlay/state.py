@@ -57,9 +57,9 @@ class NetworkState:
         self.source_filter: SourceFilter | None = None
         self.is_open = False
         self.is_synced = False
-        self.version = 0  # counts the changes of members and services
+        self.version = 0  # incremented on each member or service change
         self.unreachable: frozenset[str] = frozenset()
-        self.filtered: dict[str, OverlayService] = {}  # only services that the filter changes
+        self.filtered: dict[str, OverlayService] = {}  # services with withdrawn targets
 
     def get_usable_service(self, service_id: str) -> OverlayService | None:
         """Return a service with the targets that may get new connections from this node."""
@@ -71,7 +71,7 @@ class NetworkState:
         return filter_targets(service, self.members, self.unreachable, side.targets if side else ())
 
     def list_withdrawn_addresses(self, nodes: Collection[str] | None = None) -> set[str]:
-        """Return the addresses of the targets that the filter removes, on these or all nodes."""
+        """Return the addresses of withdrawn targets, limited to `nodes` if given."""
         members = (
             self.members.get(member_id)
             for service_id, usable in self.filtered.items()
@@ -101,11 +101,11 @@ class OverlayState:
         self.node_id = ""
         self._networks: dict[str, NetworkState] = {}
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
-        # Serializes the managers' updates with those that probes cause.
+        # Serializes updates from the managers with updates triggered by path probes.
         self.update_lock = asyncio.Lock()
         # Set when networks, members or services change; the prober clears it.
         self.changed = asyncio.Event()
-        # The largest packet that passes between the nodes; 0 if nothing limits it.
+        # The path MTU between nodes; 0 if no limit applies.
         self.link_mtu = 0
         self.encryption = EncryptionState()
         self.balancers: dict[str, BalancerTable] = {}
@@ -120,7 +120,7 @@ class OverlayState:
         self.published_ports: set[Port] = set()
         self.host_mesh: MeshTable | None = None
         self.sandbox_mesh: MeshTable | None = None
-        # The HTTP gateway is loaded with the node's first route.
+        # The HTTP gateway is created lazily, when the node gets its first route.
         self.gateway: NodeGateway | None = None
         self.create_gateway: Callable[[], NodeGateway] | None = None
         self.tunnel_filter: TunnelFilter | None = None
@@ -130,7 +130,7 @@ class OverlayState:
         self.deleted_ages: dict[FlowTarget, int] = {}
         # The number of `reset_zero_weight_connections` calls since a target's weight became 0.
         self.zero_weight_ages: dict[FlowTarget, int] = {}
-        # The results of probes, and a way to probe now. See `engine/paths/report.py`.
+        # Probe results, and a callback that probes immediately. See `engine/paths/report.py`.
         self.broken_paths: tuple[BrokenPath, ...] = ()
         self.broken_paths_changed = Notifier()
         self.probe_paths: Callable[[], Awaitable[None]] | None = None

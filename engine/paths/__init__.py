@@ -1,1 +1,1 @@
-"""Probes of the tunnels to other nodes, and the withdrawal of tasks that they cannot reach."""
+"""Probe the tunnels to other nodes, and withdraw unreachable tasks from load balancing."""

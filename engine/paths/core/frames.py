@@ -1,10 +1,10 @@
-"""Build the Ethernet frames of probes, and recognize their answers.
+"""Build probe Ethernet frames, and parse the replies.
 
-The responder's kernel answers both kinds, without any program: an ICMP echo request with its reply,
-and a stray TCP segment with a reset. The latter serves containers that ignore pings. ARP and
-neighbour discovery cannot serve, because VXLAN devices answer or drop them locally.
+The responder's kernel replies to both kinds of probe, so no process has to listen: an ICMP echo
+request gets an echo reply, and a stray TCP segment gets a reset. TCP probes are for containers that
+ignore pings. ARP and neighbour discovery won't work: VXLAN devices answer or drop them locally.
 
-A probe carries a token, which its answer repeats. The token's complement is next to it, so that the
+A probe carries a token, which the reply echoes. The token's complement is next to it, so that the
 checksum is the same for all tokens.
 
 Source:  RFC 792 and 4443 (echo), RFC 9293 3.10.7.1 (reset), RFC 1071 (checksum).
@@ -69,7 +69,7 @@ def parse_token(frame: bytes) -> int:
 
 
 def parse_source_mac(frame: bytes) -> str:
-    """Return the address of a frame's sender."""
+    """Return a frame's source MAC address."""
     return frame[6:12].hex(":")
 
 
@@ -113,6 +113,6 @@ def _build_ip_header(version: int, protocol: int, length: int, addresses: bytes)
 
 
 def _with_checksum(header: bytes, offset: int, covered: bytes) -> bytes:
-    # The one's complement sum of 16-bit words is their number modulo 0xFFFF.
+    # The one's complement sum of the 16-bit words equals the data, as one integer, modulo 0xFFFF.
     checksum = -int.from_bytes(covered) % 0xFFFF
     return header[:offset] + checksum.to_bytes(2) + header[offset + 2 :]

@@ -1,8 +1,8 @@
-"""Schedule the probes of all paths within a fixed budget, and match the answers to them.
+"""Schedule the probes of all paths within a fixed budget, and match replies to probes.
 
 Regular probes are sent together, in *rounds*. While the budget suffices, each round probes every
-path in use. Beyond that, the paths with recent traffic come first, and the others take turns.
-Traffic counts as an answer, and sends its path to the end of the queue.
+path in use. Otherwise, paths with recent traffic have priority and the rest are probed round-robin.
+Observed traffic counts as a reply, and moves its path to the back of the queue.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _SIZE_CHECKS_PER_ROUND: Final = 8
 _UNUSED_ROUND_TICKS: Final = 12
 _BUSY_TICKS: Final = 600
 _TOKEN_LIFETIME_TICKS: Final = 50
-# A short failure is not reported. A new peer gets more time: it may not know this node yet.
+# Don't report brief failures. A new peer gets more time: it may not know this node yet.
 _REPORT_AFTER_TICKS, _REPORT_NEW_AFTER_TICKS = 20, 50
 
 
@@ -121,7 +121,7 @@ class PathMonitor:
         self._unused = [path for path in self._paths.values() if path not in used]
 
     def request_checks(self) -> None:
-        """Probe all paths as soon as the budget allows, also with large packets."""
+        """Probe all paths, including with large packets, as soon as the budget allows."""
         self._round_at = self._unused_round_at = 0
         for path in self._paths.values():
             path.request_size_check()
@@ -129,10 +129,10 @@ class PathMonitor:
     def advance(
         self, ticks: int, tokens: Iterable[int], heard: Iterable[PathKey]
     ) -> list[tuple[int, Probe]]:
-        """Let ticks pass, and return the probes to send, each with its token.
+        """Advance time by `ticks`, and return the probes to send, each with its token.
 
         tokens:  the tokens of all answers that have arrived.
-        heard:   paths over which clients have been answered since the last call.
+        heard:   paths that have carried replies to client traffic since the last call.
         """
         self.tick += ticks
         self._record_answers(tokens)
@@ -181,7 +181,7 @@ class PathMonitor:
                 del self._withdrawn[path]
 
     def _select_paths(self) -> Iterable[Path]:
-        """Return the paths of the round, if one is due."""
+        """Return the paths to probe in this round; empty if no round is due."""
         if self.tick < self._round_at:
             return ()
         if len(self._used) <= PATHS_PER_ROUND:
@@ -201,7 +201,7 @@ class PathMonitor:
         return selected
 
     def _take_busy_paths(self) -> Iterator[Path]:
-        """Yield the paths with recent traffic whose last probe or traffic is the oldest."""
+        """Yield paths with recent traffic, least recently probed or active first."""
         for path, heard_at in list(islice(self._busy.items(), _BUSY_PATHS_PER_ROUND)):
             self._busy.move_to_end(path)
             if self.tick - heard_at > _BUSY_TICKS and path not in self._withdrawn:
