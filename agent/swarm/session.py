@@ -282,7 +282,7 @@ class ManagerSession:
         if self._standby.has(address):
             return address
         skipped = {address, *self._tried[-1:]}
-        # The node's own manager always accepts, and may be cut off together with the node.
+        # Skip the local manager: it always accepts, and may be partitioned along with this node.
         others = [
             other
             for other in self.peers.addresses
@@ -515,7 +515,7 @@ def _classify(error: SkepError) -> Failure:
 
 
 async def _read_first(messages: _Messages, timeout_s: float) -> SessionMessage | LeaderRedirect:
-    """Return a session's first message. Errors: SessionClosed if none comes; the manager's."""
+    """Return a session's first message. Errors: SessionClosed on timeout, or any RPC error."""
     try:
         async with asyncio.timeout(timeout_s):
             return await anext(messages)
