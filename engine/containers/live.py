@@ -51,10 +51,10 @@ class JsonLogs(Protocol):
         """Return the path of a container's JSON log; "" for other log drivers."""
 
     def update(self, record: ContainerRecord) -> None:
-        """Bring a container's files up to date in the background, until it has exited."""
+        """Keep a container's JSON files in sync in the background, until the container exits."""
 
     async def catch_up(self, container_id: str) -> None:
-        """Wait, for a limited time, until the rotated files of the CRI log are copied."""
+        """Wait, up to a timeout, until the rotated CRI log files are copied."""
 
     async def remove(self, container_id: str) -> None:
         """Write an exited container's last lines, then delete its files."""
@@ -74,7 +74,7 @@ class LiveContainer:
     restart_task:      the pending start under a restart policy.
     health_task:       runs health checks while the container runs.
     log_sender:        forwards the log to the server of a remote log driver.
-    log_connection:    the stream to a log plugin, from before the start until `log_sender` has it.
+    log_connection:    the log plugin's stream, opened before the start and handed to `log_sender`.
     stop_requested:    the user stopped the container, so the restart policy does not apply.
     skip_auto_remove:  AutoRemove does not apply to this exit (`docker restart`).
     expects_inspect:   a client has requested the log and will inspect next; see `RecentExit`.

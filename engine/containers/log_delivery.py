@@ -63,9 +63,9 @@ async def check_log_driver(env: ContainersEnv, driver: str) -> None:
 
 @asynccontextmanager
 async def prepare_delivery(env: ContainersEnv, record: ContainerRecord) -> AsyncIterator[None]:
-    """Reach the log server or plugin, before the block starts the container.
+    """Connect to the log server or plugin before the `with` block starts the container.
 
-    A plugin sees one stream for each run, so its connection is kept for the forwarder.
+    A plugin expects one stream per run, so its connection is kept for the forwarder.
     Errors:  LogServerUnreachable.
     """
     config, live = record.host_config.LogConfig, env.live.get_or_create(record.id)
@@ -146,13 +146,13 @@ class _ServerDestination:
         return self._driver.create_encoder(source, self._options)
 
     def acquire(self) -> None:
-        """Do nothing: a server does not track its users."""
+        """Do nothing: a log server needs no reference counting."""
 
     async def connect(self) -> LogConnection:
         return await self._delivery.connect(self._servers)
 
     async def release(self) -> None:
-        """Do nothing: the closed connection ends the log."""
+        """Do nothing: closing the connection ends the log stream."""
 
 
 class LogForwarder:

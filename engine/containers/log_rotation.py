@@ -114,7 +114,7 @@ async def _prune(env: ContainersEnv, record: ContainerRecord, rotation: Rotation
 
 
 async def _wait_for_json_copy(env: ContainersEnv, record: ContainerRecord) -> None:
-    """Let the JSON log receive the rotated files, before any of them is deleted."""
+    """Wait until the rotated files are copied to the JSON log, so that they can be deleted."""
     if env.live.json_logs is not None:
         env.live.json_logs.update(record)
         await env.live.json_logs.catch_up(record.id)

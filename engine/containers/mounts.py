@@ -45,7 +45,7 @@ async def resolve_sources(env: ContainersEnv, record: ContainerRecord) -> dict[s
     another container could swap it for a symlink before the runtime mounts it (TOCTOU).
 
     A read-only bind of an untrusted container is pinned read-only. runc makes a mount read-only by
-    looking up its destination again, and the container's symlinks can lead that to another mount.
+    resolving its destination again, and the container's symlinks could redirect that lookup.
 
     Errors:  NotFound, InvalidArgument (a subpath that is missing or escapes), Internal.
     """
@@ -83,9 +83,10 @@ def get_mount_label(env: ContainersEnv, record: ContainerRecord) -> str:
 
 
 async def pin_init(env: ContainersEnv, record: ContainerRecord, path: str) -> str:
-    """Return the source for the mount of the init program, which is a file of the host.
+    """Return the mount source of the host's init binary, pinned read-only if access is restricted.
 
-    Under a policy, users of the whole cluster can also change an administrator's container.
+    Under an access policy, the binary is pinned even for an administrator's container, because
+    users with cluster-wide access can modify that container.
     """
     if not path or not (record.is_restricted or env.scopes.get_policy()):
         return path
@@ -98,7 +99,7 @@ async def release_mounts(env: ContainersEnv, record: ContainerRecord) -> None:
 
 
 def _must_stay_read_only(mount: MountRecord) -> bool:
-    """Return whether a bind lets the container change nothing, neither files nor mounts."""
+    """Return whether a bind mount is recursively read-only, and has no shared propagation."""
     is_shared = mount.propagation in {"shared", "rshared"}
     return mount.read_only and not mount.shallow_read_only and not is_shared
 
@@ -112,7 +113,7 @@ def _is_untrusted(env: ContainersEnv, record: ContainerRecord) -> bool:
 async def _pin_task_file(
     env: ContainersEnv, container_id: str, index: int, mount: MountRecord
 ) -> str:
-    """Pin a directory of secrets: the agent writes there as root, and would follow a symlink."""
+    """Pin a secrets directory read-only: the agent writes there as root, and follows symlinks."""
     if not await env.files.is_directory(mount.source):
         return mount.source
     pins = env.volumes.pins

@@ -212,8 +212,8 @@ def _resolve_namespace_modes(env: ContainersEnv, host_config: HostConfig) -> Hos
         try:
             return resolve_mode(mode)
         except InvalidArgument as error:
-            # As in Docker, each start looks for a container that does not exist yet. Not under a
-            # policy, where a user of another scope could take the name.
+            # As in Docker, accept a container that does not exist yet, and resolve it at each
+            # start. Reject it under an access policy, where another scope could take the name.
             if env.scopes.get_policy() or not isinstance(error.__cause__, NoSuchContainer):
                 raise
             return mode

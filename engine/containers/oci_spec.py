@@ -58,7 +58,7 @@ async def prepare_rootfs(env: ContainersEnv, record: ContainerRecord, root: Path
 async def add_initial_files(env: ContainersEnv, record: ContainerRecord, root: Path) -> None:
     """Create the files that Docker adds to an image at `create`. Errors: InvalidArgument.
 
-    Skep adds them when the rootfs is first used, which saves `create` a mount.
+    Skep adds them when the rootfs is first used, so that `create` need not mount the rootfs.
     """
     if not record.state.started_ns:
         await env.rootfs.add_standard_files(root)
@@ -68,7 +68,7 @@ async def add_initial_files(env: ContainersEnv, record: ContainerRecord, root: P
 
 
 async def with_apparmor_profile(env: ContainersEnv, record: ContainerRecord) -> ContainerRecord:
-    """Return the record with the profile of its next start. Errors: InvalidArgument, Internal."""
+    """Return the record with its AppArmor profile resolved. Errors: InvalidArgument, Internal."""
     if env.apparmor is None:
         return replace(record, apparmor_profile="")
     ref = joined_container(record.host_config.PidMode)

@@ -1,8 +1,8 @@
 """POST /containers/{id}/port-forward: connect a client to a TCP port on a container's loopback.
 
-The client's bytes reach the port as they are, and its half-close is passed on. The port's bytes
-come in STDOUT frames, so that the client can tell a complete stream from a broken one: an empty
-frame is the port's half-close, and a SYSTEM frame is an error.
+Data from the client, and its half-close, are forwarded unchanged. Data from the port is wrapped in
+STDOUT frames, so that the client can tell EOF from a broken connection: an empty frame signals a
+half-close, and a SYSTEM frame carries an error.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from skep.api.http.hijack import Duplex
 from skep.process.tasks import race, wait_first
 
 _MAX_PORT = 65535
-_READ_BYTES = 500_000  # two frames of this size fit into a packet of a tunnel
+_READ_BYTES = 500_000  # two frames of this size fit into one tunnel packet
 
 
 async def port_forward(

@@ -19,13 +19,13 @@ class ContainerRecord(Struct, frozen=True, kw_only=True):
     layers, base first. `endpoints` and `ports` belong to the last sandbox; before the first start,
     `endpoints` equals `requested_endpoints`. `restart_count` counts restarts by policy. `health` is
     None without a health check, and is written to disk when its status changes. `secret_env` maps
-    the name of each secret variable to the host file with its value, and `secret_env_files` the
-    name of each line of a secret to that file of variables.
+    each secret variable to the host file that holds its value. `secret_env_files` maps each
+    variable from an env-file secret to that file.
 
-    `owner` is the container's stack; None in the record of a release without owners. The networks
-    of a container with `is_confined` are checked at each start: see `confinement`. If that has
+    `owner` is the container's stack; None in records from releases that predate ownership. With
+    `is_confined`, the networks are checked at each start: see `confinement`. If confinement
     replaced the `NetworkMode`, `requested_network_mode` is the original, which clients see.
-    With `is_restricted`, a restricted user may have chosen its image.
+    `is_restricted` means that a restricted user may have chosen the image.
     """
 
     id: str

@@ -74,7 +74,7 @@ async def restore(env: ContainersEnv) -> None:
 async def wait_for_boot_starts(
     env: ContainersEnv, wait_for_swarm: Callable[[], Awaitable[bool]]
 ) -> None:
-    """Wait, for a limited time, for the starts that the restart policies have begun in `restore`.
+    """Wait, up to a timeout, for the containers that `restore` starts by restart policy.
 
     wait_for_swarm:  returns True once the managers can assign addresses, False if they cannot.
     """
@@ -110,7 +110,7 @@ async def shutdown(env: ContainersEnv) -> None:
 
 
 def _fill_in_owners(env: ContainersEnv) -> None:
-    """Give an older release's containers the stack in their labels, unless their image set that."""
+    """Backfill `owner` in older records from the stack label, unless the image set that label."""
     for record in env.store.all():
         if record.owner is None and (image := env.images.store.find(record.image_id)):
             labels = (record.config.Labels or {}).items() - (image.config.Labels or {}).items()
@@ -281,7 +281,7 @@ async def _start(env: ContainersEnv, container_id: str, semaphore: asyncio.Semap
 
 
 async def _start_now(env: ContainersEnv, container_id: str, semaphore: asyncio.Semaphore) -> None:
-    """Start a container without waiting for its next retry, unless a retry has started it."""
+    """Start a container without waiting for its next retry, unless a retry already started it."""
     live = env.live.get_or_create(container_id)
     async with live.lock:
         if live.restart_task is None:

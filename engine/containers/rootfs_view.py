@@ -94,7 +94,7 @@ async def _mount_stopped(
 ) -> RootfsView:
     root = await env.images.snapshotter.mount(record.id, get_mount_label(env, record))
     if not record.state.started_ns:
-        with suppress(SkepError):  # the start reports it; the other files stay accessible
+        with suppress(SkepError):  # `start` reports the error; keep the other files accessible
             await add_initial_files(env, record, root)
     if not mounts:
         return StoppedRootfs(root, ids=get_export_id_maps(env))
@@ -112,7 +112,7 @@ async def _mount_stopped(
 
 
 async def _list_etc_binds(env: ContainersEnv, record: ContainerRecord) -> list[BindMount]:
-    """Return /etc/hosts and the other generated files, as the container's last run had them."""
+    """Return bind mounts for /etc/hosts and the other files generated for the last run."""
     if not record.state.started_ns:
         return []
     try:

@@ -1,7 +1,7 @@
-"""Read a container's secret variables, which only its processes get.
+"""Read a container's secret variables, which are passed only to its processes.
 
-The record has the paths of the values, which are files in memory. Each start, exec and health check
-reads them again, so a restarted daemon needs nothing else.
+The record stores only the paths of the in-memory files that hold the values. Each start, exec and
+health check reads these files again, so a restarted daemon needs no other state.
 """
 
 from __future__ import annotations

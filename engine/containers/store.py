@@ -38,7 +38,7 @@ class ContainerStore:
 
     @property
     def whole(self) -> ContainerStore:
-        """The node's store, also in a view: for conflicts, and for the references in records."""
+        """The unfiltered store, even on a scoped view; used to find conflicts and resolve refs."""
         return self
 
     async def load(self) -> None:
@@ -46,7 +46,7 @@ class ContainerStore:
         self.generation += 1
         documents = (await self._records.load("container")).values()
         records = [msgspec.json.decode(document, type=ContainerRecord) for document in documents]
-        # If two records have the same name, the older was being removed, so the newer gets it.
+        # If two records share a name, the newer record wins: the older was being removed.
         for record in sorted(records, key=lambda record: record.created_ns):
             self.set(record)
             # A container that is being removed has already released its name.
@@ -58,7 +58,7 @@ class ContainerStore:
         return list(self._by_id.values())
 
     def select(self, stacks: Stacks) -> list[ContainerRecord]:
-        """Return the containers of some stacks, in no particular order."""
+        """Return the containers of the given stacks, in no particular order."""
         if stacks is UNRESTRICTED:
             return self.all()
         return [self._by_id[key] for stack in stacks for key in self._ids_by_stack.get(stack, ())]
@@ -113,7 +113,7 @@ class ContainerStore:
         self._names[name] = container_id
 
     def release_name(self, name: str, container_id: str) -> None:
-        """Release a name, unless another container has it."""
+        """Release a name, unless another container holds it."""
         if self._names.get(name) == container_id:
             del self._names[name]
 
@@ -121,7 +121,7 @@ class ContainerStore:
         """Update a container in memory only; `save` persists it."""
         self.generation += 1
         self._by_id[record.id] = record
-        if record.stack:  # once a container has a stack, it keeps that
+        if record.stack:  # a container's stack never changes once it is set
             self._ids_by_stack.setdefault(record.stack, set()).add(record.id)
 
     async def save(self, container_id: str) -> None:
@@ -141,7 +141,7 @@ class ContainerStore:
         await self.save(record.id)
 
     def hide(self, container_id: str) -> None:
-        """Remove a container from memory and release its name; `drop` persists that."""
+        """Remove a container from memory and release its name; `drop` deletes its record."""
         self.generation += 1
         record = self._by_id.pop(container_id, None)
         if record is not None:

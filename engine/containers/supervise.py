@@ -51,7 +51,7 @@ async def _wait_for_exit(
         rotate_in_background(env, container_id, monitored),
         env.monitor.watch_oom(monitored, on_oom) as had_oom,
     ):
-        # Before the watch began: at the very start, or while the daemon was down.
+        # Report an OOM that predates the watch: right after the start, or during daemon downtime.
         if had_oom and not env.store.get(container_id).state.oom_killed:
             on_oom()
         exit_status = await env.monitor.wait(monitored)
@@ -69,7 +69,7 @@ def _schedule_oom_report(env: ContainersEnv, container_id: str) -> None:
 
 
 async def _report_oom(env: ContainersEnv, container_id: str, live: LiveContainer) -> None:
-    """Publish `oom` and set `OOMKilled` while the container runs, unless its exit was faster."""
+    """Publish `oom` and set `OOMKilled` for a running container, unless it has exited first."""
     async with live.lock:
         record = env.store.find(container_id)
         is_pending, live.has_pending_oom = live.has_pending_oom, False

@@ -34,7 +34,7 @@ class PathNotFound(NotFound):
 
 
 class ContainerPathNotFound(NotFound):
-    """A container has no such path."""
+    """The path does not exist in the container."""
 
     def __init__(self, path: str, container: str) -> None:
         super().__init__(f"Could not find the file {path} in container {container}")

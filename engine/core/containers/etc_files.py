@@ -43,7 +43,7 @@ def build_hosts_file(
         address = gateway if address == HOST_GATEWAY else address
         if not address:
             raise InvalidArgument("unable to derive the IP value for host-gateway")
-        # The first line of an address decides its reverse lookup, which must yield the host name.
+        # A reverse lookup returns the first match, so put extra names after the hostname's line.
         (own_lines if address in own_addresses else lines).append(f"{address}\t{name}")
     names = _format_host_names(hostname, domainname)
     lines += [f"{address}\t{names}" for address in own_addresses]

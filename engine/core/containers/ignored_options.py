@@ -1,6 +1,6 @@
-"""Warn about the options of a new container that have no effect, at all or in its modes.
+"""Warn about container options that have no effect, in general or in the chosen namespace modes.
 
-Docker accepts these too, so a refusal would break clients that send them.
+Docker accepts these options too, so rejecting them would break clients that send them.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _MAX_WARNINGS = 20
 def list_ignored_options(
     request: ContainerCreateRequest, host_config: HostConfig, default_shm_bytes: int
 ) -> list[str]:
-    """Return a warning for each option without effect. `host_config` has the daemon's defaults."""
+    """Return a warning for each ignored option. `host_config` includes the daemon's defaults."""
     ipc_mode = host_config.IpcMode
     has_own_shm = ipc_mode in {"private", "shareable"}
     rows: list[tuple[str, object, str]] = [

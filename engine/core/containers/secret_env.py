@@ -13,7 +13,7 @@ _MASK = b"[secret]"
 def mask_values(output: bytes, variables: Iterable[str], *, is_cut: bool) -> bytes:
     """Replace the values of variables (`NAME=VALUE`) in a command's output.
 
-    is_cut: the output may end in the middle of a value.
+    is_cut: the output was truncated, possibly in the middle of a value.
     """
     values = {variable.partition("=")[2].strip().encode() for variable in variables} - {b""}
     hidden = bytearray(len(output))
@@ -22,7 +22,7 @@ def mask_values(output: bytes, variables: Iterable[str], *, is_cut: bool) -> byt
         while start >= 0:
             hidden[start : start + len(value)] = b"\1" * len(value)
             start = output.find(value, start + len(value))
-        if is_cut and (length := _measure_cut_value(output, value)):
+        if is_cut and (length := _partial_match_length(output, value)):
             hidden[-length:] = b"\1" * length
     parts, position = [], 0
     while (start := hidden.find(1, position)) >= 0:
@@ -33,7 +33,7 @@ def mask_values(output: bytes, variables: Iterable[str], *, is_cut: bool) -> byt
 
 
 def check_process_table(table: ProcessTable, names: Collection[str]) -> None:
-    """Refuse output of `ps` with a secret variable, as from `ps e`. Errors: Forbidden."""
+    """Reject `ps` output that exposes a secret variable, as `ps e` does. Errors: Forbidden."""
     for name in names:
         if any(f"{name}=" in cell for row in table.rows for cell in row):
             raise Forbidden(
@@ -41,8 +41,8 @@ def check_process_table(table: ProcessTable, names: Collection[str]) -> None:
             )
 
 
-def _measure_cut_value(output: bytes, value: bytes) -> int:
-    """Return the length of the longest end of the output with which a value begins."""
+def _partial_match_length(output: bytes, value: bytes) -> int:
+    """Return the length of the longest suffix of `output` that is a prefix of `value`."""
     view = memoryview(output)
     lengths = range(min(len(output), len(value)), 0, -1)
     return next((length for length in lengths if value.startswith(view[-length:])), 0)

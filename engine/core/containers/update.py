@@ -56,7 +56,7 @@ def without_ignored_fields(
 
 
 def list_ignored_changes(host_config: HostConfig, request: ContainerUpdateRequest) -> list[str]:
-    """Return a warning for each requested change of a setting that only `create` can choose."""
+    """Return a warning for each requested change to a setting that is immutable after create."""
     return [
         f"{name} is ignored: it cannot be changed after the container is created"
         for name in _FIXED_FIELDS
