@@ -62,7 +62,7 @@ class BuildEnv:
     active_builds: ActiveBuilds
     history_dir: Path
     access: BuildAccess | Unrestricted
-    namespace: str = ""  # the owner of the cache, the history and the active builds
+    namespace: str = ""  # the partition that owns the cache, history and active builds
     partitions: CachePartitions | None = None  # only in the administrators' environment
 
     @property

@@ -124,7 +124,7 @@ class StepMounts:
         try:
             mount("tmpfs", directory, "tmpfs", _TMPFS_FLAGS, "mode=700,noswap")
         except OSError as error:
-            if error.errno != errno.EINVAL:  # kernels before 6.4
+            if error.errno != errno.EINVAL:  # kernels before 6.4 reject `noswap` with EINVAL
                 raise
             mount("tmpfs", directory, "tmpfs", _TMPFS_FLAGS, "mode=700")
         paths = []

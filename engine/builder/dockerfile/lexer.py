@@ -20,8 +20,8 @@ from skep.api.errors import InvalidArgument
 _MAX_BYTES = 16 << 20
 _MAX_LINES = 100_000
 _MAX_STATEMENTS = 10_000
-_MAX_CHARS = 2 << 20  # of all statements together, without comments and here-documents
-_MAX_WORDS = 100_000  # also of all statements together
+_MAX_CHARS = 2 << 20  # total for all statements, excluding comments and here-documents
+_MAX_WORDS = 100_000  # total for all statements
 _WORD = re.compile(r"[^\s,]+")
 
 _BYTE_ORDER_MARK = b"\xef\xbb\xbf"
@@ -72,7 +72,8 @@ def decode_source(source: bytes) -> SourceLines:
         )
     if source.startswith(_UTF_16_BYTE_ORDER_MARKS) or b"\0" in source:
         raise DockerfileError("the Dockerfile is not UTF-8 text")
-    # One wide character makes Python store four bytes for each character of its text.
+    # Non-ASCII files get a lower limit: one wide character makes Python use four bytes for every
+    # character of a string.
     if len(source) > _MAX_BYTES // 4 and not source.removeprefix(_BYTE_ORDER_MARK).isascii():
         raise DockerfileError(
             f"Dockerfile exceeds maximum allowed size ({_MAX_BYTES >> 22} MiB with non-ASCII text)"

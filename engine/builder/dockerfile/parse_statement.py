@@ -130,7 +130,7 @@ def _split_statement(statement: Statement, escape: str) -> _StatementParts:
         raise InvalidArgument(f"unknown instruction: {word[:64]}{hint}")
     arguments = rest[0] if rest else ""
     words, remainder = split_flags(arguments, escape)
-    if name == "HEALTHCHECK":  # its flags are read with its command
+    if name == "HEALTHCHECK":  # `parse_healthcheck` parses its flags
         words, remainder = [], arguments
     flags = parse_flags(words, _FLAGS.get(name, FlagSpec()))
     heredocs = statement.heredocs

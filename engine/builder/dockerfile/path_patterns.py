@@ -18,7 +18,7 @@ from skep.api.errors import InvalidArgument
 
 _MAX_PATTERNS = 20_000
 _MAX_EXCEPTIONS = 2_500
-_MAX_WILDCARDS = 30_000  # RE2 needs up to a kilobyte for each
+_MAX_WILDCARDS = 30_000  # RE2 needs up to a kilobyte per wildcard
 # This prefix matches the empty string, but makes the regex ambiguous.
 # That keeps RE2 from building one-pass tables, which are very large.
 _AMBIGUOUS_PREFIX = r"(?:\x00*\x00)?"

@@ -1,4 +1,4 @@
-"""Split a Dockerfile instruction into words; variables and quotes stay in them.
+"""Split a Dockerfile instruction into words, without expanding variables or removing quotes.
 
 `escape` is the escape character: a backslash, or the one that the file's `# escape=` sets.
 Source:  the Dockerfile reference.

@@ -36,7 +36,7 @@ from skep.api.errors import Expired
 from skep.process.tasks import run_to_completion
 
 _ETC_FILES = ("hosts", "resolv.conf")
-# These mount points are kept out of the layer. As in BuildKit, /dev, /proc and /sys end up in it.
+# These mount points are kept out of the layer. As in BuildKit, /dev, /proc and /sys are included.
 _ETC_MOUNT_POINTS = tuple(MountStub(f"/etc/{name}", is_file=True) for name in _ETC_FILES)
 
 

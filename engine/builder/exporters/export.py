@@ -79,11 +79,11 @@ async def export(
 
 
 def check_exports(env: BuildEnv, exports: Sequence[Export]) -> None:
-    """Refuse the names and pushes that the user has no right to. Errors: PermissionDenied."""
+    """Check that the user may use the image names, and push if asked. Errors: PermissionDenied."""
     if env.access is UNRESTRICTED:
         return
     for exporter in exports:
-        if exporter.kind in _STORE_EXPORTERS:  # the others send their result to the client
+        if exporter.kind in _STORE_EXPORTERS:  # other exporters only send data to the client
             env.images.check_names(_parse_names(exporter))
             if parse_bool_attribute(exporter.attributes, "push"):
                 env.access.check_push()

@@ -37,7 +37,7 @@ async def export_index(
 ) -> IndexRecord:
     """Register a build's images, and point the names at an index of them.
 
-    The layers are compressed now, because the index fixes the digests that a registry will see.
+    The layers are compressed now, because the index pins the digests that a registry will see.
 
     Errors:  as `export_image`, and InvalidArgument (attestations). A failure is rolled back.
     """

@@ -67,7 +67,7 @@ class CopyAttributes:
     def apply(self, source: int, target: int, stats: os.stat_result) -> None:
         """Set the owner, extended attributes, mode and times of an open copy.
 
-        The order matters: changing the owner clears capabilities (an attribute) and setuid.
+        The order matters: changing the owner clears file capabilities (an xattr) and setuid.
         """
         os.fchown(target, *self.owner(stats))
         for name, value in read_xattrs(source).items():

@@ -172,7 +172,7 @@ class ResolvedPath:
         *,
         inherits_group: bool = False,
     ) -> LayerDirectory:
-        """Create missing directories with mode 0755, and return the last. Errors: CopyConflict.
+        """Create missing directories (mode 0755); return the innermost. Errors: CopyConflict.
 
         They inherit the parent's setgid bit, and with `inherits_group` also its group.
         """

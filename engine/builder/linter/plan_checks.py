@@ -9,7 +9,8 @@ from engine.builder.dockerfile.instructions import LineRange
 from engine.builder.linter import rules
 from engine.builder.linter.warnings import Linter
 
-# Suggestions compare every undefined name with every defined one, so they stop at these limits.
+# Suggestions compare every undefined name with every defined name, so they are skipped beyond these
+# limits.
 _MAX_VARIABLES = 1000
 _MAX_WARNINGS_WITH_SUGGESTIONS = 100
 
