@@ -1,4 +1,4 @@
-"""Find the stack that an object's labels name."""
+"""Determine an object's stack from its labels."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ COMPOSE_PROJECT_LABEL: Final = "com.docker.compose.project"
 STACK_LABELS: Final = ("com.docker.stack.namespace", COMPOSE_PROJECT_LABEL)
 
 Stacks = Collection[str] | Unrestricted
-"""The stacks to whose objects an operation is limited."""
+"""The stacks that an operation may access."""
 
 
 def find_labelled_stack(labels: Mapping[str, str] | None) -> str:

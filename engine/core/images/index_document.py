@@ -25,7 +25,7 @@ REFERENCE_DIGEST = "vnd.docker.reference.digest"
 ATTESTATION = "attestation-manifest"
 
 MAX_ATTESTATION_BYTES = 64 << 20
-"""The limit for the attestations of one image, which are read into memory."""
+"""The size limit for one image's attestations, which are read into memory."""
 
 
 def encode_index(entries: Sequence[Descriptor], annotations: Mapping[str, str]) -> bytes:
@@ -40,7 +40,7 @@ def encode_index(entries: Sequence[Descriptor], annotations: Mapping[str, str]) 
 
 
 def replace_entries(document: bytes, entries: Sequence[Descriptor]) -> bytes:
-    """Return an index document with other entries."""
+    """Return an index document with its entries replaced."""
     return msgspec.json.encode(replace(parse_manifest(document), manifests=list(entries)))
 
 

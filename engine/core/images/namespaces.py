@@ -18,17 +18,17 @@ from skep.api.errors import InvalidArgument
 from skep.api.references import InvalidReference, parse_normalized
 
 CLUSTER_NAMESPACE: Final = "all__scopes"
-"""The namespace of the users with a grant in the whole cluster."""
+"""The namespace of users with a cluster-wide grant."""
 
 _DOMAIN: Final = "scope.invalid/"
 _GROUP_PREFIX: Final = "scopes__"
 _HEX_PREFIX: Final = "hex__"
-# A component of a repository, without the double underscore, which marks our own encodings.
+# Matches a repository path component without a double underscore, which marks encoded names.
 _PLAIN: Final = re.compile(r"[a-z0-9]+(?:(?:[._]|-+)[a-z0-9]+)*")
 
 
 def get_namespace(scope_names: Collection[str]) -> str:
-    """Return the namespace of one scope, or of the users who have exactly these scopes."""
+    """Return the namespace of a single scope, or of users granted exactly this set of scopes."""
     joined = "\0".join(sorted(scope_names))
     if _PLAIN.fullmatch(joined):
         return joined
@@ -60,7 +60,7 @@ def split_namespace(stored: str) -> tuple[str, str]:
     if not stored.startswith(_DOMAIN) or stored.count("/") < 3:
         return "", stored
     _, namespace, component, rest = stored.split("/", 3)
-    try:  # an administrator can create any name, which need not decode
+    try:  # an administrator can create arbitrary names, so decoding may fail
         if component.startswith(_HEX_PREFIX):
             domain = bytes.fromhex(component.removeprefix(_HEX_PREFIX)).decode()
         else:

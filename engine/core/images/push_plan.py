@@ -78,6 +78,6 @@ def list_mount_sources(target: Reference, references: Iterable[str]) -> list[str
 
 
 def find_repository_references(repository: Reference, references: Iterable[str]) -> list[Reference]:
-    """Return every tag and digest that a repository has locally, sorted."""
+    """Return a repository's local tag and digest references, sorted."""
     names = [parse_normalized(name) for name in references if name.startswith(repository.name)]
     return sorted(name for name in names if name.name == repository.name)

@@ -105,7 +105,7 @@ def create_encoder(
         event_time: object = seconds
         if sub_second_precision:
             event_time = msgpack.Ext(_EVENT_TIME_EXT_TYPE, struct.pack(">II", seconds, nanoseconds))
-        # The id only has to differ from those of other messages on the same connection.
+        # The chunk id only needs to be unique per connection, so it can be truncated.
         chunk = line_id(source, line)[:_CHUNK_ID_LENGTH]
         option = {"chunk": chunk} if request_ack else {}
         return [msgpack.encode((source.tag, event_time, record, option))]

@@ -53,12 +53,12 @@ class InvalidLogOption(InvalidArgument):
 
 
 def is_plugin_driver(driver: str) -> bool:
-    """Return whether only a plugin can provide a log driver."""
+    """Return whether a log driver is not built in, and so must be a plugin."""
     return bool(driver) and driver not in _OPTIONS
 
 
 def check_log_config(config: LogConfig) -> None:
-    """Reject unknown options and invalid values. A plugin checks its own options at the start.
+    """Reject unknown options and invalid values. A plugin checks its options at container start.
 
     Errors:  InvalidArgument.
     """

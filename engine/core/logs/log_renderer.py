@@ -105,7 +105,7 @@ class LogRenderer:
         self._fast_path = self._select_fast_path()
 
     def feed(self, block: bytes) -> bytes:
-        """Render the records of a block; an incomplete record is buffered until the next.
+        """Render the records of a block; an incomplete record is buffered until the next block.
 
         Malformed records, such as those truncated by a host crash, are skipped.
         """

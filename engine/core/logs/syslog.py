@@ -66,7 +66,7 @@ def list_servers(options: Mapping[str, str]) -> tuple[LogServer, ...]:
             f"(proto: {', '.join(sorted(_NETWORKS))})"
         )
     if server.network == "unix":
-        # Most syslog sockets are datagram sockets, so try that first. Docker requires `unixgram`.
+        # Try `unixgram` first, as most syslog sockets use it. Docker requires an explicit scheme.
         return (replace(server, network="unixgram"), server)
     return (replace(server, tls=_parse_tls_options(options)) if _has_tls(options) else server,)
 

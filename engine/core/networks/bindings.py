@@ -65,7 +65,7 @@ class NoFreePort(Internal):
 class PortRequest(Struct, frozen=True):
     """A container port to publish on the first free host port from `first` to `last`.
 
-    `first` 0 means an ephemeral port. `host_ip` "" means every address.
+    If `first` is 0, an ephemeral port is used. An empty `host_ip` means all host addresses.
     """
 
     port: int

@@ -115,14 +115,14 @@ class DnsDirectory:
         return self._entries
 
     def restore_overlay_entries(self, entries: Mapping[str, dict[str, DnsEntry]]) -> None:
-        """Add an earlier daemon's entries of overlay networks, to be used until `drop_restored`."""
+        """Restore the previous daemon's overlay entries, which are served until `drop_restored`."""
         for key, by_network in entries.items():
             if "/" in key:
                 self.put(key, by_network)
                 self._restored_keys.add(key)
 
     def drop_restored(self, network_id: str) -> None:
-        """Delete a network's restored entries that have not been put again."""
+        """Delete a network's stale restored entries, which `put` has not refreshed."""
         for key in [key for key in self._restored_keys if key.startswith(f"{network_id}/")]:
             self.drop(key)
 

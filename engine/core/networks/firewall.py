@@ -7,7 +7,7 @@ The chains, in the order in which a packet traverses them:
     raw          blocks containers from the host's 127.0.0.0/8 (despite route_localnet) and VXLAN
                  ports, and containers on isolated networks from all host addresses
     prerouting   applies DNAT to packets for published ports on a local address
-    output       does the same for locally generated packets
+    output       applies the same DNAT to locally generated packets
     forward      accepts only established connections and published ports into a bridge, unless it
                  is unprotected; blocks containers from the VXLAN ports of other nodes
     postrouting  masquerades outgoing container traffic, hairpin traffic, and clients from a subnet
@@ -112,9 +112,9 @@ chain postrouting {
 class PortMapping(Struct, frozen=True):
     """A port mapping from a host port to a container port. Addresses are in canonical form.
 
-    `host_ip` "0.0.0.0" or "::" means every address of the host. `host_port` 0 means no host port:
-    on a routed network the container's own address is open to the outside. No rule can translate
-    between IPv4 and IPv6: the userland proxy forwards such ports.
+    `host_ip` "0.0.0.0" or "::" means every address of the host. A `host_port` of 0 is used on a
+    routed network, where the container's own address is reachable from outside. NAT cannot
+    translate between IPv4 and IPv6, so the userland proxy forwards mixed-family mappings.
     """
 
     protocol: str

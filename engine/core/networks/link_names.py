@@ -36,7 +36,7 @@ def mac_from_ipv4(address: str) -> str:
 
 
 def derive_endpoint_mac(addresses: Sequence[str]) -> str:
-    """Return the MAC address of an endpoint on an overlay network; all nodes derive the same."""
+    """Derive an overlay endpoint's MAC address from its IPs, so that all nodes agree on it."""
     for address in addresses:
         if ":" not in address:
             return mac_from_ipv4(address)

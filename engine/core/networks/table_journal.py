@@ -1,8 +1,8 @@
-"""Record the nft scripts that were applied, so that any table can be written again.
+"""Record the nft scripts that were applied, so that any table can be restored.
 
-The journal reads the commands that nft_batch.py writes. It keeps a table's last definition and its
-present elements, so its size follows the table, not the table's history. Any other command is kept
-as it is, and repeated in order.
+The journal parses the commands that nft_batch.py generates. It keeps each table's latest definition
+and current elements, so its size depends on the table's content, not on its history. Other commands
+are stored verbatim and replayed in order.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ class TableName(NamedTuple):
 
 @dataclass(slots=True)
 class _Table:
-    """A table's definition with later commands, and each set's elements by key."""
+    """A table's definition and subsequent commands, and each set's elements by key."""
 
     commands: list[str] = field(default_factory=list)
     elements: dict[str, dict[str, str]] = field(default_factory=dict)
@@ -56,7 +56,7 @@ class TableJournal:
         self._tables[name] = _Table([listing], is_adopted=True)
 
     def record(self, script: str) -> None:
-        """Record an applied script. Changes of a table without a known definition are ignored."""
+        """Record an applied script. Changes to a table with no recorded definition are ignored."""
         for command in _split_commands(script):
             match = _COMMAND.fullmatch(command)
             if match is None:
@@ -73,7 +73,7 @@ class TableJournal:
                 _record_change(table, verb, kind, rest, command)
 
     def restore_script(self, name: TableName) -> str:
-        """Return the script that gives a known table its recorded content, or deletes it."""
+        """Return the script that restores a known table to its recorded content, or deletes it."""
         table = self._tables[name] or _Table()
         elements = (
             f"add element {name} {set_name} {{ {', '.join(by_key.values())} }}"
@@ -100,7 +100,7 @@ def _record_change(table: _Table, verb: str, kind: str, rest: str, command: str)
 
 
 def _split_commands(script: str) -> Iterator[str]:
-    """Yield the commands of a script. A command ends with a line that leaves no brace open."""
+    """Yield the commands of a script. A command spans lines until its braces are balanced."""
     lines: list[str] = []
     depth = 0
     for line in script.splitlines():

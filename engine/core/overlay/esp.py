@@ -10,9 +10,10 @@ XFRM state with the expected SPI is known to have the right key.
 
 Marked packets without a policy are dropped, and so are packets that arrive unencrypted.
 
-A flush of the host's ruleset must not open a network, so the network's own namespace has a table
-too. It marks the frames that enter a tunnel, and drops those that leave one unless the host has
-tagged them as decrypted. Without the host's tables, the node thus sends ESP and accepts nothing.
+Flushing the host's ruleset must not expose a network, so the network's own namespace also has a
+table. It marks frames that enter a tunnel, and drops frames that leave a tunnel unless the host has
+tagged them as decrypted. Without the host's tables, the node therefore fails closed: it still
+encrypts outgoing traffic, and accepts no incoming traffic.
 """
 
 from __future__ import annotations
@@ -40,8 +41,8 @@ OVERHEAD_BYTES = 34
 REKEY_PACKETS = 1 << 31
 """Rotate the key after a state has sent this many packets: half of the sequence number space."""
 
-# The tag of decrypted packets. It is their priority (a tc class), because the kernel clears marks
-# and IPsec information when a packet enters another namespace.
+# The tag of decrypted packets. It is stored in the packet priority (a tc class), because the kernel
+# clears marks and IPsec information when a packet enters another namespace.
 _DECRYPTED = REQUEST_ID << 16 | 1
 
 _AES_KEY_BYTES, _SALT_BYTES, _SPI_BYTES = 32, 4, 4
@@ -82,8 +83,8 @@ class AssociationsChange:
 def derive_associations(paths: Iterable[TunnelPath], keys: Iterable[OverlayKey]) -> Associations:
     """Return the associations for these paths (own address, peer's address, UDP port).
 
-    If two peers derive the same SPI for this node (a 32-bit collision), packets of the second are
-    dropped until the next key.
+    If two peers derive the same SPI for this node (a 32-bit collision), the second peer's packets
+    are dropped until the next key rotation.
     """
     newest_first = sorted(keys, key=lambda key: key.clock, reverse=True)
     states: dict[StateKey, bytes] = {}
@@ -158,10 +159,10 @@ chain arriving {{
 
 
 def decrypted_tag_script(table: str) -> str:
-    """Return the nft script of the host's table that tags the packets which our states decrypted.
+    """Return the nft script for the host table that tags packets decrypted by our XFRM states.
 
-    It is a table of its own because a daemon of 0.3.0 replaces the filter, and would thereby cut
-    off the running containers after a downgrade.
+    This is a separate table because release 0.3.0 replaces the filter table. After a downgrade,
+    that would remove the tagging rule and cut off the running containers.
     """
     content = f"""
 chain arriving {{
@@ -175,8 +176,8 @@ chain arriving {{
 def namespace_filter_script() -> str:
     """Return the nft script of the table in an encrypted network's namespace.
 
-    A tunnel answers ARP and NDP requests itself. These answers have the packet type `host`, which
-    no frame from another machine to a container has.
+    A tunnel answers ARP and NDP requests itself. Its replies are accepted by their packet type
+    `host`, which never occurs on frames from another machine to a container.
     """
     content = f"""
 chain leaving {{

@@ -14,7 +14,7 @@ so that they see their clients' addresses. The ingress sandbox is an additional 
 represents the tasks on all other nodes. In the sandbox, the targets are these remote tasks at their
 addresses on the ingress network, and connections to them are masqueraded.
 
-The host's table also limits ports to some of its addresses (port_subnets.py).
+The host's table can also restrict a port to specific host addresses (port_subnets.py).
 
 There is no NAT between IPv4 and IPv6, so a port is only served in the IP versions of its targets.
 Mid-connection TCP packets without a conntrack entry are delivered locally and reset, because their
@@ -207,7 +207,7 @@ def compute_interim_targets(
     No nftables transaction can span both the host's table and the ingress sandbox's. Between the
     two updates, clients could reach a mix of old and new tasks, or a sandbox without targets.
     Therefore, the host temporarily sends all clients to its new local tasks, or to the sandbox if
-    it has none.
+    there are no local tasks.
 
     `host_targets` and `sandbox_targets` are the final targets of the two tables.
     """

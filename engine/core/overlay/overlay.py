@@ -32,7 +32,7 @@ Key: TypeAlias = tuple[int, str]  # (VNI, IP address) or (VNI, MAC address)
 Table: TypeAlias = Mapping[Key, str]
 
 _MIN_IPV6_MTU: Final = 1280
-# ESP pads its payload to a multiple of this, which its overhead does not include.
+# ESP pads its payload to a multiple of this size. `ESP_BYTES` does not include the padding.
 _ESP_ALIGNMENT_BYTES: Final = 4
 
 T = TypeVar("T", int, str)
@@ -239,9 +239,9 @@ def _last_value(values_by_endpoint: Mapping[str, str]) -> str:
 
 
 def compute_inner_mtu(node_address: str, link_mtu: int, *, is_encrypted: bool) -> int:
-    """Return the size of a container's largest packet that fits into the link MTU.
+    """Return the largest container MTU that fits into the link MTU after encapsulation.
 
-    The *link MTU* is the size of the largest packet that passes between any two machines.
+    The *link MTU* is the smallest path MTU between any two nodes.
     """
     if is_encrypted:
         link_mtu -= link_mtu % _ESP_ALIGNMENT_BYTES
@@ -249,7 +249,7 @@ def compute_inner_mtu(node_address: str, link_mtu: int, *, is_encrypted: bool) -
 
 
 def fit_to_family(mtu: int, version: int) -> int:
-    """Return the lowest MTU from `mtu` upwards that an IP version allows; 0 stays 0."""
+    """Raise `mtu` to the minimum that an IP version requires; 0 stays 0."""
     return max(mtu, _MIN_IPV6_MTU) if mtu and version == 6 else mtu
 
 

@@ -1,4 +1,4 @@
-"""The nftables sets and rules that limit published ports to some of the host's addresses.
+"""The nftables sets and rules that restrict published ports to specific host addresses.
 
     limited_tcp    every TCP port that is not published on all addresses
     subnets4_tcp   port . subnet on which such a port is published; subnets6_tcp for IPv6
@@ -36,7 +36,7 @@ def format_subnet_sets(*protocols: str) -> str:
 
 
 def format_subnet_rules(*protocols: str) -> str:
-    """Return the rules that leave a chain if a limited port is reached on another address."""
+    """Return the rules that exit a chain when a limited port is reached outside its subnets."""
     return "".join(_RULES.format(protocol=protocol) for protocol in protocols)
 
 
@@ -45,7 +45,7 @@ def list_subnet_elements(subnets_by_port: SubnetsByPort) -> list[tuple[str, str]
     elements = []
     for (protocol, number), subnets in subnets_by_port.items():
         elements.append((f"limited_{protocol}", str(number)))
-        # The userland proxy forwards connections from ::1 to 127.0.0.1.
+        # Allow 127.0.0.1 along with ::1, because the userland proxy forwards ::1 to 127.0.0.1.
         needs_loopback = "::1/128" in subnets and not any(map(_has_ipv4_loopback, subnets))
         for subnet in (*subnets, "127.0.0.1/32") if needs_loopback else subnets:
             elements.append((f"subnets{get_ip_version(subnet)}_{protocol}", f"{number} . {subnet}"))

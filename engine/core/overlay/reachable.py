@@ -14,11 +14,11 @@ from msgspec.structs import replace
 
 from skep.api.types.overlay import Member, OverlayService
 
-# The precision and the size with which the managers express a canary weight.
+# The same rounding tolerance and total weight limit that the managers use for canary weights.
 _TOLERANCE: Final = 0.002
 _MAX_TOTAL_WEIGHT: Final = 5100
 
-_Side: TypeAlias = tuple[bool, int]  # whether the targets are canaries, and the weight of each
+_Side: TypeAlias = tuple[bool, int]  # a side of a rollout: (is canary, weight per target)
 
 
 def filter_targets(
@@ -29,9 +29,9 @@ def filter_targets(
 ) -> OverlayService:
     """Return the service without its targets at the `unreachable` node addresses.
 
-    Returns the same object if there are none, or if no target with a weight would remain: the
-    probes may be wrong, and a refusal helps no client. Each side of a rollout keeps its share of
-    the traffic while it has a target.
+    The service is returned unchanged if all targets are reachable. It also fails open if no target
+    with a nonzero weight would remain, because the probes may be wrong. The stable and canary sides
+    of a rollout each keep their share of the traffic while they have a target.
     """
     if not unreachable:
         return service
@@ -52,7 +52,10 @@ def filter_targets(
 
 
 def _compute_weights(before: Mapping[_Side, int], after: Mapping[_Side, int]) -> dict[_Side, int]:
-    """Return the smallest weights that keep each side's share, given its numbers of targets."""
+    """Return the smallest weights that preserve each side's traffic share.
+
+    `before` and `after` count each side's targets before and after filtering.
+    """
     totals = {side: side[1] * before[side] for side in after}
     shares = {side: total / sum(totals.values()) for side, total in totals.items()}
     smallest = min(shares[side] / count for side, count in after.items())

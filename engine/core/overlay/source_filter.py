@@ -10,7 +10,7 @@ The table's sets:
 
     own4, own6   link . MAC . address    permitted sources; own6 includes the link-local address
     claims6      link . address          addresses that a link may advertise in NDP, as integers
-    serving      link                    links that may accept connections, but open none
+    serving      link                    links that may accept but not initiate connections
 
 The bridge carries IPv4, IPv6 and ARP only. VLAN-tagged frames are filtered by their payload.
 """
@@ -113,7 +113,7 @@ class SourceFilter:
     def diff(self, present: Iterable[str]) -> list[str]:
         """Return a line for each missing or unexpected element.
 
-        `present` has the elements as nft prints them, each prefixed with its set's name.
+        `present` lists the elements as nft prints them, each prefixed with its set's name.
         """
         actual = {_canonicalize(line) for line in present}
         desired = {

@@ -24,12 +24,13 @@ def redirect_mounts(
         parts = PurePosixPath(mount.source).relative_to(DOCKER_DATA_ROOT).parts
         is_containers = parts[:1] == ("containers",)
         source = containers.joinpath(*parts[1:]) if is_containers else data_root.joinpath(*parts)
-        # The engine owns these directories, so `-v` must not create any.
+        # The engine owns these directories, so `-v` must not create missing ones.
         redirected = with_data_root_propagation(
             replace(mount, source=str(source), make_source=False), str(data_root)
         )
         by_destination[mount.destination] = redirected
-        # Below a shared mount, the JSON logs would cover the engine's own directory on the host.
+        # Mount the JSON logs over `containers`. Skip this for a shared mount, where it would
+        # propagate to the host and hide the engine's own directory.
         if not parts and has_json_logs and not mount.propagation.endswith("shared"):
             inner = f"{mount.destination}/containers"
             by_destination.setdefault(

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from engine.core.runtime.mount_record import MountRecord
 
 LIMITED_SOCKET_SUFFIX = ".sock"
-"""Ends the source of a task's limited socket, and of no other hidden mount."""
+"""The source path suffix that distinguishes a task's limited socket from other hidden mounts."""
 
 _DOCKER_SOCKETS = frozenset({"/var/run/docker.sock", "/run/docker.sock"})
 
