@@ -24,7 +24,7 @@ def create_plugins_env(containers: ContainersEnv, catalog: PluginCatalog) -> Plu
     """Return the environment of managed plugins, which is not yet restored."""
     current = containers.settings.current
     disk = PluginDisk(current.data_root, current.exec_root, container_root_ids(current))
-    # In the daemon's exec root, the restore of containers would remove plugins as leftovers.
+    # Use a separate exec root, or restoring containers would remove the plugins as leftovers.
     private = LiveSettings(replace(current, exec_root=disk.run_directory))
     runner = ConmonPluginRunner(
         settings=containers.settings,

@@ -22,7 +22,7 @@ from skep.api.errors import SkepError
 
 log = structlog.get_logger(__name__)
 
-# Sockets also fail to open while a network is being removed or repaired.
+# Warn only after repeated failures: opening also fails while a network is removed or repaired.
 _FAILURES_TO_WARN = 3
 
 
@@ -89,7 +89,7 @@ class ProbedNetworks:
                 self._lost.add(route.network_id)
 
     def receive(self) -> tuple[Iterable[int], set[PathKey]]:
-        """Return the tokens of the answers, and the paths over which clients got answers."""
+        """Return the tokens of probe replies, and the paths that carried replies to clients."""
         answers, samples = self._sockets.receive()
         senders = {(network_id, parse_source_mac(frame)) for network_id, frame in samples}
         return map(parse_token, answers), set(self._find_paths(senders))
@@ -108,7 +108,7 @@ class ProbedNetworks:
 
     async def _open(self, record: NetworkRecord) -> int:
         """Open a network's sockets, and return its tunnels' MTU; 0 after a failure."""
-        # Probes bypass the bridge, whose table marks the frames that must be encrypted.
+        # Set the mark here: probes bypass the bridge table that marks frames for encryption.
         mark = MARK if is_encrypted(record) else 0
         try:
             await self._sockets.open(

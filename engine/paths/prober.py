@@ -1,6 +1,6 @@
 """Probe the paths to other nodes, withdraw the targets behind failed paths, and report them.
 
-It needs no manager: only the members and services that the node already has.
+The prober works without a manager, using the members and services that the node already knows.
 """
 
 from __future__ import annotations
@@ -26,13 +26,13 @@ from skep.process.tasks import wait_first
 
 log = structlog.get_logger(__name__)
 
-# Listing the paths takes longer with more members, so it happens less often.
+# Listing the paths gets slower with more members, so the refresh interval grows with their number.
 _MEMBERS_PER_REFRESH_TICK = 200
 _REFRESH_TICKS = 20
 _RETRY_S = 2.0
 _MACHINES_PER_CHECK = 16
 _MACHINE_CHECK_S = 2.0
-# Established connections survive a shorter outage.
+# Reset stuck connections only after an outage this long, so that they survive shorter outages.
 _GIVE_UP_TICKS = 300
 _GIVE_UP_INTERVAL_S = 5.0
 _PROBE_NOW_TIMEOUT_S = 8.0
@@ -77,7 +77,7 @@ class Prober:
         self._has_failures = Notifier()
 
     async def run(self) -> None:
-        """Probe until cancelled. It starts with no target withdrawn."""
+        """Probe until cancelled, after restoring any previously withdrawn targets."""
         self._must_apply.set()
         self._env.state.probe_paths = self._probe_now
         try:
@@ -117,7 +117,7 @@ class Prober:
                 self._must_apply.set()  # a new network starts with all targets
 
     def _publish(self) -> None:
-        """Pass on the monitor's results."""
+        """Publish the monitor's withdrawn and broken paths, and log any changes."""
         state, withdrawn = self._env.state, self._monitor.withdrawn
         if withdrawn != self._withdrawn:
             for key in withdrawn - self._withdrawn:
@@ -144,7 +144,7 @@ class Prober:
         key, mtu_bytes = path.key, 0
         is_withdrawn = self._monitor.is_long_withdrawn(path)
         if path.loss.is_high and not (is_withdrawn and path.is_failed):
-            fault = PathFault.LOSSY  # the search for the largest size means nothing then
+            fault = PathFault.LOSSY  # MTU discovery is unreliable under high loss
         elif not is_withdrawn:
             fault = PathFault.LOSES_LARGE_PACKETS
             overhead_bytes = -default_mtu(key.address, is_encrypted=key.is_encrypted, link_mtu=0)
@@ -173,14 +173,14 @@ class Prober:
                 self._must_apply.set()
 
     async def _check_machines(self) -> None:
-        """Distinguish silent machines from blocked tunnels, a few at a time."""
+        """Check failed peers in batches, to distinguish a down machine from a blocked tunnel."""
         while True:
             await self._has_failures.wait_for(lambda: bool(self._withdrawn))
             failed = {path.key: path for path in self._monitor.list_failed()}
             keys = [*failed.keys() - self._machines.keys(), *filter(failed.get, self._machines)]
             paths = [failed[key] for key in keys[:_MACHINES_PER_CHECK]]
             results = await asyncio.gather(*(self._check_machine(p.key.address) for p in paths))
-            # If the machine has only just returned, its tunnel answers within this time too.
+            # Wait, so that a machine that has just come back up is not reported as blocked.
             await self._clock.sleep(_MACHINE_CHECK_S / 2)
             for path, is_up in zip(paths, results, strict=True):
                 if path.is_failed and path.key in self._withdrawn:

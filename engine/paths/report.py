@@ -1,4 +1,4 @@
-"""Read the node's broken paths. The rest of the daemon needs no other module of this package."""
+"""Read the node's broken paths. This is the package's interface to the rest of the daemon."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ def list_broken_paths(env: OverlayEnv) -> tuple[BrokenPath, ...]:
 async def probe_paths(env: OverlayEnv) -> tuple[BrokenPath, ...]:
     """Probe all paths now, with small and full-sized packets, and return the broken paths.
 
-    It takes half a second if all answer, and otherwise some seconds.
+    This takes half a second if all paths respond, and a few seconds otherwise.
     """
     if env.state.probe_paths is not None:
         await env.state.probe_paths()

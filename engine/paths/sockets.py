@@ -1,6 +1,6 @@
 """The sockets that probe overlay tunnels, and the machines at their ends.
 
-A probe enters the tunnel as a container's frame would, so it meets the same forwarding entries,
+A probe enters the tunnel as a container's frame would, so it passes the same forwarding entries,
 encryption and firewalls.
 """
 
@@ -31,7 +31,7 @@ _SOL_PACKET, _PACKET_IGNORE_OUTGOING = 263, 23
 _SIOCGIFMTU = 0x8921
 _IFREQ = struct.Struct("16si20x")
 _PROBE_BUFFER_BYTES = 2 << 20
-# The kernel drops the traffic that does not fit, so a sample has a fixed cost.
+# A small buffer bounds the cost of sampling traffic: the kernel drops whatever does not fit.
 _TRAFFIC_BUFFER_BYTES = 32 << 10
 _MAX_ANSWERS_PER_READ, _MAX_SAMPLES_PER_READ = 2048, 128
 _FRAME_BYTES = 128
@@ -51,7 +51,7 @@ class _Tunnel:
 
 
 class TunnelSockets:
-    """The sockets of all probed networks. No method but `open` and `close` waits."""
+    """The sockets of all probed networks. Only `open` and `close` wait."""
 
     def __init__(self) -> None:
         self._networks: dict[str, dict[int, _Tunnel]] = {}
@@ -86,7 +86,7 @@ class TunnelSockets:
             await finish_in_thread(_close_tunnels, tunnels)  # each waits for an RCU grace period
 
     async def close_all(self) -> None:
-        """Release everything."""
+        """Close all sockets and the epoll instance."""
         await self.close(self.network_ids)
         self._epoll.close()
 
@@ -145,10 +145,10 @@ def _open_socket(undo: ExitStack, vni: int, program: Program, buffer_bytes: int)
     attach_filter(opened, program)
     with suppress(OSError):  # since Linux 4.20; it saves a copy of each outgoing packet
         opened.setsockopt(_SOL_PACKET, _PACKET_IGNORE_OUTGOING, 1)
-    # A probe to a dead machine stays charged to the socket for as long as it waits for ARP.
+    # Size the send buffer too: a probe to a dead machine occupies it while ARP is unresolved.
     for option in socket.SO_RCVBUF, socket.SO_SNDBUF:
         set_buffer_size(opened, option, buffer_bytes)
-    # A bridge takes its ports' frames before any socket for a single protocol sees them.
+    # Use ETH_P_ALL: a bridge consumes its ports' frames before protocol-specific sockets see them.
     opened.bind((f"vx{vni}", _ETH_P_ALL))
     return opened
 

@@ -24,11 +24,11 @@ class TargetWithdrawal:
 
     def __init__(self, env: OverlayEnv) -> None:
         self._env = env
-        self._unpublished: dict[str, set[str]] = {}  # services whose ports failed to change
+        self._unpublished: dict[str, set[str]] = {}  # services with a failed port update
 
     @property
     def has_failed(self) -> bool:
-        """Whether a part of the last change must be applied again."""
+        """Whether part of the last change failed and must be retried."""
         return bool(self._unpublished)
 
     async def apply(self, paths: Collection[PathKey]) -> None:
@@ -53,7 +53,7 @@ class TargetWithdrawal:
                 await move_flows(env, network_id, net_state.list_withdrawn_addresses())
 
     async def give_up_connections(self, paths: Collection[PathKey]) -> None:
-        """Let the established connections over these paths fail, if they wait for an answer."""
+        """Reset established connections over these paths that are stuck waiting for a reply."""
         for network in list_overlay_networks(self._env):
             if (net_state := self._env.state.find(network.id)) is not None:
                 addresses = net_state.list_withdrawn_addresses(_select_addresses(network, paths))
@@ -61,7 +61,7 @@ class TargetWithdrawal:
 
     async def _publish(self, network: NetworkRecord, service_ids: set[str]) -> None:
         net_state = get_network_state(self._env, network)
-        # The ports may belong to a newer ingress network.
+        # Skip services unknown on this network: their ports may belong to a newer ingress network.
         services = {
             id_: service
             for id_ in service_ids & self._env.state.published.keys()

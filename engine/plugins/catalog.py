@@ -52,7 +52,7 @@ class PluginCatalog:
 
     @property
     def loaded_env(self) -> PluginsEnv | None:
-        """The result of `load_env`. While it is None, no plugin is installed."""
+        """The cached result of `load_env`. None means that no managed plugin is installed."""
         return self._env
 
     async def close(self) -> None:

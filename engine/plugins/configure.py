@@ -19,7 +19,7 @@ async def configure(
     *,
     variables: Sequence[str] | None = None,
 ) -> None:
-    """Apply all arguments of `docker plugin set`, or none; `variables` replace a service's.
+    """Apply `docker plugin set` atomically. `variables` replaces a plugin service's variables.
 
     Errors:  NotFound, Conflict, InvalidArgument.
     """

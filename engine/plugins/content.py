@@ -1,7 +1,7 @@
-"""One version of a plugin, in a blob store and a snapshotter of its own.
+"""Store each version of a plugin in its own blob store and snapshotter.
 
-Plugins share nothing with images or with each other, so deleting a directory is their only garbage
-collection, and their files keep the host's ids under `userns-remap`.
+Plugins share nothing with images or with each other, so garbage collection is just deleting a
+directory, and their files keep host uids and gids under `userns-remap`.
 """
 
 from __future__ import annotations

@@ -105,7 +105,7 @@ def _move_to_root(member: tarfile.TarInfo) -> tarfile.TarInfo:
 
 
 async def _write_manifest(blobs: BlobStore, config: PluginConfig, diff_id: str) -> str:
-    """Store the plugin as a registry would, in place of the layer; return the manifest's digest."""
+    """Replace the raw layer with a gzip layer, config and manifest; return the manifest digest."""
 
     async def ingest(media_type: str, chunks: AsyncIterator[bytes]) -> Descriptor:
         digest, size = await blobs.ingest(chunks)

@@ -1,9 +1,9 @@
-"""The files of managed plugins. Each change takes effect by one rename.
+"""The files of managed plugins. Each change is committed by a single atomic rename.
 
 <data root>/plugins/<id>/
     plugin.json        the record
     content-*/         blobs, layers and root filesystem of one version; see content.py
-    propagated-mount/  kept by upgrades
+    propagated-mount/  preserved across upgrades
     plugin.log         the output
 <data root>/plugins/staging/
                        unfinished installations and removals, deleted at startup
@@ -81,7 +81,7 @@ class PluginDisk:
         )
 
     def translate_path(self, record: PluginRecord, path: str) -> Path:
-        """Return the host's path for a path of a plugin."""
+        """Translate a path inside a plugin to a host path."""
         return resolve_host_path(
             self.locate(record), record.config.PropagatedMount, path, _read_link
         )
@@ -132,13 +132,13 @@ class PluginDisk:
         self.delete(removed)
 
     def delete_unused_content(self, record: PluginRecord) -> None:
-        """Delete the versions that the record does not name."""
+        """Delete all content directories except the record's current version."""
         paths = self.locate(record)
         for directory in set(paths.home.glob(f"{_CONTENT_PREFIX}*")) - {paths.content}:
             self.delete(directory)
 
     def delete(self, directory: Path) -> None:
-        """Delete a tree, but never through a mount. A failure is logged."""
+        """Unmount and delete a tree, never crossing a mount point. A failure is logged."""
         try:
             unmount_tree(directory)
             failure = delete_tree_best_effort(directory)
@@ -165,7 +165,7 @@ def _read_link(path: Path) -> str | None:
     try:
         return os.readlink(path)
     except OSError as error:
-        # A dead FUSE mount is no symlink, but other errors could hide one.
+        # ENOTCONN is a dead FUSE mount, not a symlink. Raise other errors, which could hide one.
         if error.errno in {errno.EINVAL, errno.ENOENT, errno.ENOTDIR, errno.ENOTCONN}:
             return None
         raise

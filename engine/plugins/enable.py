@@ -1,7 +1,7 @@
 """Enable and disable plugins.
 
-A record says "enabled" only between a successful start and the beginning of a stop, so the next
-daemon stops the process of either operation if that was interrupted.
+A plugin is recorded as enabled only after it has started, and as disabled before it is stopped. If
+either operation is interrupted, the next daemon sees a disabled plugin and stops its process.
 """
 
 from __future__ import annotations

@@ -23,7 +23,7 @@ class PluginRunner(Protocol):
     """Runs the processes of plugins, which outlive the daemon."""
 
     async def start(self, record: PluginRecord) -> None:
-        """Start a process in place of any earlier one, whose mounts stay. Errors: SkepError."""
+        """Start a process, replacing any earlier one but keeping its mounts. Errors: SkepError."""
 
     def is_running(self, record: PluginRecord) -> bool:
         """Return whether the plugin has a process."""
@@ -35,7 +35,7 @@ class PluginRunner(Protocol):
         """Wait until the process has exited, and return the reason."""
 
     async def stop(self, record: PluginRecord) -> None:
-        """Stop the process, if any, and release the mounts; also after a failed `start`."""
+        """Stop the process, if any, and release the mounts. Safe to call after a failed `start`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -43,8 +43,8 @@ class PluginsEnv:
     """The dependencies of the operations on managed plugins.
 
     check_trust:  see `TrustEnforcer.check_plugin`.
-    list_users:   returns the volumes, networks and containers that hold one of these names.
-    supervisors:  the task of each enabled plugin, by its id.
+    list_users:   returns the volumes, networks and containers using a plugin by any of its names.
+    supervisors:  the supervisor task of each enabled plugin, by plugin id.
     """
 
     settings: LiveSettings

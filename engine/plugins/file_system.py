@@ -15,7 +15,7 @@ from engine.ports.plugins import PluginUnavailable
 
 T = TypeVar("T")
 
-MAX_BLOCKED_THREADS: Final = 64  # of one plugin
+MAX_BLOCKED_THREADS: Final = 64  # per plugin
 
 
 async def access_files(plugin: str, work: Callable[[], T], timeout_s: float) -> T:
@@ -23,7 +23,7 @@ async def access_files(plugin: str, work: Callable[[], T], timeout_s: float) -> 
 
     The event loop's pool is small, so a few blocked threads there would stop the whole daemon.
 
-    Errors:  PluginUnavailable; those of `work`.
+    Errors:  PluginUnavailable; any error raised by `work`.
     """
     blocked_name = f"blocked:{plugin}"
     hangs = PluginUnavailable(plugin, "mount point", "the file system hangs")
@@ -50,6 +50,6 @@ async def access_files(plugin: str, work: Callable[[], T], timeout_s: float) -> 
 
 
 def probe_directory(path: Path) -> None:
-    """Block until a directory can be listed. Its next user reports any error."""
+    """Block until a directory can be listed. Errors are left for the next access to report."""
     with suppress(OSError), os.scandir(path) as entries:
         next(entries, None)

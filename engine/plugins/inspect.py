@@ -11,7 +11,7 @@ from skep.api.types.plugins import PluginInspect
 
 def list_plugins(env: PluginsEnv, filters: Filters) -> list[PluginInspect]:
     """Return the managed plugins that pass the filters. Errors: InvalidFilter."""
-    filters.check({"capability", "enabled", "enable"})  # the API's reference has `enable`
+    filters.check({"capability", "enabled", "enable"})  # the API reference says `enable`
     states = {filters.flag("enabled"), filters.flag("enable")} - {None}
     capabilities = {capability.lower() for capability in filters.get("capability", ())}
     return [

@@ -41,7 +41,7 @@ async def install(
 ) -> PluginRecord:
     """Install a plugin that needs no more than `privileges`. It starts out disabled.
 
-    Errors:  InvalidArgument, Conflict, UntrustedImage, and those of the registry.
+    Errors:  InvalidArgument, Conflict, UntrustedImage, and registry errors.
     """
     name = choose_name(remote, name)
     with env.store.reserve(name):
@@ -71,7 +71,7 @@ async def upgrade(
 ) -> PluginRecord:
     """Replace a disabled plugin's content; keep its id, name, settings and propagated mount.
 
-    Errors:  NotFound, and those of `install`. The plugin is then unchanged.
+    Errors:  NotFound, and the errors of `install`. On error, the plugin is unchanged.
     """
     record = env.store.resolve(ref)
     check_disabled(record, "upgrade")

@@ -1,4 +1,4 @@
-"""Activate legacy plugins, and remember their capabilities."""
+"""Activate legacy plugins, and cache their capabilities."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _HUNG_RETRY_S: Final = 30.0
 
 @dataclass(frozen=True, slots=True)
 class _Handshake:
-    """The last result for a plugin, which holds until its file changes or `expires_s`."""
+    """A cached handshake result, valid until the plugin's file changes or until `expires_s`."""
 
     changed_ns: int = 0
     expires_s: float = 0
@@ -68,7 +68,7 @@ class LegacyPlugins:
         except (PluginError, TimeoutError) as error:
             if last.changed_ns != changed_ns:
                 log.warning("plugin.not_activated", plugin=name, reason=str(error) or "timed out")
-            # A plugin that hangs must not slow down every list.
+            # Cache timeouts, so that a hung plugin does not slow down every listing.
             expires_s = now_s() + _HUNG_RETRY_S if isinstance(error, TimeoutError) else 0
             known = last.capabilities | {kind for other, kind in self._clients if other == name}
             self._handshakes[name] = _Handshake(changed_ns, expires_s, known, last.socket_path)

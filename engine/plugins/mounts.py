@@ -23,7 +23,7 @@ def make_shared(directory: Path) -> None:
 
 
 def detach_dead_mounts(directory: Path) -> None:
-    """Detach the FUSE mounts of a crashed plugin, whose successor could not mount there again."""
+    """Detach a crashed plugin's dead FUSE mounts, which would block remounting after a restart."""
     for path in list_mount_points(directory.resolve(), "fuse"):
         try:
             os.statvfs(path)

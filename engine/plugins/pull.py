@@ -47,7 +47,7 @@ def parse_config(document: bytes) -> PluginConfig:
 
 
 async def resolve_plugin(env: PluginsEnv, remote: str, auth: AuthConfig | None) -> ResolvedPlugin:
-    """Fetch a plugin's manifest and configuration. Errors: InvalidArgument, the registry's."""
+    """Fetch a plugin's manifest and configuration. Errors: InvalidArgument, registry errors."""
     reference = parse_normalized(remote).with_default_tag()
     fetched = await env.registry.manifest(reference, auth)
     digest, manifest = fetched.digest, parse_manifest(fetched.document)

@@ -40,7 +40,7 @@ async def push(
 ) -> None:
     """Push a plugin as it was created or pulled, without its settings.
 
-    Errors:  NotFound, also if the plugin is removed or upgraded meanwhile; the registry's.
+    Errors:  NotFound, also if the plugin is removed or upgraded meanwhile; registry errors.
     """
     async with env.store.lock(ref) as record:
         blobs = await open_blobs(env.disk.locate(record).content)

@@ -19,11 +19,11 @@ from skep.api.plugins.discovery import NoSuchPlugin, PluginDirectories, PluginEr
 
 T = TypeVar("T")
 
-_MAX_RESPONSE_BYTES: Final = 8 << 20  # a list of tens of thousands of volumes
+_MAX_RESPONSE_BYTES: Final = 8 << 20  # enough to list tens of thousands of volumes
 
 
 class RemotePlugin:
-    """Implements `Plugin`. `translate_path` maps an absolute path of the plugin to the host."""
+    """Implements `Plugin`. `translate_path` maps a path inside the plugin to a host path."""
 
     def __init__(
         self,
@@ -69,7 +69,7 @@ class RemotePlugin:
                     yield chunk
 
     def host_path(self, path_in_plugin: str) -> Path:
-        """Translate a path of the plugin; see `Plugin.host_path`."""
+        """Translate a path inside the plugin to a host path; see `Plugin.host_path`."""
         subject = f"path {path_in_plugin[:200]!r}"
         if not path_in_plugin.startswith("/") or "\0" in path_in_plugin:
             raise PluginUnavailable(self.name, subject, "not an absolute path")

@@ -31,7 +31,7 @@ _MAX_SOCKET_PATH_BYTES: Final = 107
 _MAX_LOG_BYTES: Final = 10 << 20
 _LOG_CHECK_INTERVAL_S: Final = 10.0
 _LOG_TAIL_BYTES: Final = 4096
-# A file in the bundle. Without it, a process may still wait for the runtime's `start`.
+# A marker file in the bundle. If it is missing, the process may have been created but not started.
 _STARTED: Final = "started"
 
 

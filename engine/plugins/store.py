@@ -21,7 +21,7 @@ log = structlog.get_logger(__name__)
 
 
 class PluginStore:
-    """The installed plugins. Callers shield the methods that write from cancellation."""
+    """The installed plugins. Callers must shield mutating methods from cancellation."""
 
     def __init__(self, disk: PluginDisk, directories: PluginDirectories) -> None:
         self._disk = disk
@@ -37,7 +37,7 @@ class PluginStore:
         self._records = {record.id: record for record in await run_on_disk(self._disk.load)}
         try:
             await run_on_disk(self._disk.write_index, self.all())
-        except SkepError as error:  # on a full disk, the last daemon's index still serves
+        except SkepError as error:  # if the disk is full, the existing index is still usable
             log.warning("plugin.index_not_written", reason=error.message)
 
     def all(self) -> list[PluginRecord]:
@@ -88,7 +88,7 @@ class PluginStore:
 
     @contextmanager
     def reserve(self, name: str) -> Iterator[None]:
-        """Hold a name while its plugin is installed. Errors: Conflict."""
+        """Reserve a name while its plugin is being installed. Errors: Conflict."""
         if name in self._reserved_names or self.find(name):
             raise Conflict(f"plugin {name} already exists")
         self._reserved_names.add(name)

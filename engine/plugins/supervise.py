@@ -22,7 +22,7 @@ _POLL_INTERVAL_S: Final = 0.02
 
 
 async def restore(env: PluginsEnv) -> None:
-    """Adopt or start the enabled plugins, and stop the others. A plugin's error is not raised."""
+    """Adopt or start the enabled plugins, and stop the others. Plugin errors are only logged."""
     await env.store.load()
     await asyncio.gather(*(_restore_plugin(env, record) for record in env.store.all()))
 
@@ -42,7 +42,7 @@ def start_supervisor(env: PluginsEnv, record: PluginRecord) -> None:
 
 
 async def wait_until_listening(env: PluginsEnv, record: PluginRecord, timeout_s: float) -> str:
-    """Wait for a plugin's socket; return "", or the problem."""
+    """Wait for a plugin's socket; return "" on success, or an error message on timeout."""
     deadline_s = env.clock.now_s() + timeout_s
     while not env.runner.is_listening(record):
         if env.clock.now_s() >= deadline_s:

@@ -33,7 +33,7 @@ class Attachments(Protocol):
         """Request the release of the addresses that a container no longer uses."""
 
     async def wait_for_release(self, container_id: str | None) -> None:
-        """Wait for the requested releases of a container, or of all, while managers respond."""
+        """Wait for a container's pending releases (all if None), unless no manager responds."""
 
 
 class NoAttachments:

@@ -11,7 +11,7 @@ class Bundles(Protocol):
     """Manages the bundle directories, `<exec root>/containers/<id>/`.
 
     A bundle contains config.json, and a subdirectory `exec/<exec id>/` for each exec process.
-    With `has_secrets`, the bundle is a tmpfs of its own, wherever the exec root is.
+    With `has_secrets`, the bundle gets its own tmpfs, even if the exec root is on disk.
     """
 
     def directory(self, container_id: str) -> Path:

@@ -39,7 +39,7 @@ class ClusterVolumes(Protocol):
     """The cluster volumes as one request's user sees them; the agent implements it."""
 
     async def extend_list(self, local: VolumeListResponse, filters: Filters) -> VolumeListResponse:
-        """Add the matching cluster volumes to a list, or else a warning."""
+        """Add the matching cluster volumes to a list, or a warning if they are unavailable."""
         ...
 
     async def find(self, ref: str) -> Volume | None:
@@ -47,5 +47,5 @@ class ClusterVolumes(Protocol):
         ...
 
     async def forward(self, ref: str, body: bytes = b"") -> Response:
-        """Let the managers serve the request for `/volumes/{ref}`. Errors: Unavailable."""
+        """Forward the request for `/volumes/{ref}` to the managers. Errors: Unavailable."""
         ...

@@ -25,7 +25,7 @@ class NodeGateway(Protocol):
         """Apply an update after the overlay networks have applied it."""
 
     async def refresh_routes(self, network_id: str, service_ids: Iterable[str]) -> None:
-        """Apply a change of the usable targets that no update of the managers has caused."""
+        """Update routes after their usable targets changed locally, without a manager update."""
 
     async def repair(self) -> None:
         """Retry failed steps whose backoff has expired. Call this every few seconds."""

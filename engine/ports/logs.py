@@ -13,8 +13,8 @@ from msgspec import Struct
 class FilePosition(Struct, frozen=True, array_like=True):
     """A position in a log that stays valid across rotation: a file's inode, and an offset.
 
-    start:  the file's first bytes, if known. Once a file is compressed or deleted, a later one may
-            get its inode.
+    start:  the file's first bytes, if known. They detect inode reuse after the file has been
+            compressed or deleted.
     """
 
     inode: int

@@ -22,7 +22,7 @@ QueryHandler = Callable[[bytes, bool], bytes | Forward | None]
 
 
 class Repairs(NamedTuple):
-    """The result of a check for other programs' changes. Objects are named as in messages.
+    """The result of checking for changes by other programs. Objects are given by display name.
 
     failed:  the objects that are still damaged, each with the reason.
     """
@@ -171,7 +171,7 @@ class Links(Protocol):
         ...
 
     async def list_attached_links(self) -> dict[str, str]:
-        """Return the bridge of each of the host's links that is up and has one, by name."""
+        """Map the name of each host link that is up and attached to a bridge to that bridge."""
         ...
 
     async def is_attached(self, host_name: str, bridge: str) -> bool:
@@ -179,7 +179,7 @@ class Links(Protocol):
         ...
 
     async def set_up(self, host_name: str) -> bool:
-        """Set a link of the host up; return False if it was. Errors: Internal."""
+        """Bring a host link up; return False if it was already up. Errors: Internal."""
         ...
 
     async def list_host_addresses(self) -> set[str]:
@@ -188,7 +188,7 @@ class Links(Protocol):
 
     @property
     def netlink_port(self) -> int:
-        """The sender in the kernel's notifications of this object's changes to the host."""
+        """The netlink port id that identifies this object's changes in kernel notifications."""
         ...
 
     async def set_host_routes(self, spec: BridgeSpec, addresses: Collection[str]) -> None:
@@ -237,7 +237,7 @@ class Links(Protocol):
     async def recover_namespaces(
         self, monitor_pids: Sequence[int], pids: Mapping[str, int]
     ) -> list[str]:
-        """Mount the namespaces again that still exist, but lack their mounts; return their keys.
+        """Remount namespaces that still exist but are no longer mounted; return their keys.
 
         A daemon in a new mount namespace has none of its predecessor's mounts, but the containers'
         monitors still see them. `pids` are the running containers' processes, by key.
@@ -256,7 +256,7 @@ class Firewall(Protocol):
         mappings: Sequence[PortMapping],
         tunnel_ports: Collection[int],
     ) -> None:
-        """Replace the whole table with one with exactly this content. Errors: Internal."""
+        """Rebuild the whole table with exactly this content. Errors: Internal."""
 
     async def add_network(self, rules: NetworkRules) -> None:
         """Add the rules of a network. Errors: Internal."""

@@ -83,9 +83,9 @@ class Encryption(Protocol):
         """Set the tunnels whose unencrypted packets are dropped. Errors: Internal."""
 
     async def block_unknown_peers(self, ports: Collection[int]) -> bool:
-        """Drop, without nftables, encrypted tunnels' packets to nodes that have no policy.
+        """Drop encrypted tunnels' packets to nodes with no IPsec policy, even without nftables.
 
-        `require_encryption` includes this. Returns whether a policy for it was missing.
+        `require_encryption` also does this. Returns whether a blocking policy was missing.
         Errors:  Internal.
         """
         ...

@@ -1,4 +1,4 @@
-"""Docker plugins, as the drivers of volumes, networks and logs use them."""
+"""The interface through which volume, network and log drivers use Docker plugins."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class PluginNotFound(NotFound):
 
 
 class PluginUnavailable(Unavailable):
-    """A plugin is down, hangs or has sent an invalid response. The call may have had effect."""
+    """A plugin is down, hangs or has sent an invalid response. The call may have taken effect."""
 
     def __init__(self, name: str, method: str, reason: str) -> None:
         super().__init__(f"plugin {name}: {method}: {reason}")
@@ -72,7 +72,7 @@ class Plugin(Protocol):
         """
 
     def host_path(self, path_in_plugin: str) -> Path:
-        """Translate a path of the plugin, which need not exist. Reads symlinks, so it may block.
+        """Map a path inside the plugin to the host. It need not exist. May block on symlinks.
 
         The result for a managed plugin is in its propagated mount or its root filesystem.
         Errors:  PluginUnavailable if the path is invalid.
@@ -80,7 +80,7 @@ class Plugin(Protocol):
 
 
 class Plugins(Protocol):
-    """The plugins of this node. Capabilities, such as `VolumeDriver`, match in any case."""
+    """The plugins of this node. Capabilities, such as `VolumeDriver`, are case-insensitive."""
 
     async def get(self, name: str, capability: str) -> Plugin:
         """Return the managed plugin of this name (`:latest` is implied), or else the legacy one.
@@ -92,9 +92,9 @@ class Plugins(Protocol):
         """Return the plugins with a capability, except legacy ones that have never answered."""
 
     def acquire(self, name: str, user: str) -> None:
-        """Record that `user`, such as "volume data", needs a plugin, which may be away.
+        """Record that `user`, such as "volume data", needs a plugin, even an unavailable one.
 
-        Only force then disables or removes the plugin. Repeat the call after a daemon restart.
+        Disabling or removing the plugin then requires `force`. Call this again after a restart.
         """
 
     def release(self, name: str, user: str) -> None:

@@ -71,7 +71,7 @@ class Records(Protocol):
         """Return all documents of a kind, by key."""
 
     async def apply(self, changes: Sequence[RecordChange]) -> None:
-        """Write all changes in one transaction, in order of call. Errors: Internal."""
+        """Write all changes in one transaction, in call order. Errors: Internal."""
 
     async def sync_files(self) -> None:
         """Flush blobs and layers to disk, before a record refers to them. Errors: Internal."""

@@ -136,7 +136,7 @@ class Monitor(Protocol):
     def watch_oom(
         self, monitored: MonitoredProcess, on_oom: Callable[[], None]
     ) -> AbstractContextManager[bool]:
-        """Call `on_oom` whenever a container runs out of memory; yield whether it has before."""
+        """Call `on_oom` whenever a container runs out of memory; yield whether it already did."""
 
     def last_exit(self, directory: Path) -> MonitorExit | None:
         """Return the exit that the monitor recorded while the daemon was down, if any."""

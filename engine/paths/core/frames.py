@@ -60,7 +60,7 @@ def build_probe(route: Route, kind: ProbeKind, size: int, token: int) -> bytes:
 
 
 def parse_token(frame: bytes) -> int:
-    """Return the token of an echo reply or a reset; any number if the frame is cut short."""
+    """Return the token of an echo reply or a reset; arbitrary if the frame is truncated."""
     version = 4 if frame[12:14] == b"\x08\x00" else 6
     start = ETHERNET_BYTES + IP_HEADER_BYTES[version]
     protocol_offset = ETHERNET_BYTES + PROTOCOL_OFFSETS[version]

@@ -7,7 +7,7 @@
             └──────────────────────────────── the hold time has passed ────── held
 
 The targets behind a failed or held path are *withdrawn*. Time is counted in *ticks*, the prober's
-wake-ups. It reads all answers before each, so a stall of this node makes no probe overdue.
+wake-ups. The prober reads all replies before each tick, so a local stall cannot time out a probe.
 """
 
 from __future__ import annotations
@@ -33,15 +33,15 @@ _MIN_HOLD_TICKS, _MAX_HOLD_TICKS, _STABLE_TICKS = 10, 160, 300
 _SIZE_CHECK_TICKS: Final = 50
 
 _LOSS_SAMPLES: Final = 32
-# A quarter of the round trips delays many connections by seconds. The gap prevents flapping.
+# 25% loss delays many connections by seconds. Two thresholds (hysteresis) prevent flapping.
 _HIGH_LOSS_COUNT, _NORMAL_LOSS_COUNT = 8, 3
 
 
 class LossMeter:
-    """The results of the latest probes.
+    """Measures packet loss over the most recent probes.
 
-    A probe counts as lost once an equal, later one is answered. So a late answer is not a loss, and
-    neither is a responder that has exited or ignores pings.
+    A probe counts as lost only once a later, identical probe gets a reply. So late replies do not
+    count as loss, and neither does silence from a responder that has exited or ignores pings.
     """
 
     def __init__(self) -> None:
@@ -63,7 +63,7 @@ class LossMeter:
         self.is_high = count > _NORMAL_LOSS_COUNT if self.is_high else count >= _HIGH_LOSS_COUNT
 
     def discard_pending(self) -> None:
-        """Forget the probes that were lost in an outage, which has its own finding."""
+        """Discard the probes lost during an outage, which is reported separately."""
         self._pending.clear()
 
 
@@ -88,7 +88,7 @@ class Path:
         self.loss = LossMeter()
         self._size_due = 0
         self._usual: Probe | None = None  # the small probe that was last answered
-        self._usual_spec = spec  # the spec for which that probe is right
+        self._usual_spec = spec  # the spec that `_usual` was last validated against
         self._answered_at = -1
         self._unanswered: list[int] = []  # the ticks of the rounds since the last answer
         self._next_route = 0
@@ -103,12 +103,12 @@ class Path:
 
     @property
     def is_about_to_fail(self) -> bool:
-        """Whether a burst is lost too, so that chance is an unlikely cause."""
+        """Whether a retry burst also went unanswered, so random loss is an unlikely cause."""
         return len(self._unanswered) >= _ROUNDS_TO_FAIL - 1
 
     @property
     def is_impaired(self) -> bool:
-        """Whether the path loses large packets, or many of any size."""
+        """Whether the path drops large packets or has high packet loss."""
         return bool(self.sizes.limit_bytes) or self.loss.is_high
 
     @property
@@ -117,7 +117,7 @@ class Path:
         return not self.is_failed and not (self._size_due and self.sizes.is_idle)
 
     def set_spec(self, spec: PathSpec) -> None:
-        """Take new routes. Probes to a responder that has since left are ignored."""
+        """Update the routes. Unanswered probes to a responder that has since left are ignored."""
         old, self.spec = self.spec, spec
         if self.is_about_to_fail and not {*old.routes} <= {*spec.routes}:
             del self._unanswered[:-1]
@@ -198,9 +198,9 @@ class Path:
         return 1 if self._round_trip <= 1 else ceil(self._round_trip) + 1
 
     def _review_usual_probe(self) -> None:
-        """Start over if the usual route is gone, or there is a better one.
+        """Reset the preferred probe if its route is gone or the best route has changed.
 
-        Routes are only listed for a path that has its turn, which keeps large clusters cheap.
+        Routes are computed lazily, when a path is probed, which saves work in large clusters.
         """
         old, routes = self._usual_spec.routes, self.spec.routes
         if self._usual is not None and (self._usual.route not in routes or old[:1] != routes[:1]):

@@ -20,12 +20,12 @@ from skep.api.addresses import get_ip_version
 from skep.api.types.gateway import gateway_id
 from skep.api.types.overlay import Member, probe_partner_id
 
-# The oldest tasks: a peer whose daemon is down does not know newer tasks.
+# Send probes from the oldest local tasks: a peer whose daemon is down does not know newer ones.
 _MAX_SOURCE_TASKS: Final = 2
 
 
 class PathKey(NamedTuple):
-    """The peer's address for tunnels, and whether the tunnels are encrypted."""
+    """The peer's tunnel address, and whether the tunnels are encrypted."""
 
     address: str
     is_encrypted: bool
@@ -42,7 +42,7 @@ class Route(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProbedNetwork:
-    """A network with tunnels on this node. `members` are in the order of their arrival."""
+    """A network with tunnels on this node. `members` are ordered oldest first."""
 
     id: str
     port: int
@@ -68,7 +68,7 @@ class PathSpec:
 
     @property
     def node_id(self) -> str:
-        """The peer's id. A machine that has joined again has two for a while."""
+        """The peer's node id. A machine that rejoined the swarm temporarily has two ids."""
         return self.shared[-1].peer_id
 
     @property

@@ -5,18 +5,18 @@ from __future__ import annotations
 from typing import Final
 
 _ATTEMPTS: Final = 3
-# Every link carries more. If less arrives, the responder rejects the probes themselves.
+# Every link has a larger MTU. If nothing larger arrives, the responder is rejecting the probes.
 _SMALLEST_LIMIT_BYTES: Final = 400
 
 
 class SizeSearch:
-    """The sizes of one path, as IP packets inside the tunnel.
+    """Path MTU discovery for one path. Sizes refer to the IP packets inside the tunnel.
 
         idle ──► checking ── 3 attempts lost ──► searching ── 3 attempts without gain ──► idle
           ▲         │                               │                                (with limit)
           └─────────┴───── the full size arrives ───┘
 
-    limit_bytes: the largest size that arrives; 0 if the full size does, or nothing is known.
+    limit_bytes: the largest size that arrives; 0 if full-sized packets arrive, or if unknown.
     """
 
     def __init__(self, full_bytes: int) -> None:
@@ -27,11 +27,11 @@ class SizeSearch:
 
     @property
     def is_idle(self) -> bool:
-        """Whether the last check has come to a result."""
+        """Whether no check is in progress."""
         return not self._attempts and not self._largest_bytes
 
     def start_attempt(self) -> list[int]:
-        """Return the sizes to send. Call it while small probes get answers, a time-out apart."""
+        """Return the sizes to send. Call it once per timeout, while small probes get replies."""
         self._attempts += 1
         if self._attempts > _ATTEMPTS and self._largest_bytes:
             is_conclusive = self._largest_bytes > _SMALLEST_LIMIT_BYTES

@@ -1,4 +1,4 @@
-"""Classic BPF programs with which the kernel selects the frames that the prober reads.
+"""Classic BPF socket filters that select the frames for the prober to read.
 
 Source:  the kernel's Documentation/networking/filter.rst.
 """
@@ -46,7 +46,7 @@ def build_answer_filter() -> Program:
 
 
 def build_traffic_filter() -> Program:
-    """Return the program that accepts SYN-ACKs, the traffic that proves both directions."""
+    """Return the program that accepts SYN-ACKs, which prove that a path works both ways."""
     flags = frames.SYN | frames.ACK
     return _compile(
         [

@@ -19,7 +19,7 @@ _SOCKET: Final = re.compile(r"[^/\0]*[^/\0.]")
 
 
 def check_config(config: PluginConfig) -> None:
-    """Reject a configuration with which no plugin could run. Errors: InvalidArgument."""
+    """Reject a plugin configuration that can never run. Errors: InvalidArgument."""
     if problem := next(_iter_problems(config), ""):
         raise InvalidArgument(f"invalid plugin configuration: {problem}")
     capabilities.normalize(config.Linux.Capabilities, "linux.capabilities")

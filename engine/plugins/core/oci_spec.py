@@ -19,7 +19,7 @@ from skep.api.types.plugins import PluginMount
 
 _SOCKET_DIRECTORY: Final = "/run/docker/plugins"
 _NETWORK_FILES: Final = ("/etc/hosts", "/etc/resolv.conf")
-# As in Docker. The profiles of containers would forbid the mounts that volume plugins make.
+# Run unconfined, as in Docker: the default container profiles would block volume plugins' mounts.
 _UNCONFINED: Final = ("seccomp=unconfined", "apparmor=unconfined", "label=disable")
 
 
@@ -32,7 +32,7 @@ def build_plugin_spec(
     cgroups_path: str,
     hostname: str,
 ) -> dict[str, Any]:
-    """Return the spec; `devices` are the nodes at each host path. Errors: InvalidArgument."""
+    """Return the spec; `devices` maps host paths to device nodes. Errors: InvalidArgument."""
     config, settings = record.config, resolve_settings(record)
     command = [*config.Entrypoint, *settings.Args]
     if not command:
@@ -95,7 +95,7 @@ def _add_mounts(spec: dict[str, Any], mounts: Sequence[PluginMount]) -> None:
 
 
 def _to_oci_mount(mount: PluginMount) -> dict[str, Any]:
-    """Convert a mount. An empty source of a bind is a placeholder: nothing of the host is shown."""
+    """Convert a mount. A bind mount with an empty source is a placeholder, and becomes a tmpfs."""
     if mount.Source is None:
         raise InvalidArgument(
             f"the mount at {mount.Destination} has no source: set {mount.Name}.source"
@@ -107,9 +107,8 @@ def _to_oci_mount(mount: PluginMount) -> dict[str, Any]:
     if mount.Type == "bind" and not has_bind_option:
         options.append("rbind")
     if not any(option.endswith(("shared", "slave", "private")) for option in options):
-        options.append(
-            "rslave"
-        )  # or the socket's mount would cover the host's, below a bind of /run
+        # Otherwise, with /run bind-mounted, the socket mount would propagate and hide the host's.
+        options.append("rslave")
     return {
         "destination": destination,
         "type": mount.Type,

@@ -22,7 +22,7 @@ _FIELDS: Final[dict[type, str]] = {PluginMount: "source", PluginDevice: "path"}
 
 
 def parse_assignments(config: PluginConfig, assignments: Iterable[str]) -> dict[str, str]:
-    """Parse `NAME[.FIELD]=VALUE` into values by name. Errors: InvalidArgument, without values."""
+    """Parse `NAME[.FIELD]=VALUE` into a dict. Errors: InvalidArgument, which omits the values."""
     options = _index_options(config)
     values = {}
     for assignment in assignments:
@@ -41,7 +41,7 @@ def parse_assignments(config: PluginConfig, assignments: Iterable[str]) -> dict[
 def carry_over_values(
     values: Mapping[str, str], old: PluginConfig, new: PluginConfig
 ) -> dict[str, str]:
-    """Return the values whose options an upgrade leaves settable, and of the same kind."""
+    """Return the values whose options are still settable and of the same kind after an upgrade."""
     before, after = _index_options(old), _index_options(new)
     return {
         name: value
@@ -73,7 +73,7 @@ def resolve_settings(record: PluginRecord) -> PluginSettings:
 
 
 def _index_options(config: PluginConfig) -> dict[str, PluginOption]:
-    """Return the options by name. Of two with one name, the first wins."""
+    """Return the options by name. If a name is duplicated, the first option wins."""
     options = [*config.Env, *config.Mounts, *config.Linux.Devices, config.Args]
     return {option.Name: option for option in reversed(options) if option.Name}
 

@@ -28,7 +28,7 @@ class PluginPaths:
 def resolve_host_path(
     paths: PluginPaths, propagated_mount: str, path: str, read_link: Callable[[Path], str | None]
 ) -> Path:
-    """Translate a path of the plugin, following symlinks as the plugin would.
+    """Translate a path inside the plugin to a host path, following symlinks as the plugin would.
 
     `read_link` returns None for anything but a symlink. Errors: OSError for a loop.
     """

@@ -1,7 +1,7 @@
 """The FIFO from which a plugin reads a container's lines.
 
 The pipe holds a single page, so it is writable only when it is empty. The writer thus knows which
-messages the plugin has read, and a plugin that crashes takes no unread message with it.
+messages the plugin has read, and no unread message is lost if the plugin crashes.
 Source:  pipe(7).
 """
 
@@ -62,7 +62,7 @@ class FifoConnection:
             raise PluginUnavailable(self._plugin_name, "log stream", reason) from error
 
     def close(self) -> None:
-        """Close the FIFO, so that the plugin reads its end."""
+        """Close the FIFO, so that the plugin sees EOF."""
         if self._fd >= 0:
             os.close(self._fd)
             self._fd = -1

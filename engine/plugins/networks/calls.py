@@ -29,7 +29,7 @@ async def send(plugins: Plugins, call: PluginCall, response_type: type[R]) -> R:
 
 @contextmanager
 def check_response(call: PluginCall) -> Iterator[None]:
-    """Translate a ValueError of the block, which parses a response. Errors: PluginUnavailable."""
+    """Convert a ValueError raised while parsing a response into PluginUnavailable."""
     try:
         yield
     except ValueError as error:

@@ -113,7 +113,7 @@ class RemoteDriver(PluginDriver):
         return network
 
     async def release_network(self, network_id: str) -> None:
-        """Undo `prepare` and `request_pools`: at once, or when the plugins are back."""
+        """Undo `prepare` and `request_pools`; if a plugin is down, do so once it is available."""
         try:
             await self._undo_log.settle(self._undo_log.release(network_id))
         finally:
@@ -186,7 +186,7 @@ class RemoteDriver(PluginDriver):
                     log.warning("network.link_not_returned", link=spec.parent, error=error.message)
 
     async def sync_sandbox(self, sandbox: SandboxRecord) -> None:
-        """Leave a container's ports to the plugin that has its default route, if any."""
+        """Delegate port publishing to the plugin that provides the default route, if any."""
         if not any(endpoint.join for endpoint in sandbox.endpoints):
             return
         gateways = choose_gateways(pair_with_networks(self._env, sandbox.endpoints))
@@ -198,7 +198,7 @@ class RemoteDriver(PluginDriver):
                 await program_connectivity(self._undo_log, network, endpoint, sandbox)
 
     async def restore(self, sandboxes: Sequence[SandboxRecord]) -> DriverRules:
-        """Release, in the background, all that no network or running container owns."""
+        """Release orphaned plugin resources (no network or running container) in the background."""
         owners = set()
         for network in self._env.store.all():
             owners.add(network.id)
@@ -211,7 +211,7 @@ class RemoteDriver(PluginDriver):
         return DriverRules()
 
     async def close(self) -> None:
-        """End the background work."""
+        """Stop the undo log's background tasks."""
         await self._undo_log.close()
 
     async def _request_addresses(

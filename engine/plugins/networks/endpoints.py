@@ -36,7 +36,7 @@ async def create_and_join(
     netns_path: str,
     taken_names: Collection[str],
 ) -> EndpointRecord:
-    """Return an endpoint with the interface that its plugin has made. Errors: as `send`."""
+    """Call `CreateEndpoint` and `Join`; return the updated endpoint. Errors: as `send`."""
     settings = endpoint.settings
     ports = build_port_options(owner.port_requests, owner.exposed)
     options = {**(settings.DriverOpts or {}), **ports}
@@ -63,7 +63,7 @@ async def create_and_join(
 
 
 def get_ports_owner(endpoint: EndpointRecord) -> str:
-    """Return the undo log's owner of an endpoint's ports, which follow the default route."""
+    """Return the undo log owner key for an endpoint's ports, which move with the default route."""
     return f"{endpoint.settings.EndpointID}/ports"
 
 

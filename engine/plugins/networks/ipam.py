@@ -43,8 +43,8 @@ _GATEWAY: Final = "com.docker.network.gateway"
 class IpamClient:
     """Allocates from the IPAM driver `name` for one owner in the undo log.
 
-    Only a response names the pool or address to release, so requests outlast a cancellation.
-    Errors of all methods: InvalidArgument, and those of `send`.
+    Requests are shielded from cancellation, because only the response identifies the pool or
+    address to release. All methods raise InvalidArgument and the errors of `send`.
     """
 
     def __init__(self, plugins: Plugins, undo_log: UndoLog, name: str, owner: str) -> None:
@@ -151,7 +151,8 @@ class IpamClient:
         with check_response(call):
             address = str(parse_ip(response.Address.partition("/")[0]))
             undo = self._build("ReleaseAddress", PoolID=pool.id, Address=address)
-            # Networks may share a gateway. A release would take any other address from its owner.
+            # Only gateways may be shared. Reject other duplicates before logging the undo call,
+            # which would release the address while its current owner still uses it.
             if _GATEWAY not in options.values() and self._undo_log.is_held(undo):
                 raise ValueError(f"the address {address} is in use")
             await self._log(undo, call, Address=address)

@@ -1,4 +1,4 @@
-"""The undo log: for everything that a plugin holds for us, the stored call that releases it.
+"""The undo log, which stores the release call for each resource allocated from a plugin.
 
 Each entry has an owner, a network or an endpoint. It is *due* once that owner is gone: removed,
 rolled back, or lost in a crash. A background task for each plugin sends the due calls, newest
@@ -43,7 +43,7 @@ _ATTEMPTS: Final = 2
 
 
 class UndoRecord(Struct, frozen=True):
-    """An entry. `replay` repeats the change at each daemon start, for plugins without storage."""
+    """An undo log entry. `replay` is resent at each daemon startup, for stateless plugins."""
 
     owner: str
     undo: PluginCall
@@ -65,7 +65,7 @@ class UndoLog:
         self._retries: dict[str, asyncio.Task[None]] = {}
 
     async def restore(self, live_owners: Collection[str]) -> None:
-        """Read the entries, and release those of all other owners. Waits for no plugin."""
+        """Load the log, and release entries not owned by `live_owners` in the background."""
         for key, document in (await self._records.load(_KIND)).items():
             entry = self._entries[int(key)] = msgspec.json.decode(document, type=UndoRecord)
             if entry.owner not in live_owners:
@@ -81,7 +81,7 @@ class UndoLog:
         return not self._due.issuperset(self._list_numbers(owner))
 
     def is_held(self, undo: PluginCall) -> bool:
-        """Return whether an entry that is not due has this call."""
+        """Return whether the resource that `undo` would release still has a live owner."""
         return any(entry.undo == undo and n not in self._due for n, entry in self._entries.items())
 
     async def add(self, entry: UndoRecord) -> int:
@@ -100,7 +100,7 @@ class UndoLog:
         await self._plugins.get(call.plugin, call.capability)  # an absent plugin needs no entry
         number = await self.add(UndoRecord(owner, undo))
         try:
-            # After a cancellation, the undo must not overtake the call.
+            # Shield the call from cancellation, so that the undo cannot reach the plugin first.
             return await run_to_completion(send(self._plugins, call, response_type))
         except PluginRefused:
             await self._delete(number)
@@ -125,12 +125,12 @@ class UndoLog:
             raise error
 
     async def settle(self, names: Collection[str]) -> None:
-        """Give these plugins some seconds to receive their due calls."""
+        """Wait up to `_SETTLE_TIMEOUT_S` for these plugins to receive their due calls."""
         if names:
             await asyncio.wait([*map(self._start_flush, names)], timeout=_SETTLE_TIMEOUT_S)
 
     async def close(self) -> None:
-        """End the tasks. The next daemon sends the remaining calls."""
+        """Stop the background tasks. The next daemon sends the remaining calls."""
         await self.settle(self._retries)
         await cancel(*self._retries.values(), *self._flushes.values())
 

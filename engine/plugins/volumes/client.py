@@ -69,8 +69,8 @@ class VolumePlugin:
     async def find(self, name: str, *, is_expected: bool = False) -> PluginVolume | None:
         """Return a volume; None if the plugin does not have it.
 
-        The protocol has the same error for a missing volume as for failed storage. So the list
-        must confirm the absence of a volume that `is_expected`.
+        The protocol returns the same error for a missing volume and for a storage failure. So if
+        `is_expected` is set, this calls List to confirm that the volume is really missing.
         """
         try:
             return (await self._read("Get", VolumeNameRequest(name), _decode_volume)).Volume
@@ -80,7 +80,7 @@ class VolumePlugin:
             return None
 
     async def get_path(self, name: str, volume: PluginVolume) -> str:
-        """Return a volume's path on the host, from a response or else by asking; "" if none."""
+        """Return a volume's host path, calling Path if `volume` has no mount point; "" if none."""
         if not volume.Mountpoint:
             with suppress(PluginRefused):
                 volume = await self._read("Path", VolumeNameRequest(name), _decode_path)
@@ -111,7 +111,7 @@ class VolumePlugin:
         """Mount a volume for a container, and return its path on the host."""
         response = await self._write("Mount", VolumeMountRequest(name, container_id), _decode_path)
         if path := await self.get_path(name, response):
-            # The container's start would wait for a hanging mount point without a limit.
+            # Check with a timeout: a hung mount point would block the container's start forever.
             await access_files(self.name, lambda: os.path.exists(path), self.read_timeout_s)
             return path
         raise Internal(f"the plugin {self.name} returned no valid mount point for {name}")

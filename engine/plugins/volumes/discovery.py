@@ -1,4 +1,4 @@
-"""Find the volumes that only their plugins know, and record them tentatively."""
+"""Discover volumes that exist in a plugin but have no record, and add tentative records."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ async def list_mountpoints(
 
 
 async def _sync(env: VolumesEnv, plugin: VolumePlugin) -> dict[str, str]:
-    """Update the tentative records to a plugin's list; return the paths of its volumes."""
+    """Sync the tentative records with a plugin's volume list; return its volumes' paths."""
     volumes, store = await plugin.list(), env.store
     if unknown := [name for name in volumes if store.find_any(name) is None]:
         scope = await plugin.get_scope()

@@ -48,13 +48,13 @@ class PluginVolumeDriver:
         record = replace(record, driver=plugin.name, scope=await plugin.get_scope())
         if previous is not None and not previous.is_tentative:
             return env.store.get(name) if exists else await self._recreate(plugin, record)
-        # The record comes first, so that the labels and the owner survive a crash.
+        # Write the record first, so that the labels and the owner survive a crash.
         await env.store.put(replace(record, is_tentative=True))
         if not exists:
             try:
                 await plugin.create(name, record.options)
             except PluginRefused:
-                if await plugin.find(name) is None:  # else another node was faster
+                if await plugin.find(name) is None:  # otherwise another node won the race
                     await (env.store.put(previous) if previous else forget(env, record))
                     raise
         return await update(env, name, is_tentative=False)
@@ -131,7 +131,7 @@ async def remove_in_background(env: VolumesEnv, name: str) -> None:
 
 
 def restore(env: VolumesEnv, record: VolumeRecord, running_ids: Collection[str]) -> None:
-    """Adopt the mounts of running containers, and repair the rest without waiting."""
+    """Adopt the mounts of running containers, and clean up stale mounts in the background."""
     hold_plugin(env, record)
     for container_id in record.mounts:
         if container_id in running_ids:

@@ -1,4 +1,4 @@
-"""Mount and unmount plugins' volumes, so that each Mount gets its Unmount.
+"""Mount and unmount plugins' volumes, pairing every Mount call with an Unmount.
 
     no entry ──► mounts[id] = "" ──Mount──► mounts[id] = path ──Unmount──► no entry
 
@@ -28,7 +28,7 @@ from skep.process.backoff import Backoff
 log = structlog.get_logger(__name__)
 
 _BACKOFF: Final = Backoff(initial_s=0.5, max_s=30.0)
-# A plugin refuses an Unmount that overtakes its Mount. These attempts span two minutes.
+# A plugin rejects an Unmount while the Mount is still running, so retry for about two minutes.
 _ATTEMPTS_FOR_UNANSWERED_MOUNT: Final = 9
 
 
@@ -37,7 +37,8 @@ async def mount(env: VolumesEnv, record: VolumeRecord, container_id: str) -> Pat
     name, plugin = record.name, await connect_to_owner(env, record)
     if await plugin.find(name, is_expected=True) is None:
         raise VolumeLost(record)
-    # First: a plugin that only counts its users would apply a later Unmount to the new mount.
+    # Unmount stale entries first: a reference-counting plugin would apply a late Unmount to the
+    # new mount.
     await unmount_stale(env, plugin, record)
     try:
         await _set_mount(env, name, container_id, "")
@@ -67,19 +68,19 @@ async def unmount(env: VolumesEnv, record: VolumeRecord, container_id: str) -> N
 async def unmount_stale(
     env: VolumesEnv, plugin: VolumePlugin, record: VolumeRecord, *, may_retry: bool = False
 ) -> None:
-    """Unmount the stale entries. With `may_retry`, a refusal keeps an unanswered Mount's entry."""
+    """Unmount stale entries. With `may_retry`, raise if refused for a Mount that never returned."""
     for container_id in list_stale_mounts(env, record):
         must_succeed = may_retry and not record.mounts[container_id]
         await _unmount(env, plugin, record.name, container_id, must_succeed=must_succeed)
 
 
 def list_stale_mounts(env: VolumesEnv, record: VolumeRecord) -> list[str]:
-    """Return the containers whose Unmount is due."""
+    """Return the ids of the containers that still need an Unmount call."""
     return sorted(record.mounts.keys() - env.store.active_mounts(record.name))
 
 
 def start_repair(env: VolumesEnv, name: str) -> None:
-    """Finish a volume's unmounts, and its removal if it is marked, in the background."""
+    """Finish a volume's pending unmounts and pending removal, if any, in the background."""
     if name not in env.repairs:
         env.repairs[name] = asyncio.create_task(_repair(env, name), name=f"volume.repair:{name}")
 
@@ -106,7 +107,7 @@ async def _try_repair(env: VolumesEnv, name: str, attempt: int) -> None:
         return
     plugin = await connect_to_owner(env, record)
     await unmount_stale(env, plugin, record, may_retry=attempt <= _ATTEMPTS_FOR_UNANSWERED_MOUNT)
-    if env.store.find(name) is None:  # the mark may have been set meanwhile
+    if env.store.find(name) is None:  # it may have been marked for removal meanwhile
         try:
             await plugin.remove(name)
         except PluginRefused as error:

@@ -70,5 +70,5 @@ async def forget(env: VolumesEnv, record: VolumeRecord) -> None:
 
 
 def may_forget(env: VolumesEnv, record: VolumeRecord) -> bool:
-    """Return whether the record of a volume that its plugin lacks may be dropped."""
+    """Return whether a record may be dropped once its plugin no longer has the volume."""
     return record.is_tentative and not env.store.references(record.name)

@@ -85,7 +85,7 @@ class EndpointJoinResponse(PluginResponse, frozen=True):
 
 
 def parse_address(text: str, subnet: str, requested: str = "") -> tuple[str, int]:
-    """Split an address in CIDR form, which must be in `subnet`, and `requested` if that is set."""
+    """Parse a CIDR address, which must be in `subnet` and must equal `requested` if given."""
     host, has_length, _ = text.partition("/")
     address = parse_ip(host)
     if not has_length or address not in parse_cidr(subnet):
@@ -109,7 +109,7 @@ def with_address(settings: EndpointSettings, address: str, length: int) -> Endpo
 
 
 def apply_interface(settings: EndpointSettings, response: EndpointResponse) -> EndpointSettings:
-    """Add the addresses that a network plugin has chosen. It must not change any."""
+    """Add the addresses that a network plugin chose; reject changes to assigned addresses."""
     interface = response.Interface
     for version, text, assigned in (
         (4, interface.Address, settings.IPAddress),
@@ -142,7 +142,7 @@ def apply_join(endpoint: EndpointRecord, response: EndpointJoinResponse) -> Endp
     for route in response.StaticRoutes:
         subnet = parse_cidr(route.Destination)
         next_hop = _parse_router(route.NextHop, subnet.version)
-        if next_hop and not subnet.prefixlen:  # it competes with the gateways of other networks
+        if next_hop and not subnet.prefixlen:  # treat a default route as a candidate gateway
             gateways[subnet.version] = gateways[subnet.version] or next_hop
         else:
             routes.append((str(subnet), next_hop))

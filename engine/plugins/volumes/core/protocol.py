@@ -72,7 +72,7 @@ class VolumeCapabilitiesResponse(Struct, frozen=True):
 
 
 def is_valid_name(name: str) -> bool:
-    """Return whether a plugin's volume may have a name. Many plugins append it to a directory."""
+    """Return whether a volume name is safe to send. Many plugins use it as a relative path."""
     return (
         len(name) <= _MAX_NAME_LENGTH
         and name.isprintable()
