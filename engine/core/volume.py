@@ -54,7 +54,7 @@ _FLAGS: Mapping[str, tuple[int, int]] = {
 MS_BIND = 0x1000
 
 # The mount options that may contain the server's address, by file system type. The engine passes
-# the resolved address in the first of them.
+# the resolved address in the first option listed.
 _ADDRESS_OPTIONS = {
     "nfs": ("addr",),
     "nfs4": ("addr",),
@@ -103,7 +103,7 @@ def is_plugin(driver: str) -> bool:
 
 
 def is_same_driver(driver: str, other: str) -> bool:
-    """Return whether two names mean one driver. A plugin's tag `latest` may be left out."""
+    """Return whether two names refer to the same driver. A plugin's `latest` tag is optional."""
     is_same_name = driver.removesuffix(":latest") == other.removesuffix(":latest")
     return is_same_name and is_plugin(driver) == is_plugin(other)
 

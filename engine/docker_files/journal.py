@@ -1,12 +1,12 @@
-"""The write-ahead journal of a JSON log: a killed daemon neither loses nor repeats lines.
+"""The write-ahead journal of a JSON log, so that a crash neither loses nor duplicates lines.
 
     1. write `.pending`    the new checkpoint, with the output and its offset in the JSON log
     2. append the output
     3. write `.committed`  the same checkpoint without the output
     4. empty `.pending`
 
-Each file has a checksum, and is written while the other is valid. The files are overwritten in
-place, because ext4 flushes a file to disk when it replaces another by a rename.
+Each file has a checksum, and is written only while the other file is valid. The files are
+overwritten in place, because on ext4 a rename over an existing file forces a flush to disk.
 """
 
 from __future__ import annotations
@@ -29,7 +29,10 @@ _FILE_MODE = 0o640
 
 
 class JournalEntry(Struct, frozen=True):
-    """The CRI log is converted up to `position`, once the JSON log has `output` at `offset`."""
+    """A checkpoint: the CRI log is converted up to `position`.
+
+    The checkpoint takes effect once `output` has been written to the JSON log at `offset`.
+    """
 
     position: FilePosition | None = None
     buffered: BufferedOutput = BufferedOutput()
@@ -55,7 +58,7 @@ def commit(directory: Path, entry: JournalEntry) -> None:
 
 
 def open_file(path: Path, flags: int = 0) -> BinaryIO:
-    """Open or create a file. A shipper may write to the directory, so links are not followed."""
+    """Open or create a file without following symlinks: log shippers may write to its directory."""
     flags |= os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK
     return open(path, "r+b", opener=lambda name, _: os.open(name, flags, _FILE_MODE))
 

@@ -1,6 +1,6 @@
 """Append to a container's JSON log exactly once, and rotate it. All methods block.
 
-The log is never truncated, because a shipper would then send it again from its start.
+The log is never truncated, because a log shipper would then resend it from the beginning.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class JsonLogFile:
 
     @property
     def room_bytes(self) -> int:
-        """The size that the next append should have at most."""
+        """The preferred maximum size of the next append."""
         if self._rotation is None:
             return _MAX_APPEND_BYTES
         limit = self._rotation.max_bytes

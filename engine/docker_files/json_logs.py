@@ -50,7 +50,7 @@ class JsonLogWriters:
         return f"{self._directory}/{record.id}/{record.id}-json.log"
 
     def update(self, record: ContainerRecord) -> None:
-        """Bring a container's files up to date in the background, until it has exited."""
+        """Keep a container's JSON files in sync in the background, until the container exits."""
         writer = self._writers.get(record.id)
         if writer is not None and not writer.task.done():
             writer.wake()
@@ -59,7 +59,7 @@ class JsonLogWriters:
             self._writers[record.id] = _JsonLogWriter(self._env, record, file, self._executor)
 
     async def catch_up(self, container_id: str) -> None:
-        """Wait, for a limited time, until the rotated files of the CRI log are copied."""
+        """Wait, up to a timeout, until the rotated CRI log files are copied."""
         if writer := self._writers.get(container_id):
             await writer.catch_up()
 
@@ -92,12 +92,12 @@ class _JsonLogWriter:
         self._woken.set()
 
     async def catch_up(self) -> None:
-        """Wait until the checkpoint is in the current file of the CRI log."""
+        """Wait until the checkpoint has advanced past the rotated files to the current CRI log."""
         try:
             async with asyncio.timeout(_CATCH_UP_TIMEOUT_S):
                 with suppress(OSError):
                     inode = (await self._in_thread(self._source.stat)).st_ino
-                    # On a full disk, the rotation must go on and free space.
+                    # Do not wait while writes fail: on a full disk, rotation must free space.
                     while self._source_inode != inode and not self._is_failing:
                         self._advanced.clear()
                         await self._advanced.wait()

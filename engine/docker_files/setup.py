@@ -1,4 +1,4 @@
-"""Apply `json-log-files` and `docker-paths` at the daemon's start, or undo their effects."""
+"""Apply `json-log-files` and `docker-paths` at daemon startup, or undo their effects."""
 
 from __future__ import annotations
 
@@ -21,8 +21,9 @@ from skep.process.tasks import finish_in_thread
 log = structlog.get_logger(__name__)
 
 _THREADS = 2
-# dockerd sets 0710 on its directory. That fails on the read-only mount, so dockerd refuses to
-# start, and cannot mistake the volumes and layers of its hidden containers for unused ones.
+# Deliberately not 0710, the mode that dockerd sets on its containers directory. Its chmod then
+# fails on the read-only mount, so dockerd refuses to start. Otherwise it would not see its own
+# containers under the mount, and would treat their volumes and layers as unused.
 _DIRECTORY_MODE = 0o750
 
 _DOCKER_LOGS = Path(DOCKER_DATA_ROOT, "containers")
@@ -49,7 +50,7 @@ def _prepare_directories(settings: Settings) -> None:
     logs.chmod(_DIRECTORY_MODE)
     (logs / JSON_LOGS_MARKER).touch()
     for path in logs.iterdir():
-        # An older release removes containers without their JSON logs.
+        # Delete stale JSON logs, including those left when an older release removed a container.
         if path.is_dir() and not (settings.json_log_files and (containers / path.name).exists()):
             shutil.rmtree(path, ignore_errors=True)
     if settings.json_log_files and settings.docker_paths:
@@ -61,10 +62,10 @@ def _prepare_directories(settings: Settings) -> None:
 
 
 def mount_logs(directory: Path, data_root: Path) -> None:
-    """Mount the directory of the JSON logs, unless it is mounted. Errors: Conflict, OSError.
+    """Mount the JSON log directory at Docker's path. Idempotent. Errors: Conflict, OSError.
 
     A read-only bind mount covers Docker's directory and changes no file in it. The mount outlives
-    the daemon, because a shipper forgets its position in a file that disappears.
+    the daemon, because a log shipper loses its read offset when a file disappears.
     """
     if not _is_mounted(directory):
         if _is_dockerd_running():

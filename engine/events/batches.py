@@ -1,4 +1,4 @@
-"""Deliver container events to a manager, in batches that state the period which they cover."""
+"""Stream container events to a manager in batches, each with the time range that it covers."""
 
 from __future__ import annotations
 
@@ -24,9 +24,10 @@ async def stream_batches(
     include_execs: bool,
     check: EventCheck | Unrestricted,
 ) -> AsyncIterator[bytes]:
-    """Yield batches as JSON lines: the history after `after_ns` at once, and then new events.
+    """Yield batches as JSON lines: first the history after `after_ns`, then new events.
 
-    Every batch comes from the bus's history, so a slow reader needs no queue, and learns of a loss.
+    Every batch is read from the bus's history, so a slow reader needs no queue. If events were
+    evicted before it read them, the batch reports the gap in `LostUntil`.
     """
     keepalive_due_s = clock.now_s()
     while True:

@@ -75,7 +75,7 @@ class EventBus:
         self._max_backlog = backlog
         self._last_ns = 0
         self.history_start_ns = clock.now_ns() - 1
-        """The history has every event that is later than this time."""
+        """The history is complete for events after this time."""
 
     @property
     def listener_count(self) -> int:
@@ -87,7 +87,7 @@ class EventBus:
         return self._clock.now_ns()
 
     def checkpoint(self) -> int:
-        """Return a time that no past event exceeds, and that every future event will exceed."""
+        """Return a watermark: past events are at or before this time, and future ones after it."""
         self._last_ns = max(self._clock.now_ns(), self._last_ns)
         return self._last_ns
 

@@ -25,7 +25,7 @@ class EventQuery(msgspec.Struct, frozen=True, kw_only=True):
     `legacy` adds the `status`, `id` and `from` fields of API versions before 1.52.
     `is_json_seq` prefixes each line with a record separator (JSON text sequences, RFC 7464).
     `hide_image_create` omits the image `create` events, which API 1.46 added.
-    `check` omits the events, and hides the values, that the client may not see.
+    `check` drops events and redacts values that the client is not allowed to see.
     """
 
     since_ns: int | None = None

@@ -112,7 +112,7 @@ class Gateway:
             await self._holds.release(lambda id_: id_ in addresses or bool(self._failure))
 
     async def refresh_routes(self, network_id: str, service_ids: Iterable[str]) -> None:
-        """Apply a change of the usable targets that no update of the managers has caused."""
+        """Update routes after their usable targets changed locally, without a manager update."""
         async with self._lock:
             if self._is_synced:
                 await self._apply_changes(self._build_plans(network_id, service_ids))
@@ -153,11 +153,11 @@ class Gateway:
         self._dnat.forget(container_id)
 
     def map_host_ports(self) -> dict[int, int]:
-        """Return the gateway's port for each TCP port that the host redirects to it for IPv4."""
+        """Map each host TCP port that is redirected over IPv4 to its gateway port."""
         return self._dnat.map_host_ports()
 
     def list_certificates(self, service_id: str) -> list[HostCertificate]:
-        """Return the certificates that the proxy has for a service."""
+        """Return the certificates that the proxy serves for a service."""
         return self._proxy.list_certificates(service_id)
 
     async def list_draining_tasks(self) -> frozenset[str]:

@@ -28,7 +28,7 @@ from skep.api.types.containers import HostConfig
 
 
 class HiddenFile(Struct, frozen=True):
-    """The `source` and `link` of a hidden mount."""
+    """A host file to mount without showing it in inspect; see `MountRecord` for the fields."""
 
     source: str
     link: str = ""
@@ -78,7 +78,7 @@ def plan_mounts(
 def with_hidden_files(
     mounts: Sequence[MountRecord], files: Mapping[str, HiddenFile]
 ) -> list[MountRecord]:
-    """Add hidden read-only bind mounts; `files` has them by their path in the container.
+    """Add hidden read-only bind mounts; `files` maps container paths to host files.
 
     Errors:  InvalidArgument for a path that is not absolute, DuplicateMount.
     """
@@ -91,7 +91,7 @@ def with_hidden_files(
             source=file.source,
             link=file.link,
             read_only=True,
-            shallow_read_only=True,  # they have no submounts, and crun 1.8 fails on a file's `rro`
+            shallow_read_only=True,  # no submounts here, and crun 1.8 rejects `rro` on a file
             propagation="rprivate",
             hidden=True,
         )

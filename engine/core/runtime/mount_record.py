@@ -18,7 +18,7 @@ class MountRecord(Struct, frozen=True, kw_only=True):
     volume:               the volume's name; "" for an anonymous volume that has no name yet.
     subpath:              a path inside the volume or image.
     image_id, chain_ids:  the image that `source` resolved to, and its layers, base first.
-    read_only:            applies to submounts too, if the kernel supports that (Linux 5.12).
+    read_only:            applies to submounts too, on Linux 5.12 or newer.
     shallow_read_only:    submounts stay writable (`ReadOnlyNonRecursive`).
     deep_read_only:       submounts must be read-only (`ReadOnlyForceRecursive`).
     options:              tmpfs options, as for mount(8).

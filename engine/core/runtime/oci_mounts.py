@@ -123,7 +123,7 @@ def _to_oci_mount(mount: SpecMount) -> dict[str, Any]:
     if not mount.source:
         return _mount(mount.destination, "tmpfs", "tmpfs", _tmpfs_options(mount))
     options = ["bind" if mount.non_recursive else "rbind"]
-    if mount.read_only:  # no "rw" otherwise: with it, runc 1.2 makes a read-only source writable
+    if mount.read_only:  # never pass "rw": runc 1.2 would make a read-only source writable
         options.append("rro" if mount.is_recursive_read_only else "ro")
     if mount.propagation:
         options.append(mount.propagation)

@@ -1,4 +1,4 @@
-"""The systemd cgroup driver: its choice, the paths of slices, and the properties of scopes.
+"""The systemd cgroup driver: driver selection, slice paths, and scope unit properties.
 
 Source:  systemd.slice(5): dashes separate the levels of the hierarchy; `-.slice` is the root.
 """
@@ -43,7 +43,8 @@ def slice_path(name: str) -> str:
 def choose_cgroup_driver(configured: str, parent: str, features: KernelFeatures) -> str:
     """Return "systemd" or "cgroupfs" for the containers below a cgroup parent.
 
-    As in Docker, systemd is the default on cgroup v2. It cannot create a cgroup below a path.
+    As in Docker, systemd is the default on cgroup v2. If the parent is a path rather than a slice,
+    cgroupfs is used, because systemd creates cgroups only in slices.
     """
     is_wanted = configured == "systemd" or (not configured and features.cgroup_version == 2)
     is_possible = features.has_systemd_cgroups and (not parent or is_slice(parent))
@@ -51,13 +52,13 @@ def choose_cgroup_driver(configured: str, parent: str, features: KernelFeatures)
 
 
 def is_scope(cgroups_path: str) -> bool:
-    """Return whether an OCI `cgroupsPath` names a scope of systemd: SLICE:PREFIX:NAME."""
+    """Return whether an OCI `cgroupsPath` names a systemd scope: SLICE:PREFIX:NAME."""
     return bool(cgroups_path) and not cgroups_path.startswith("/")
 
 
 def build_scope_annotations(resources: Mapping[str, Any]) -> dict[str, str]:
-    """Return the properties of a container's scope that runc does not derive from its limits."""
-    # A failed scope would keep its name, which the container needs at its next start.
+    """Return annotations for the scope unit properties that runc does not derive from limits."""
+    # Garbage-collect failed scopes too: the container reuses the unit name at its next start.
     properties = {"CollectMode": "'inactive-or-failed'"}
     if "pids" not in resources:  # otherwise DefaultTasksMax applies
         properties["TasksMax"] = f"uint64 {2**64 - 1}"

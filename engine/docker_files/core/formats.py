@@ -1,6 +1,6 @@
 """Docker's file formats: `json-file` lines, converted from conmon's records, and `config.v2.json`.
 
-conmon gives one timestamp to all lines of a read from the container. A busy log therefore consists
+conmon gives the same timestamp to all lines that it gets in one read. A busy log therefore consists
 of runs of records with the same prefix, and one `bytes.replace` converts a whole run.
 """
 
@@ -22,7 +22,7 @@ _RUN = re.compile(rb"(([0-9T:.+-]{35}) (stdout|stderr) F ).*\n(?:\1.*\n|(?!))*+|
 _UTC_TIMESTAMP = re.compile(rb"[0-9T:.-]{29}\+00:00")
 _OPENING = b'{"log":"'
 _NEWLINE = rb"\n"
-# Docker also escapes the characters of HTML. A newline separates records, so it stays.
+# Like Docker, also escape HTML characters. Newlines separate records, so they are not escaped.
 _ESCAPES = {
     **{byte: rb"\u%04x" % byte for byte in (*range(0x20), *b"<>&") if byte != ord("\n")},
     ord('"'): rb"\"",
@@ -46,7 +46,7 @@ class JsonLineEncoder:
 
     @property
     def expansion(self) -> int:
-        """An estimate of the output's size, as a multiple of the input's; short lines reach it."""
+        """The estimated ratio of output size to input size, for the worst case of short lines."""
         return 2 + len(self._attrs) // PREFIX_BYTES
 
     def set_attributes(self, attributes: Mapping[str, str]) -> None:
@@ -108,9 +108,9 @@ def _escape(text: bytes) -> bytes:
 
 
 def render_config(container: ContainerInspectResponse) -> bytes:
-    """Return a container's names, labels and state.
+    """Render `config.v2.json`, with the container's names, labels and state.
 
-    Variables, the command and the output of health checks may hold secrets, and are left out.
+    Environment variables, the command and health check output are omitted: they may hold secrets.
     """
     config, state = container.Config, container.State
     document = {

@@ -1,8 +1,8 @@
-"""Abort the connections to tasks whose node has fallen silent.
+"""Abort the connections to tasks whose node has stopped responding.
 
-To HAProxy, an aborted socket looks like a reset by the task: it sends a repeatable request to
-another task, and fails any other. Its own `shutdown sessions` would fail both. Without this, the
-kernel would retransmit a request for 15 minutes.
+HAProxy treats an aborted socket as a reset by the task: it retries a repeatable request on another
+task, and fails any other request. HAProxy's `shutdown sessions` command would fail both kinds.
+Without the abort, the kernel would keep retransmitting a request for 15 minutes.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _FAST_POLL_S: Final = 0.1
 _FAST_POLLS: Final = 20
 _SLOW_POLL_S: Final = 2.0
 _STANDBY_POLL_S: Final = 0.25
-_PAUSE_PER_POLL_TIME: Final = 4
+_PAUSE_TO_POLL_RATIO: Final = 4
 
 
 class DeadConnections:
@@ -94,7 +94,7 @@ async def abort_dead_connections(
             )
         ]
 
-    # HAProxy's list has all its connections, so it is read only if the answer depends on it.
+    # `show fd` lists all of HAProxy's connections, so skip it if there is no candidate to abort.
     if not select(lambda _: True):
         return
     repeatable = parse_repeatable_connections((await api.run([SHOW_DESCRIPTORS]))[0])
@@ -104,7 +104,7 @@ async def abort_dead_connections(
 
 
 async def watch_without_daemon(directory: Path, namespace: Path, clock: Clock) -> Never:
-    """Abort dead connections until cancelled, while no daemon removes unreachable tasks."""
+    """Abort dead connections until cancelled, while no daemon runs to remove unreachable tasks."""
     api = RuntimeApi(directory)
     while True:
         started_s = clock.now_s()
@@ -114,5 +114,5 @@ async def watch_without_daemon(directory: Path, namespace: Path, clock: Clock) -
 
 
 def _compute_pause_s(interval_s: float, elapsed_s: float) -> float:
-    """Return the pause after a poll, which is longer if there are very many connections."""
-    return min(max(interval_s, _PAUSE_PER_POLL_TIME * elapsed_s), _SLOW_POLL_S)
+    """Return the delay before the next poll, backing off if the last poll was slow."""
+    return min(max(interval_s, _PAUSE_TO_POLL_RATIO * elapsed_s), _SLOW_POLL_S)

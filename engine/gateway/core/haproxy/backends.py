@@ -5,10 +5,10 @@ and the canary tasks (the two sides of a rollout) each have one backend for gRPC
 requests, because an HAProxy server speaks only one protocol. Outside a rollout, gRPC uses a fifth
 backend, which avoids the cost of the Lua filter that reads trailers.
 
-Each side has one more backend, for repeatable requests (see `rules.py`). It has servers only if the
-route repeats requests, and gets new requests only while the side has a spare task. It gives up on a
-silent node quickly, and sends the request to another task. All other requests wait for their task,
-since giving up would fail them.
+Each side also has a backend for repeatable requests: idempotent requests that are safe to retry
+(see `rules.py`). That backend has servers only if the route enables retries, and gets new requests
+only while the side has more than one task. It times out quickly on an unresponsive node, and
+retries on another task. All other requests keep waiting, since a timeout would fail them.
 """
 
 from __future__ import annotations
@@ -35,8 +35,8 @@ _COMMON_OPTIONS: Final = (
     "pool-max-conn -1 pool-purge-delay 500ms"
 )
 _SERVER_OPTIONS: Final = f"{_COMMON_OPTIONS} on-error fail-check"
-# A request has only one more try, so a task leaves the rotation at its first failed connection. If
-# it was only busy, the next check brings it back. With no task left, the plain backend takes over.
+# A request is retried only once, so mark a task down at its first failed connection. If it was only
+# busy, the next check brings it back. If all tasks are down, the plain backend takes over.
 _REPEATABLE_SERVER_OPTIONS: Final = f"{_COMMON_OPTIONS} on-error mark-down"
 REPEATABLE_SETTINGS: Final = (
     "retry-on conn-failure empty-response",
@@ -44,15 +44,15 @@ REPEATABLE_SETTINGS: Final = (
     # counts failed connections against the same limit.
     "retries 1",
     # Long enough for a second SYN, and for the probes to withdraw all tasks of a lost node, so that
-    # the retry does not go to another of them.
+    # the retry does not go to another task on that node.
     "timeout connect 1300ms",
-    # The task's kernel answers these probes, however slow the task is. None is sent while data is
-    # unacknowledged, and a server that is added at run time cannot have `tcp-ut`: `silence.py`
-    # covers that case.
+    # TCP keep-alive probes, which the task's kernel answers however slow the task is. No probe is
+    # sent while data is unacknowledged, and dynamically added servers do not support `tcp-ut`, so
+    # `silence.py` covers that case.
     "srvtcpka-idle 1s",
     "srvtcpka-intvl 1s",
     "srvtcpka-cnt 2",
-    # HAProxy keeps a request for a retry only if it has all of it before it connects.
+    # Buffer the body: HAProxy retries only requests that it received in full before connecting.
     "http-request wait-for-body time 24d if { req.hdr_val(content-length) gt 0 }",
 )
 
@@ -68,7 +68,7 @@ def needs_trailer_filter(backend: str) -> bool:
 
 
 def is_repeatable_backend(backend: str) -> bool:
-    """Return whether a backend sends a request again if its connection is lost."""
+    """Return whether a backend retries a request if its connection is lost."""
     return backend.endswith(_REPEATABLE_SUFFIX)
 
 
@@ -89,7 +89,7 @@ def parse_server_address(server: str) -> tuple[str, int]:
 
 
 def is_http1_server(server: str) -> bool:
-    """Return whether each of a server's connections has one request at a time."""
+    """Return whether a server uses HTTP/1, where a connection carries one request at a time."""
     return server.endswith(":h1")
 
 
@@ -108,7 +108,7 @@ def get_side_backends(slot: RouteSlot, side: Side) -> tuple[str, str]:
 
 
 def get_repeatable_backend(slot: RouteSlot, side: Side) -> str | None:
-    """Return the name of a side's backend for repeatable requests; None if it repeats none."""
+    """Return the name of a side's backend for repeatable requests; None if retries are off."""
     if slot.route is None or not slot.route.http.repeats_requests:
         return None
     return f"{slot.number}.{side}{_REPEATABLE_SUFFIX}"

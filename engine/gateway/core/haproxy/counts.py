@@ -9,8 +9,9 @@ streams   SERVER                      conn_cur: open WebSockets and event stream
 
 PERIOD changes with each canary weight, and is `NO_PERIOD` for a service that is counted outside a
 rollout. SIDE is `stable`, `canary`, or `chosen` for canary requests that matched a header, cookie
-or preview host. KIND is the index of a latency histogram bucket, a hyphen, and the status. A stream
-that a canary weight has routed is not in `streams`, since HAProxy has no counter left for it.
+or preview host. KIND is the index of a latency histogram bucket, a hyphen, and the status. Streams
+routed by canary weight are missing from `streams`, since they already use all of HAProxy's sticky
+counters.
 
 If a task drops a request on a keep-alive connection, HAProxy closes the connection without running
 any rule or logging. Dropped requests are therefore counted as those that ended but were not logged.
@@ -59,7 +60,7 @@ def parse_counts(
         unanswered = dropped + counters["gpc1"]
         counts[key] += RequestCount(unanswered, unanswered, (), counters["gpc0"] - counters["gpc1"])
     for key, counters in _parse_rows(responses_table, services):
-        bucket, _, status = key[0].partition("-")  # no status from the worker of an older release
+        bucket, _, status = key[0].partition("-")  # workers of older releases omit the status
         responses = counters["conn_cnt"]
         latencies = (0,) * int(bucket) + (responses,)
         statuses = (0,) * _classify(int(status)) + (responses,) if status else ()
@@ -95,7 +96,7 @@ def parse_streams(streams_table: str) -> dict[str, int]:
 
 
 def parse_totals(requests_table: str, services: Collection[str]) -> tuple[ServiceRequests, ...]:
-    """Return the started and the open requests of each of these services, in all periods."""
+    """Return each service's started and in-flight request counts, summed over all periods."""
     started, active = dict.fromkeys(services, 0), dict.fromkeys(services, 0)
     for (service_id, _, _), counters in _parse_rows(requests_table, services):
         started[service_id] += counters["conn_cnt"]
@@ -111,7 +112,7 @@ def build_clear_commands(
 ) -> list[str]:
     """Return the commands that delete all counts, except those that are still needed.
 
-    These are the rollout counts of `services`, and the other counts of the `counted` services.
+    Rollout counts are kept for `services`, and `NO_PERIOD` counts for the `counted` services.
     """
     return [
         f"clear table {table} key {key}"

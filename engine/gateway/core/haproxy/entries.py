@@ -54,10 +54,10 @@ class PlanField(IntEnum):
 
     Short fields come first, since HAProxy scans a plan from its start for each field. STABLE,
     CANARY and MATCHED are destinations: the backend for plain requests, the backend for gRPC, and
-    the key under which the request is counted, delimited by `~`. Three parts follow, which may
-    be empty: `wait` and the route's serial, if requests wait for a task, and the backend for
-    repeatable requests, if there is a spare task. MATCHED is the canary destination for requests
-    that match a header or cookie.
+    the key under which the request is counted, delimited by `~`. A destination ends with three
+    optional parts: `wait` and the route's serial, if requests wait for a cold start; and the
+    backend for repeatable requests, if the side has more than one task. MATCHED is the canary
+    destination for requests that match a header or cookie.
     """
 
     TRUST = 1
@@ -118,7 +118,7 @@ def build_entries(slot: RouteSlot) -> dict[EntryKey, str]:
 
 
 def _list_https_names(slot: RouteSlot, route: ProxyRoute) -> list[str]:
-    """Return the names of a route's certificates, and its host names that their wildcards cover."""
+    """Return the names in a route's certificates, plus its hosts that a wildcard name covers."""
     accepted = (
         certificate
         for certificate in route.http.certificates

@@ -43,7 +43,7 @@ _COUNT_REQUEST: Final = (
 )
 _MAX_REPEATABLE_BODY_BYTES: Final = 16384
 MAX_WAITING_REQUESTS: Final = 1000
-"""The limit for each service, so that a service that cannot start leaves connections for others."""
+"""The per-service limit, so that a service that fails to start cannot exhaust the connections."""
 
 
 def render_route_port_rules() -> str:
@@ -152,7 +152,7 @@ def _render_repeatable_rules() -> str:
     """Return the rules that select the backend for repeatable requests, if the plan has one.
 
     A request is repeatable if its method is idempotent (RFC 9110, 9.2.2), and it fits into a
-    buffer. WebSockets and event streams are left out, so that they outlast a short outage.
+    buffer. WebSockets and event streams are excluded, so that they survive a short outage.
     """
     backend = "var(txn.plan),field(7,~)"
     conditions = f"{{ {backend},nbsrv gt 0 }} !is_streamed"

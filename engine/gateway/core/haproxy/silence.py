@@ -1,7 +1,7 @@
 """Decide when to abort a connection to a task whose node no longer answers.
 
-A task may be slow, or out of reach. The kernel distinguishes the two: however slow a task
-is, its node acknowledges data and keep-alive probes.
+TCP state distinguishes a slow task from an unreachable one: however slow a task is, its node's
+kernel still acknowledges data and keep-alive probes.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _SERVER_CONNECTION: Final = re.compile(r" lport=(\d+) .*?\bsv=([^/ ]+)/(\S+)")
 class TcpConnection(Struct, frozen=True, kw_only=True):
     """The kernel's view of a connection to a task.
 
-    retransmits, probes:  the retransmissions and probes in a row that have not been answered.
+    retransmits, probes:  the number of consecutive unanswered retransmissions and probes.
     silent_s:             the time since the last acknowledgement.
     awaits_response:      no data has arrived since data was last sent.
     """
@@ -43,7 +43,7 @@ class TcpConnection(Struct, frozen=True, kw_only=True):
 def should_abort(connection: TcpConnection, *, is_repeatable: bool, is_removed: bool) -> bool:
     """Return whether to abort a connection.
 
-    is_removed:  the task has left its route, so one unanswered packet is evidence enough.
+    is_removed:  the task was removed from its route, so one unanswered packet is enough.
     """
     if connection.retransmits >= _MAX_RETRANSMITS or connection.probes >= _MAX_PROBES:
         return is_removed or is_repeatable
@@ -59,7 +59,7 @@ def should_abort(connection: TcpConnection, *, is_repeatable: bool, is_removed: 
 
 
 def parse_repeatable_connections(response: str) -> set[tuple[int, str, int]]:
-    """Return the local port, address and port of each connection for repeatable requests."""
+    """Return (local port, remote address, remote port) of each repeatable-backend connection."""
     return {
         (int(port), *parse_server_address(server))
         for port, backend, server in _SERVER_CONNECTION.findall(response)

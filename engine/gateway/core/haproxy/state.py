@@ -121,7 +121,7 @@ class LoadedState:
                     yield f"add server {backend}/{name} {settings}"
                 yield f"enable health {backend}/{name}"
                 yield f"enable server {backend}/{name}"
-                # Otherwise one failed check would be enough to take the server out.
+                # Reset the health counter, or one failed check would mark the server down.
                 yield f"set server {backend}/{name} health up"
 
     def _disable(self, backend: str, servers: dict[str, str], now_s: float) -> Iterator[str]:
