@@ -1,4 +1,4 @@
-"""The scopes of the cluster's access policy, as this node knows them."""
+"""The node's view of the scopes in the cluster's access policy."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ class PolicySource(Protocol):
     """The node's copy of the policy; the agent implements it."""
 
     def get_policy(self) -> AccessPolicy | None:
-        """Return the policy, as the same object until it changes; None if there is none."""
+        """Return the policy, or None. The same object is returned until the policy changes."""
         ...
 
     def may_run(self, scope: str) -> bool:
@@ -22,7 +22,7 @@ class PolicySource(Protocol):
 
 
 class NodeScopes:
-    """Indexes the scopes of a policy, for checks that no user's request causes."""
+    """Indexes the policy's scopes, for checks that run outside a user's request."""
 
     def __init__(self) -> None:
         self._source: PolicySource | None = None
@@ -30,7 +30,10 @@ class NodeScopes:
         self.is_loaded = asyncio.Event()
 
     def set_source(self, source: PolicySource) -> None:
-        """Use a policy that has been loaded. The engine starts earlier, since it stores that."""
+        """Set the policy source once it is loaded.
+
+        The engine starts before then, because the policy is stored in the engine's database.
+        """
         self._source = source
         self.is_loaded.set()
 

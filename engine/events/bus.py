@@ -20,7 +20,7 @@ _SUBSCRIBER_BACKLOG = 4096
 
 
 EventCheck = Callable[[EventMessage, str], EventMessage | None]
-"""Takes an event and its object's owner. Returns the event as a reader may see it, or None."""
+"""An access filter: maps an event and its owner to the redacted event, or to None to hide it."""
 
 
 class EventSubscription:

@@ -40,7 +40,7 @@ class EventQuery(msgspec.Struct, frozen=True, kw_only=True):
 class EventStream:
     """Streams events as JSON lines: past events from `since`, then live events up to `until`.
 
-    Either bound requests the past events. If `until` is in the past, only past events are sent.
+    Setting either bound replays the history. If `until` is in the past, only past events are sent.
     The constructor subscribes and reads the history atomically, before the response headers are
     sent, so no event is lost or duplicated. The stream ends if the client falls too far behind.
     Close it with `aclose`.
