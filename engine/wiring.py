@@ -162,7 +162,7 @@ async def start(settings: LiveSettings, cluster: ClusterProvider | None = None) 
             lambda: plugin_wiring.create_plugins_env(env, engine.plugins),
         )
         await restore_volumes(env.volumes)
-        if not await engine.records.load("network"):  # each complete start stores some
+        if not await engine.records.load("network"):  # empty only in a new database
             await adopt_directories(env.volumes)
         resources.push_async_callback(shut_down_volumes, env.volumes)
         standby = create_standby(env.networks)

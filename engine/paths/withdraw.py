@@ -47,7 +47,7 @@ class TargetWithdrawal:
         for network_id, service_ids in changed.items():
             if env.state.gateway is not None:
                 await env.state.gateway.refresh_routes(network_id, service_ids)
-        # Flows move last: until the tables have changed, they could return to the same target.
+        # Move flows last: until the tables are updated, they could be sent to the same target.
         for network_id in changed:
             if (net_state := env.state.find(network_id)) is not None:
                 await move_flows(env, network_id, net_state.list_withdrawn_addresses())

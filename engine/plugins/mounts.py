@@ -35,7 +35,7 @@ def detach_dead_mounts(directory: Path) -> None:
 def unmount_tree(directory: Path) -> None:
     """Detach all mounts in a directory; fail if one remains."""
     while mounts := list_mount_points(directory.resolve()):
-        # The outermost mount takes the others along, without a lookup in a dead file system.
+        # Detaching the outermost mount detaches its submounts, avoiding lookups in dead mounts.
         outermost = min(mounts)
         with suppress(OSError):  # the unmount must not propagate to the source of a bind
             linux.mount(None, outermost, None, linux.MS_REC | linux.MS_PRIVATE, None)

@@ -21,7 +21,7 @@ class VolumeDisk(Protocol):
         ...
 
     async def list_filled(self) -> list[str]:
-        """Return the names of the directories that hold a volume's files. Errors: Internal."""
+        """Return the names of the non-empty volume directories. Errors: Internal."""
         ...
 
     async def create(self, name: str) -> None:
@@ -51,7 +51,7 @@ class VolumeDisk(Protocol):
         """
 
     async def copy_into(self, target: Path, subpath: str, root: Path, destination: str) -> None:
-        """Do `copy_up` for a directory that a plugin has mounted. Errors: Internal."""
+        """Populate a directory that a plugin has mounted, like `copy_up`. Errors: Internal."""
 
     async def usage(self, name: str) -> int:
         """Return the size of a volume's content."""

@@ -63,9 +63,10 @@ def check_ingress_ports(
     reservations: PortReservations,
     published: Collection[tuple[str, int]],
 ) -> None:
-    """Try each port that the routing mesh lacks. Errors: PortInUse, PrivilegedPort.
+    """Check that each new ingress port can be bound. Errors: PortInUse, PrivilegedPort.
 
-    With root, firewall rules serve a port that is in use. A rootless service would be unreachable.
+    A rootful daemon can use NAT rules to serve a port that is already in use. In rootless mode, the
+    service would be unreachable.
     """
     for port in ports:
         protocol, number = port.Protocol or "tcp", port.PublishedPort

@@ -45,7 +45,7 @@ async def accept_session(request: Request, server: BuildKit) -> Response:
 
 
 def _create_peer(request: Request) -> BuildPeer:
-    """Return the client of a connection, whose calls all have the connection's principal."""
+    """Return the connection's peer. All its gRPC calls are authorized as the same principal."""
     check = partial(request.app.access.check, get_principal(request.scope), "POST")
     return BuildPeer(get_user(request), check, restrict_build_env)
 

@@ -98,7 +98,7 @@ async def create_container(
         spec,
         query.text("name"),
         platform=query.text("platform") if version >= PLATFORM_SINCE else "",
-        # A scope's read-only host paths allow no writable submounts, whatever the client.
+        # For restricted users, read-only mounts are recursive regardless of the API version.
         shallow_read_only=version < RECURSIVE_READ_ONLY_SINCE and guard is UNRESTRICTED,
         owner=guard.choose_owner(spec, query.text("name")) if guard is not UNRESTRICTED else None,
         admission=UNRESTRICTED if guard is UNRESTRICTED else guard.admission,

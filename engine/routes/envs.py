@@ -1,4 +1,4 @@
-"""Dependencies that give routes their `env`, with stores that are made for the request's user.
+"""Dependencies that give routes their `env`, with stores filtered for the requesting user.
 
 The wiring keeps the node's environments in `app.state`, where no route may read them.
 """
@@ -38,7 +38,7 @@ _OPERATIONS_FROM_OUTSIDE: Final = frozenset(
         *("Stop", "Kill", "Pause", "Unpause", "Rename", "Delete"),
     )
 )
-"""Every other operation on a container enters it, and needs all entitlements that it holds."""
+"""Operations that do not enter a container. All others require the container's entitlements."""
 
 
 def _from_app_state(name: str) -> Callable[[Request], Awaitable[Any]]:
@@ -49,7 +49,7 @@ def _from_app_state(name: str) -> Callable[[Request], Awaitable[Any]]:
 
 
 async def _get_images(request: Request) -> ImagesEnv:
-    """Return the images that the user sees with the verb and the kind of the request's row."""
+    """Return the images that the user may access for this operation's action and resource."""
     env: ImagesEnv = request.app.state.images_env
     if (rights := get_rights(request.scope)) is UNRESTRICTED:
         return env
@@ -58,7 +58,7 @@ async def _get_images(request: Request) -> ImagesEnv:
 
 
 async def _get_containers(request: Request) -> ContainersEnv:
-    """Return the containers on which the user has the request's verb. Errors: PermissionDenied."""
+    """Return the containers that the user may access in this request. Errors: PermissionDenied."""
     env: ContainersEnv = request.app.state.containers_env
     if (rights := get_rights(request.scope)) is UNRESTRICTED:
         return env
@@ -91,13 +91,13 @@ async def _get_trust(request: Request) -> TrustEnforcer:
 
 
 def get_ping_state(request: Request) -> str:
-    """Return the node's state in its swarm, which every client may know."""
+    """Return the node's swarm state, which is visible to every client."""
     env: SystemEnv = request.app.state.system_env
     return env.cluster.ping_state()
 
 
 def get_user(request: Request) -> str:
-    """Return the client's name in grants; "" for local root, and without a policy."""
+    """Return the client's user name as used in grants; "" for local root or with no policy."""
     checked = get_access_request(request.scope)
     return "" if checked is None else checked.user
 

@@ -1,4 +1,4 @@
-"""Provide routes with the checks of a restricted user's request that stores do not make."""
+"""Authorization checks for restricted users that the filtered stores do not enforce."""
 
 from __future__ import annotations
 
@@ -16,27 +16,27 @@ from skep.api.http.principals import get_rights
 
 
 def get_guard(request: Request) -> ContainerGuard | Unrestricted:
-    """Return the checks of containers and execs."""
+    """Return the guard that authorizes container and exec requests."""
     if (rights := get_rights(request.scope)) is UNRESTRICTED:
         return UNRESTRICTED
     return ContainerGuard(request.app.state.containers_env, rights)
 
 
 def get_volume_guard(request: Request) -> VolumeGuard | Unrestricted:
-    """Return the checks of volumes."""
+    """Return the guard that authorizes volume requests."""
     if (rights := get_rights(request.scope)) is UNRESTRICTED:
         return UNRESTRICTED
     return VolumeGuard(request.app.state.volumes_env, rights)
 
 
 def get_event_check(request: Request) -> EventCheck | Unrestricted:
-    """Return the check of the events that the user may see."""
+    """Return the filter that selects the events visible to the user."""
     if (rights := get_rights(request.scope)) is UNRESTRICTED:
         return UNRESTRICTED
     return partial(present_event, rights)
 
 
 def check_image_removal(request: Request, name: str) -> None:
-    """Name the entitlement that removing a shared image needs; the user's store lacks the image."""
+    """Reject removing a shared image with PermissionDenied, instead of a misleading NotFound."""
     if (rights := get_rights(request.scope)) is not UNRESTRICTED:
         check_removable(request.app.state.images_env, rights, name)

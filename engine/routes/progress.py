@@ -155,7 +155,7 @@ class _ProgressLines:
             except SkepError as error:
                 code = error.exit_code if isinstance(error, StepFailed) else 0
                 return error_line(error.message, code)
-            except Exception as error:  # the client would otherwise see only a cut connection
+            except Exception as error:  # the client would otherwise see only a dropped connection
                 log.exception("request.stream_failed")
                 return error_line(f"internal error: {type(error).__name__}: {error}")
             raise

@@ -45,7 +45,7 @@ class AppArmor:
         self._profiles_file = profiles_file
         self._parser = parser
         self._lock = asyncio.Lock()
-        self._failure: str | None = None  # of the last load; None before the first
+        self._failure: str | None = None  # the last load's error; None if never attempted
         self._retry_at_ns = 0
 
     async def resolve_profile(
@@ -54,10 +54,11 @@ class AppArmor:
         mounts: Sequence[MountRecord] = (),
         pid_owner_profile: str | None = None,
     ) -> str:
-        """Return the profile for a container's start; "" if the default cannot be loaded.
+        """Return the profile to start a container with; "" if the default cannot be loaded.
 
         `pid_owner_profile` is the profile of the container whose PID namespace it joins. The
-        default profile could neither signal nor trace processes that have another.
+        default profile is not used if that profile differs, since it would block signals and
+        ptrace to the owner's processes.
 
         Errors:  InvalidArgument, Internal: a requested profile is not available.
         """
@@ -104,7 +105,7 @@ class AppArmor:
             return None
 
     def _run_parser(self) -> str:
-        """Load the default profile; return the reason of a failure, or ""."""
+        """Load the default profile; return an error message, or "" on success."""
         search_path = f"{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin"
         parser = shutil.which(self._parser, path=search_path)
         if parser is None:

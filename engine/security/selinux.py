@@ -93,7 +93,7 @@ class SELinux:
 
     def _check_label(self, label: str) -> None:
         try:
-            # A buffer would repeat a rejected write when it is closed, and fail with EBUSY.
+            # Unbuffered: a buffered file would retry a rejected write on close and get EBUSY.
             with self._context_file.open("wb", buffering=0) as file:
                 file.write(label.encode())
         except OSError as error:
@@ -139,7 +139,7 @@ def _label_task_file(mount: MountRecord, label: str) -> None:
     """Label a task's secrets, configs or credentials."""
     for path in filter(None, (mount.source, mount.link)):
         _relabel_tree(path, label)
-    # The agent prepares later versions in the root of the tmpfs, whose label they inherit.
+    # Label the tmpfs root too: the agent creates later versions there, and they inherit its label.
     if os.path.isdir(mount.source) and os.path.ismount(root := os.path.dirname(mount.source)):
         set_label(root, to_shared(label))
 
@@ -199,7 +199,7 @@ def set_label(path: str, label: str) -> bool:
 
 
 def _relabel_tree(path: str, label: str) -> None:
-    """Label a file or a tree. The top comes last, so that its label marks a complete tree.
+    """Label a file or a tree. The root is labelled last, which marks the tree as complete.
 
     The walk uses descriptors, since a running container could swap a directory for a symlink.
     """

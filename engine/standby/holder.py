@@ -1,8 +1,8 @@
 """The holder: a small process that keeps the resolvers' sockets open, and outlives the daemon.
 
-It reads no query. When it sees one, it asks whether the daemon runs. If the daemon has exited or
-does not answer, it starts the server (`server.py`) on the same sockets, until a daemon answers.
-It exits when its socket file is gone, or when no daemon and none of its namespaces are left.
+It never reads DNS queries. When a query arrives, it pings the daemon. If the daemon has exited or
+does not respond, it runs the server (`server.py`) on the same sockets until a daemon responds.
+It exits when its socket file is removed, or when no daemon is connected and no namespace is left.
 
 To stay small, it imports only a few light modules.
 """
@@ -21,7 +21,8 @@ from skep.process import linux
 _PONG_TIMEOUT_S = 0.5
 _PING_INTERVAL_S = 0.2
 _GATEWAY_PING_INTERVAL_S = 1.0
-# A daemon on a loaded machine answers late. Without a query, the server would only add to the load.
+# Extra delay before starting the server just for the gateway. A daemon on a busy machine responds
+# late, and with no query waiting, the server would only add load.
 _GATEWAY_DELAY_S = 1.5
 _MAX_RESTART_DELAY_S = 16.0
 _CHECK_INTERVAL_S = 1.0
@@ -95,7 +96,7 @@ class _Holder:
         self._queries = select.epoll()
         self._server = _Server()
         self._pong_s = 0.0
-        self._away_from_s = _NEVER  # the deadline of a ping; in the past without a daemon
+        self._away_from_s = _NEVER  # the ping deadline; in the past if no daemon is connected
         self._next_check_s = 0.0
 
     def run(self) -> None:
@@ -154,7 +155,7 @@ class _Holder:
         return self._queries.fileno() in ready
 
     def _accept(self) -> None:
-        """Hand everything to a new daemon. The server goes on until that daemon is ready."""
+        """Send all held state to a new daemon. The server keeps running until it is ready."""
         if self._daemon is not None:
             self._disconnect()
         self._daemon, _ = self._listener.accept()
@@ -172,7 +173,7 @@ class _Holder:
         try:
             words, descriptors = messages.receive(daemon)
         except ConnectionResetError:
-            return  # the daemon has left a message unread; its own last ones are still to come
+            return  # the daemon exited with unread data; keep reading its last messages
         except OSError:
             self._disconnect()
             return

@@ -31,7 +31,7 @@ _SEND_RETRY_S: Final = 0.01
 class Inheritance:
     """The state that the holder has kept from an earlier daemon.
 
-    inodes:   of all namespaces that it holds, by path.
+    inodes:   the inode of each held namespace, by path.
     sockets:  the resolvers' sockets in the namespaces that have not been replaced.
     """
 
@@ -120,7 +120,7 @@ def _receive_inheritance(
         match words:
             case [messages.HOLD, path, inode, *_]:
                 inheritance.inodes[path] = inode
-                # In a new mount namespace, the daemon has yet to mount the namespace again.
+                # Accept an unmounted path: a daemon in a new mount namespace remounts it later.
                 if descriptors and (
                     messages.read_inode(path) == inode or not is_pinned(Path(path))
                 ):
@@ -148,7 +148,7 @@ def _connect(path: Path) -> socket.socket:
 
 @contextmanager
 def _shorten(path: Path) -> Iterator[str]:
-    """Yield an address for a socket file, whose own path may exceed the limit of 107 bytes."""
+    """Yield a short address for a socket file whose path may exceed the 107-byte limit."""
     directory = os.open(path.parent, os.O_PATH | os.O_CLOEXEC)
     try:
         yield f"/proc/self/fd/{directory}/{path.name}"

@@ -32,7 +32,7 @@ def send(connection: socket.socket, words: list[str], descriptors: tuple[int, ..
 
 
 def receive(connection: socket.socket) -> tuple[list[str], tuple[int, ...]]:
-    """Return a message's words and descriptors. Errors: OSError, also at the end."""
+    """Return a message's words and descriptors. Errors: OSError, including at EOF."""
     descriptors = array.array("i")
     space = socket.CMSG_SPACE(_MAX_DESCRIPTORS * descriptors.itemsize)
     data, controls, _, _ = connection.recvmsg(_MAX_BYTES, space, socket.MSG_CMSG_CLOEXEC)
@@ -44,7 +44,7 @@ def receive(connection: socket.socket) -> tuple[list[str], tuple[int, ...]]:
 
 
 def close_descriptors(descriptors: tuple[int, ...]) -> None:
-    """Close descriptors that a message has carried."""
+    """Close the descriptors received with a message."""
     for descriptor in descriptors:
         os.close(descriptor)
 

@@ -19,9 +19,9 @@ class ResolverSnapshot(Struct, frozen=True):
 
 
 class StandbySnapshot(Struct, frozen=True, kw_only=True):
-    """Daemons and servers of different releases read it, so fields may only be added.
+    """The DNS state for the standby server. Other releases read it, so only ever add fields.
 
-    resolvers:  by the path of the network namespace.
+    resolvers:  each sandbox's resolver, by network namespace path.
     entries:    the content of the `DnsDirectory`.
     """
 
@@ -31,13 +31,13 @@ class StandbySnapshot(Struct, frozen=True, kw_only=True):
 
 
 def write_snapshot(snapshot: StandbySnapshot) -> int:
-    """Return the descriptor of a new file, which needs no disk space. Errors: OSError."""
+    """Write a snapshot to a new memfd, and return its descriptor. Errors: OSError."""
     with open(linux.memfd_create("snapshot"), "wb") as file:
         file.write(msgspec.msgpack.encode(snapshot))
         return os.dup(file.fileno())
 
 
 def read_snapshot(descriptor: int) -> StandbySnapshot:
-    """Read a file that other processes have open too. Errors: OSError, MsgspecError."""
+    """Read a snapshot without moving the shared file offset. Errors: OSError, MsgspecError."""
     content = os.pread(descriptor, os.fstat(descriptor).st_size, 0)
     return msgspec.msgpack.decode(content, type=StandbySnapshot)

@@ -30,7 +30,7 @@ log = structlog.get_logger(__name__)
 
 SOCKET: Final = "standby.sock"
 _RETRY_BACKOFF: Final = Backoff(initial_s=0.2, max_s=30.0)
-# A snapshot has all names, so changes are batched, and take at most a tenth of the daemon's time.
+# Each snapshot contains all names, so batch changes to use at most a tenth of the daemon's time.
 _MIN_PAUSE_S: Final = 0.05
 _PAUSE_PER_SNAPSHOT_TIME: Final = 10
 _MAX_PAUSE_S: Final = 1.0
@@ -77,7 +77,7 @@ class Standby:
         self._task = asyncio.create_task(self._run(), name="standby")
 
     async def close(self) -> None:
-        """Leave the containers that still run to the holder, or else dismiss it."""
+        """Hand the running containers' resolvers to the holder; dismiss it if there are none."""
         try:
             if self._task is not None:
                 await cancel(self._task)
@@ -144,7 +144,7 @@ class Standby:
             )
             for sandbox in store.all_sandboxes()
         }
-        # Encoding holds the interpreter's lock, so a thread would not relieve the event loop.
+        # Encode inline: encoding holds the GIL, so a thread would not unblock the event loop.
         descriptor = write_snapshot(
             StandbySnapshot(
                 resolvers=resolvers,
@@ -167,7 +167,7 @@ class Standby:
             if self._held.get(path) == sockets:
                 continue
             descriptors = tuple(sock.fileno() for sock in sockets)
-            if -1 not in descriptors:  # or else the sandbox has closed meanwhile
+            if -1 not in descriptors:  # -1 means that the sandbox has since closed
                 words = [messages.HOLD, path, messages.read_inode(path)]
                 await link.send_message(connection, words, descriptors)
                 self._held[path] = sockets
@@ -187,7 +187,7 @@ class Standby:
             if words[0] == messages.PING:
                 messages.send(connection, [messages.PONG])
         except OSError as error:
-            # The next message fails too, or reaches a holder that waits for an answer.
+            # Resynchronize: sending either fails too, or reaches a holder that is awaiting a pong.
             log.info("standby.lost", reason=str(error))
             asyncio.get_running_loop().remove_reader(connection)
             self._is_introduced = False

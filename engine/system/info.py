@@ -1,4 +1,4 @@
-"""Describe the engine and its host: GET /info, and the event after a reload of the settings."""
+"""Describe the engine and its host: GET /info, and the settings reload event."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Check a local image against a policy: by a stored proof if possible, or else in its registry."""
+"""Check a local image against a policy, using a stored proof or else its registry's signatures."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class ImageChecker:
         self._searches: dict[
             tuple[_Key, str, AuthConfig | None], asyncio.Task[StoredProof | str]
         ] = {}
-        # In warn mode, containers of an unsigned image must not each wait for the registry.
+        # Cache failures, so that in warn mode each new container does not wait for the registry.
         self._problems: TtlCache[tuple[_Key, str], str] = TtlCache(_WARNING_TTL_S)
 
     async def check(

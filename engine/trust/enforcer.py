@@ -93,9 +93,10 @@ class TrustEnforcer:
     async def check(
         self, images: ImagesEnv, ref: str, image: ImageRecord, auth: AuthConfig | None = None
     ) -> list[str]:
-        """Admit an image that a client calls `ref`; return warnings. Errors: UntrustedImage.
+        """Admit the image that a client requested as `ref`; return warnings.
 
-        `images` are the client's, so that no other scope's names or proofs decide.
+        `images` is the client's view, so other scopes' names and proofs cannot affect the result.
+        Errors:  UntrustedImage.
         """
         warnings = []
         for policy in self._list_policies():

@@ -50,7 +50,7 @@ class ProofFinder:
             failure = f"the registry did not respond within {_TIMEOUT_S:g} s"
             raise _add_rejection(failure, rejections) from error
         except NotSigned:
-            raise  # the registry's signatures have their own reasons
+            raise  # the error already explains why the registry's signatures were rejected
         except SkepError as error:
             raise _add_rejection(error.message, rejections) from error
         proof = StoredProof(
@@ -100,7 +100,7 @@ class ProofFinder:
         raise errors[0] if errors else Forbidden("it was not pulled from a registry")
 
     async def _resolve(self, image: ImageRecord, source: Reference, auth: AuthConfig | None) -> str:
-        """Return the digest of a source, once its content is known to be the local image.
+        """Return a source's digest, after verifying that it refers to the local image.
 
         Local names prove nothing, since an archive can claim any name and digest.
         """
@@ -133,7 +133,7 @@ def _add_rejection(failure: str, rejections: Sequence[SkepError]) -> SkepError:
 
 
 def _add_login_advice(error: SkepError, names: ImageNames, source: Reference) -> SkepError:
-    """Explain a missing login: a user who is logged in would not expect it."""
+    """Explain why no credentials were sent, which would surprise a logged-in user."""
     name = names.requested if names.requested and names.requested.name == source.name else source
     return Forbidden(
         f"{error.message} (only a pull, or a service with --with-registry-auth, sends credentials: "

@@ -93,7 +93,7 @@ class LocalVolumeDriver:
         return self.env.disk.mountpoint(record.name)
 
     async def unmount(self, record: VolumeRecord, container_id: str) -> None:
-        """Unmount the device after its last container."""
+        """Unmount the device if this is the last container using it."""
         if record.options and self.env.store.active_mounts(record.name) == [container_id]:
             await self.env.disk.unmount(record.name)
 
@@ -120,7 +120,7 @@ def get_driver(env: VolumesEnv, record: VolumeRecord) -> VolumeDriver:
 
 
 async def find_in_any_driver(env: VolumesEnv, name: str) -> VolumeRecord | None:
-    """Return a volume's record, and ask the plugins if it has none. The caller holds its lock."""
+    """Return a volume's record, querying the plugins if there is none. Requires its lock."""
     if env.store.find_any(name) is not None or env.plugins is None:
         return env.store.find(name)
     if plugins := await env.plugins.list(PLUGIN_CAPABILITY):

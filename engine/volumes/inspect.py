@@ -27,7 +27,7 @@ async def discover(env: VolumesEnv, name: str) -> bool:
 
 
 async def has_volume(env: VolumesEnv, name: str) -> bool:
-    """Return whether any driver has a volume. Errors: those of the volume's plugin."""
+    """Return whether any driver has a volume. Errors: the plugin's errors."""
     try:
         await inspect(env, name)
     except NotFound:

@@ -30,7 +30,7 @@ async def mount(env: VolumesEnv, name: str, container_id: str, destination: str 
     Idempotent per container, so that a restarted daemon can repeat it for running containers.
     Errors:  NoSuchVolume; Internal with the kernel's error; a plugin's errors.
     """
-    # Not under the lock, which a call to a hanging plugin may hold while the daemon starts.
+    # Check before taking the lock, which a call to a hung plugin may hold during daemon startup.
     if container_id in env.store.active_mounts(name):
         return mountpoint(env, name, container_id)
     async with env.store.lock(name):

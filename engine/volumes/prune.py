@@ -46,7 +46,7 @@ async def prune(
         size = await env.disk.usage(record.name)
         try:
             await remove(env, record.name, check=check)
-        except (Conflict, NotFound, PermissionDenied):  # its name has passed to another owner
+        except (Conflict, NotFound, PermissionDenied):  # now in use, removed or recreated
             continue
         removed.append(record.name)
         reclaimed_bytes += size

@@ -45,5 +45,5 @@ class VolumeRecord(Struct, frozen=True, kw_only=True):
 
 
 def format_created(time_ns: int) -> str:
-    """Return a time as the field `created` has it."""
+    """Format a time for the `created` field."""
     return to_api_time(time_ns // SECOND_NS * SECOND_NS)

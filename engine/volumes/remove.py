@@ -28,7 +28,8 @@ async def remove(
 ) -> None:
     """Delete a volume and its content; with `force`, a missing volume is not an error.
 
-    `check` may refuse the volume, and runs once its name cannot pass to another.
+    `check` may raise to veto the removal. The volume cannot be replaced between the check and
+    the removal.
     Errors:  NoSuchVolume, VolumeInUse, Internal; a plugin's errors.
     """
     record = env.store.find(name)

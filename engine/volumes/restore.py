@@ -35,7 +35,7 @@ async def restore(env: VolumesEnv) -> None:
 
 
 async def adopt_directories(env: VolumesEnv) -> None:
-    """Make a volume of each directory with files but no record, after the database was lost."""
+    """After a database loss, recreate the missing records of non-empty volume directories."""
     for name in await env.disk.list_filled():
         if env.store.find(name) is None:
             await env.store.put(VolumeRecord(name=name, created=format_created(env.clock.now_ns())))
@@ -43,9 +43,9 @@ async def adopt_directories(env: VolumesEnv) -> None:
 
 
 def restore_plugin_mounts(env: VolumesEnv, running_ids: Collection[str]) -> None:
-    """Adopt the running containers' mounts of plugins' volumes; undo all others in the background.
+    """Adopt running containers' plugin volume mounts; unmount the rest in the background.
 
-    Call it once no other container has a process, and before any is started.
+    Call it after all other containers' processes have exited, and before starting any container.
     """
     for record in env.store.list_plugin_volumes():
         driver.restore(env, record, running_ids)

@@ -35,7 +35,7 @@ class VolumeStore:
 
     @property
     def whole(self) -> VolumeStore:
-        """The node's store, also in a user's view: for the bookkeeping of plugins."""
+        """The unfiltered store, even in a user's view. Used to track plugin volumes."""
         return self
 
     async def load(self) -> None:
@@ -101,7 +101,7 @@ class VolumeStore:
             self.changed.notify()
 
     async def add_unknown(self, records: Iterable[VolumeRecord]) -> None:
-        """Store in one write the records whose names are neither taken nor being worked on."""
+        """Store new records in one transaction, skipping names that exist or are locked."""
         added = {
             record.name: record
             for record in records

@@ -148,7 +148,7 @@ class Path:
         return [usual._replace(size_bytes=size) for size in sizes]
 
     def check_timeouts(self, tick: int) -> list[Probe]:
-        """Return a burst over other routes if a probe is overdue; fail after several."""
+        """Return a retry burst on other routes if a probe is overdue; fail after several rounds."""
         overdue = sum(tick - sent >= self._timeout for sent in self._unanswered)
         if not self.spec.routes:
             self._unanswered.clear()

@@ -65,7 +65,7 @@ def check_delegated(host_config: HostConfig, features: KernelFeatures) -> None:
 
 
 def _check_devices(host_config: HostConfig) -> None:
-    """Reject renamed devices: in a user namespace, runc binds the host's device of the new name."""
+    """Reject renamed devices: in a user namespace, runc would use the target as the host path."""
     for device in host_config.Devices or ():
         source, target = device.PathOnHost, device.PathInContainer
         if target not in ("", source):

@@ -1,7 +1,7 @@
 """Compute the SELinux labels of a container: `user:role:type:level`.
 
-All containers have the same types. A level with two categories of its own (multi-category
-security, MCS) separates each container from the others.
+All containers share the same SELinux types. They are isolated from each other by giving each a
+level with a unique pair of categories (multi-category security, MCS).
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class PolicyContexts(NamedTuple):
 
 
 def parse_contexts(text: str) -> PolicyContexts:
-    """Return the labels in a policy's `lxc_contexts`; by default, those of container-selinux."""
+    """Return the labels in a policy's `lxc_contexts`; defaults are from container-selinux."""
     labels = dict(re.findall(r'^\s*(\w+)\s*=\s*"?((?:[\w.]+:){3}[^"\s]+)', text, re.MULTILINE))
     return PolicyContexts(
         labels.get("process", "system_u:system_r:container_t:s0"),
@@ -66,7 +66,7 @@ def choose_labels(
     free_level: str,
     joined: Sequence[ContainerLabels] = (),
 ) -> ContainerLabels:
-    """Return a new container's labels. `joined` are those of its PID and IPC namespaces' owners.
+    """Return a new container's labels. `joined` has its PID and IPC namespace owners' labels.
 
     Errors:  InvalidArgument.
     """

@@ -38,7 +38,8 @@ def get_relabel_mode(mount: MountRecord, host_config: HostConfig) -> str:
     options = mount.mode.split(",")
     if mount.kind == "volume" and PRIVATE not in options:
         return SHARED
-    # A mount of `--volumes-from` has the other container's mode, and must not take its files away.
+    # Don't relabel `--volumes-from` mounts: they inherit the other container's mode, and `:Z` would
+    # lock that container out of its files.
     own_targets = {
         posixpath.normpath(bind.split(":")[1]).lstrip("/")
         for bind in host_config.Binds or []

@@ -29,7 +29,7 @@ _MODES: Final = tuple(TrustMode)
 class ImageNames(Struct, frozen=True):
     """The name by which a client asked for an image (None for its id), and its local names.
 
-    namespaces:  the namespaces whose names are in `local`, and whose proofs count for the client.
+    namespaces:  the namespaces whose names are in `local`, and whose proofs apply to the client.
     """
 
     requested: Reference | None
@@ -72,7 +72,8 @@ def list_sources(names: ImageNames) -> list[Reference]:
     if requested is not None and requested.digest:
         return [requested]
     origins = sorted(names.origins, key=lambda name: not requested or name.name != requested.name)
-    # A loaded image has only tags. A built image's tag means nothing on Docker Hub.
+    # Try tags too, since a loaded image has no digest. Skip Docker Hub tags: a locally built
+    # image's name is unrelated to the Hub image of that name.
     tags = [
         name
         for name in ([requested] if requested else names.local)
@@ -82,7 +83,7 @@ def list_sources(names: ImageNames) -> list[Reference]:
 
 
 def _find_most_lenient(rules: Sequence[RuleMatch]) -> RuleMatch | None:
-    """Return the most lenient rule, with the signers of all rules in its mode."""
+    """Return the most lenient rule, merging the signers of all rules with that mode."""
     if not rules:
         return None
     best = max(rules, key=_rank)

@@ -14,11 +14,11 @@ _MAX_PROOFS: Final = 8
 
 
 class StoredProof(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A signature of `digest`, a manifest or an index that is known to lead to the image.
+    """A signature of `digest`, a manifest or index that is known to resolve to the image.
 
     proof:  the `Proof` as JSON. It is decoded only if the policy has changed.
     signer, fingerprint, expires_ns:  the signer that it was last verified for, and until when.
-    namespace:  the namespace of the scope whose request found it; "" if it counts for everyone.
+    namespace:  the namespace of the scope whose request found it; "" if it applies to all.
     """
 
     digest: str
@@ -38,7 +38,7 @@ def decode_proofs(document: bytes | None) -> list[StoredProof]:
 
 
 def select_proofs(document: bytes | None, names: ImageNames) -> list[StoredProof]:
-    """Return the proofs that count for a client: of its namespaces, and for its digest if any."""
+    """Return the proofs in a client's namespaces that match its requested digest, if any."""
     return [
         proof
         for proof in decode_proofs(document)
@@ -47,7 +47,7 @@ def select_proofs(document: bytes | None, names: ImageNames) -> list[StoredProof
 
 
 def encode_proofs(newest: StoredProof, stored: Sequence[StoredProof]) -> bytes:
-    """Return the document with one more proof; its namespace's oldest is dropped at the limit."""
+    """Encode the proofs with `newest` added, keeping at most `_MAX_PROOFS` per namespace."""
     key = newest.digest, newest.fingerprint
     own = [proof for proof in stored if proof.namespace == newest.namespace]
     older = [proof for proof in own if (proof.digest, proof.fingerprint) != key]
